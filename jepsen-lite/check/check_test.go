@@ -26,7 +26,7 @@ func judge(t *testing.T, w *checktest.World, events []history.Event) *Results {
 }
 
 // A run that violates a guarantee on purpose passes only if no other guarantee is violated.
-func TestRun_ExpectedToFail_NothingElseMayBeBroken(t *testing.T) {
+func TestRun_ExpectedViolationsOnly(t *testing.T) {
 	for _, x := range []struct {
 		breaks               []string
 		twoOwners, something bool
@@ -60,14 +60,14 @@ func TestRun_ExpectedToFail_NothingElseMayBeBroken(t *testing.T) {
 			for _, c := range r.Checkers {
 				t.Logf("%s %s %s", c.Checker, c.Valid, c.Why)
 			}
-			t.Errorf("%+v: passed is %t", x, r.Passed)
+			t.Errorf("%+v: Passed = %t, want the opposite", x, r.Passed)
 		}
 	}
 }
 
 // A single ownership check during another owner's hold proves nothing, because it may have
 // succeeded long before. A second check does prove an overlap.
-func TestRun_OneLookInTheTimeOfAnother_ProvesNothing(t *testing.T) {
+func TestRun_SingleCheckIsNoOverlap(t *testing.T) {
 	for _, of := range []func(h *history.Hold){
 		func(h *history.Hold) { h.Identity = "cart/two" },
 		func(h *history.Hold) { h.Lock = "gate" },
@@ -82,7 +82,7 @@ func TestRun_OneLookInTheTimeOfAnother_ProvesNothing(t *testing.T) {
 				events = slices.Insert(events, len(events)-1, history.Event{At: end, Hold: &holds[i]})
 			}
 			if r := judge(t, w, events); r.Passed != passed {
-				t.Errorf("%+v: passed is %t", holds, r.Passed)
+				t.Errorf("%+v: Passed = %t, want %t", holds, r.Passed, passed)
 			}
 		}
 	}
@@ -95,23 +95,23 @@ func needsOtherWorkload(x Result) bool {
 }
 
 // Every checker accepts valid histories, with and without the log.
-func TestRun_RandomValidHistories_AllAccept(t *testing.T) {
+func TestRun_AcceptsValidHistories(t *testing.T) {
 	for seed := range uint64(24) {
 		c := checktest.Config{Seed: seed, Ops: 300 + int(seed)*10, Clients: 2 + int(seed%6), Unknown: int(seed%4) * 4, Kills: int(seed % 3)}
 		w := checktest.Make(c)
 		r := judge(t, w, w.Events)
 		if !r.Passed || r.Valid != True {
-			t.Errorf("%+v: %s", c, r.Valid)
+			t.Errorf("%+v: Valid = %s, want true", c, r.Valid)
 		}
 		for _, x := range r.Checkers {
 			if !needsOtherWorkload(x) && (x.Valid != True || x.Looked == 0) {
-				t.Errorf("%+v: %s says %s after %d: %s %v", c, x.Checker, x.Valid, x.Looked, x.Why, x.Ops)
+				t.Errorf("%+v: %s = %s after %d items (%s %v), want true after some", c, x.Checker, x.Valid, x.Looked, x.Why, x.Ops)
 			}
 		}
 		h, _ := history.FromEvents(w.Events)
 		for _, x := range Run(h, Options{}).Checkers {
 			if want := x.Checker != "log" && x.Checker != "requests" && !needsOtherWorkload(x); (x.Valid == True) != want {
-				t.Errorf("%+v, without the log: %s says %s: %s", c, x.Checker, x.Valid, x.Why)
+				t.Errorf("%+v, without the log: %s = %s (%s), want valid: %t", c, x.Checker, x.Valid, x.Why, want)
 			}
 		}
 	}

@@ -13,14 +13,14 @@ import (
 
 // A stale lookup among hundreds of operations shrinks to the three that matter: one that saw the
 // old epoch, one that saw the new one, and one that saw the old one again.
-func TestShrink_StaleLookup_ThreeOperations(t *testing.T) {
+func TestShrink_StaleLookup(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 7, Ops: 1000, Identities: 2, Clients: 6})
 	h, err := history.FromEvents(w.Events)
 	if err != nil {
 		t.Fatal(err)
 	}
-	spoiled := uint64(0)
-	for i := 400; i < len(h.Ops) && spoiled == 0; i++ {
+	stale := uint64(0)
+	for i := 400; i < len(h.Ops) && stale == 0; i++ {
 		b := &h.Ops[i]
 		earlier := func(want func(epoch uint64) bool) *history.Op {
 			for j := range h.Ops[:i] {
@@ -34,29 +34,29 @@ func TestShrink_StaleLookup_ThreeOperations(t *testing.T) {
 			continue
 		}
 		if old := earlier(func(e uint64) bool { return e < b.Answer.Epoch }); old != nil {
-			b.Answer.Epoch, spoiled = old.Answer.Epoch, b.Op
+			b.Answer.Epoch, stale = old.Answer.Epoch, b.Op
 		}
 	}
 	r := Run(h, Options{Only: []string{"linearizable", "order"}})
 	for _, x := range r.Checkers[1:] { // skip the run checker
-		if x.Valid != False || len(x.Ops) > 3 || len(x.Ops) < 2 || x.Ops[len(x.Ops)-1] != spoiled {
-			t.Errorf("%s: %s, operations %v, want at most 3 with %d: %s", x.Checker, x.Valid, x.Ops, spoiled, x.Why)
+		if x.Valid != False || len(x.Ops) > 3 || len(x.Ops) < 2 || x.Ops[len(x.Ops)-1] != stale {
+			t.Errorf("%s: %s, operations %v, want at most 3 with %d: %s", x.Checker, x.Valid, x.Ops, stale, x.Why)
 		}
 	}
 	var b bytes.Buffer
 	shown, err := Visualize(h, r.Checkers[1].Subject, &b)
 	if err != nil || !shown || !strings.Contains(b.String(), "settled on") {
-		t.Errorf("shown is %t, %d bytes, %v", shown, b.Len(), err)
+		t.Errorf("Visualize = %t, %d bytes, %v; want a page with the placement", shown, b.Len(), err)
 	}
 	b.Reset()
 	if shown, err := Visualize(h, "cart/nowhere", &b); err != nil || shown || b.Len() > 0 {
-		t.Errorf("of nothing: shown is %t, %d bytes, %v", shown, b.Len(), err)
+		t.Errorf("Visualize of an unknown identity = %t, %d bytes, %v; want nothing", shown, b.Len(), err)
 	}
 }
 
 // If two Places report creating the same epoch, the result has both, and the removal that ended the
 // epoch. This holds even if a lookup of a later epoch was invoked before the Place that created it.
-func TestShrink_OneEpochIsMadeTwice_BothPlaces(t *testing.T) {
+func TestShrink_EpochCreatedTwice(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x", Workload: []string{WorkLookup}}}}
 	add := func(op uint64, begin, end int64, f history.F, a history.Answer) {
 		a.Op = op
@@ -82,7 +82,7 @@ func TestShrink_OneEpochIsMadeTwice_BothPlaces(t *testing.T) {
 }
 
 // A search that times out does not pass.
-func TestLinearizable_SearchBrokenOff_Unknown(t *testing.T) {
+func TestLinearizable_TimeoutIsUnknown(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x", Workload: []string{WorkLookup}}}}
 	// Hundreds of concurrent lookups of twenty epochs, followed by two that contradict each other,
 	// give the search many orders to try and no valid one.
@@ -108,6 +108,6 @@ func TestLinearizable_SearchBrokenOff_Unknown(t *testing.T) {
 	}
 	r := Run(h, Options{Only: []string{"linearizable"}, Search: 20e6})
 	if x := r.Checkers[1]; x.Valid != Unknown || r.Valid != Unknown || r.Passed || !strings.Contains(x.Why, "timed out") {
-		t.Errorf("%+v", x)
+		t.Errorf("got %+v, want unknown after a timeout", x)
 	}
 }

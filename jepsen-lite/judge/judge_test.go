@@ -16,8 +16,8 @@ import (
 	"github.com/berth/berth/jepsen-lite/rundir"
 )
 
-// left creates a run directory with a valid history and logs. change may modify them first.
-func left(t *testing.T, change func(w *checktest.World, logs map[string][]replay.Entry)) rundir.Dir {
+// writeRun creates a run directory with a valid history and logs. change may modify them first.
+func writeRun(t *testing.T, change func(w *checktest.World, logs map[string][]replay.Entry)) rundir.Dir {
 	t.Helper()
 	d, err := rundir.Create(t.TempDir(), "checktest", 5, time.Unix(0, 0))
 	if err != nil {
@@ -65,11 +65,11 @@ func result(t *testing.T, r *check.Results, name string) check.Result {
 	return r.Checkers[i]
 }
 
-func TestDir_ValidRun_LeavesResultsAndPage(t *testing.T) {
-	d := left(t, func(*checktest.World, map[string][]replay.Entry) {})
+func TestDir_WritesResultsAndReport(t *testing.T) {
+	d := writeRun(t, func(*checktest.World, map[string][]replay.Entry) {})
 	j, err := Dir(d, check.Options{})
 	if err != nil || !j.Results.Passed || result(t, j.Results, "log").Valid != check.True {
-		t.Fatalf("%+v, %v", j, err)
+		t.Fatalf("got %+v, %v; want a pass with a valid log", j, err)
 	}
 	b, err := os.ReadFile(d.Results())
 	if err != nil {
@@ -77,19 +77,19 @@ func TestDir_ValidRun_LeavesResultsAndPage(t *testing.T) {
 	}
 	var r check.Results
 	if err := json.Unmarshal(b, &r); err != nil || !r.Passed || r.Valid != check.True || len(r.Checkers) != len(check.Names()) {
-		t.Errorf("%s: %v", b, err)
+		t.Errorf("results = %s, %v; want a pass of all checkers", b, err)
 	}
 	if page, err := os.ReadFile(d.Report()); err != nil || !strings.Contains(string(page), "All checks passed") {
-		t.Errorf("the page: %v", err)
+		t.Errorf("the report does not show a pass (error: %v)", err)
 	}
 	if _, err := os.Stat(d.Order(1)); err == nil {
-		t.Error("there is a search for an order although there is one")
+		t.Error("a valid run has a visualization, want none")
 	}
 }
 
 // A linearizability violation gets a visualization, and the report links to it.
-func TestDir_NoOrder_LeavesTheSearch(t *testing.T) {
-	d := left(t, func(w *checktest.World, _ map[string][]replay.Entry) {
+func TestDir_VisualizesNonLinearizable(t *testing.T) {
+	d := writeRun(t, func(w *checktest.World, _ map[string][]replay.Entry) {
 		identities, first := map[uint64]string{}, map[string]*history.Answer{}
 		for i := range w.Events {
 			e := &w.Events[i]
@@ -108,22 +108,22 @@ func TestDir_NoOrder_LeavesTheSearch(t *testing.T) {
 				return
 			}
 		}
-		t.Fatal("there is nothing to spoil")
+		t.Fatal("the history has no operation to corrupt")
 	})
 	j, err := Dir(d, check.Options{})
 	if err != nil || j.Results.Passed || result(t, j.Results, "linearizable").Valid != check.False {
-		t.Fatalf("%+v, %v", j.Results, err)
+		t.Fatalf("got %+v, %v; want a linearizability violation", j.Results, err)
 	}
 	search, err := os.ReadFile(d.Order(1))
 	if err != nil || len(search) < 1000 || !strings.Contains(string(search), "epoch") {
-		t.Errorf("the search has %d bytes, %v", len(search), err)
+		t.Errorf("the visualization has %d bytes, %v; want at least 1000", len(search), err)
 	}
 	if page, err := os.ReadFile(d.Report()); err != nil || !strings.Contains(string(page), `href="order-1.html"`) {
-		t.Errorf("the page does not lead there: %v", err)
+		t.Errorf("the report does not link to the visualization (error: %v)", err)
 	}
 }
 
-func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
+func TestPath_ComparesServerLogs(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		change func(w *checktest.World, logs map[string][]replay.Entry)
@@ -149,7 +149,7 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 				logs[name] = logs[name][:50]
 			}
 		}, check.Unknown},
-		{"one has entries that were given up", func(w *checktest.World, logs map[string][]replay.Entry) {
+		{"one has overwritten entries", func(w *checktest.World, logs map[string][]replay.Entry) {
 			// s3 was partitioned after it had applied less than half of the log.
 			for i := range w.Events {
 				e := &w.Events[i]
@@ -167,13 +167,13 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 			logs["s3"][50].Term, logs["s3"][50].Command = 9, []byte("given up")
 		}, check.True},
 		{"one begins late", func(w *checktest.World, logs map[string][]replay.Entry) { logs["s1"] = logs["s1"][9:] }, check.True},
-		{"one was taken out, and has what the others have no more", func(_ *checktest.World, logs map[string][]replay.Entry) {
+		{"a removed server has compacted entries", func(_ *checktest.World, logs map[string][]replay.Entry) {
 			logs["s1"], logs["s2"], logs["s3"] = logs["s1"][:60], logs["s2"][50:], logs["s3"][70:]
 		}, check.True},
 		{"all logs lack some middle entries", func(_ *checktest.World, logs map[string][]replay.Entry) {
 			logs["s1"], logs["s2"], logs["s3"] = logs["s1"][:60], logs["s2"][61:], logs["s3"][70:]
 		}, check.Idle},
-		{"all begin late, and should not", func(w *checktest.World, logs map[string][]replay.Entry) {
+		{"all are compacted unexpectedly", func(w *checktest.World, logs map[string][]replay.Entry) {
 			w.Events[0].Run.Workload = append(w.Events[0].Run.Workload, check.WorkLog)
 			for name := range logs {
 				logs[name] = logs[name][9:]
@@ -182,7 +182,7 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 		{"none were copied", func(w *checktest.World, logs map[string][]replay.Entry) { clear(logs) }, check.Idle},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			j, err := Path(left(t, tt.change).Path(), check.Options{})
+			j, err := Path(writeRun(t, tt.change).Path(), check.Options{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -193,27 +193,27 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 	}
 }
 
-func TestPath_NoRun_IsAnError(t *testing.T) {
+func TestPath_RejectsInvalidRun(t *testing.T) {
 	if _, err := Path(t.TempDir(), check.Options{}); err == nil {
-		t.Error("an empty folder was judged")
+		t.Error("Path of an empty directory succeeded, want an error")
 	}
-	d := left(t, func(*checktest.World, map[string][]replay.Entry) {})
+	d := writeRun(t, func(*checktest.World, map[string][]replay.Entry) {})
 	if err := os.WriteFile(d.Log("s1"), []byte("no log\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "log.jsonl") {
-		t.Errorf("a damaged log: %v", err)
+		t.Errorf("corrupt log: got %v, want an error that names log.jsonl", err)
 	}
 	if err := os.WriteFile(d.History(), []byte("no history\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "line 1") {
-		t.Errorf("a damaged history: %v", err)
+		t.Errorf("corrupt history: got %v, want an error that names line 1", err)
 	}
 }
 
 // In a run that retains its logs, each server's disk must have every entry that the server applied.
-func TestPath_DiskLacksWhatItsServerHadApplied_IsFound(t *testing.T) {
+func TestPath_DiskLacksAppliedEntries(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		log  func(whole []replay.Entry) []replay.Entry
@@ -221,7 +221,7 @@ func TestPath_DiskLacksWhatItsServerHadApplied_IsFound(t *testing.T) {
 		{"cut off", func(whole []replay.Entry) []replay.Entry { return whole[:len(whole)-7] }},
 		{"empty", func([]replay.Entry) []replay.Entry { return nil }},
 	} {
-		d := left(t, func(w *checktest.World, logs map[string][]replay.Entry) {
+		d := writeRun(t, func(w *checktest.World, logs map[string][]replay.Entry) {
 			w.Events[0].Run.Workload = append(w.Events[0].Run.Workload, check.WorkLog)
 			logs["s3"] = tt.log(logs["s3"])
 		})
@@ -230,7 +230,7 @@ func TestPath_DiskLacksWhatItsServerHadApplied_IsFound(t *testing.T) {
 			t.Fatal(err)
 		}
 		if x := result(t, j.Results, "log"); x.Valid != check.False || !strings.Contains(x.Why, "s3 had applied index") {
-			t.Errorf("%s: %s: %s", tt.name, x.Valid, x.Why)
+			t.Errorf("%s: log = %s (%s), want a violation by s3", tt.name, x.Valid, x.Why)
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/jepsen-lite/overlay"
@@ -46,8 +47,7 @@ type site struct {
 	dataDir string
 	binary  string
 	address string
-	server  *exec.Cmd
-	ended   chan error
+	server  *child.Process
 	log     bytes.Buffer
 	client  *lookupclient.Client
 
@@ -66,17 +66,15 @@ func newSite(t *testing.T, binary string) *site {
 func (s *site) open() {
 	s.t.Helper()
 	s.log.Reset()
-	s.server = exec.Command(s.binary, "serve", "--name", "s1", "--data-dir", s.dataDir, "--raft-addr", "127.0.0.1:0",
-		"--grpc-addr", s.address, "--http-addr", "127.0.0.1:0", "--member-ttl", "1h", "--timing", "local")
-	s.server.Stderr = &s.log
-	must(s.t, s.server.Start())
-	ended, c := make(chan error, 1), s.server
-	go func() { ended <- c.Wait() }()
-	s.ended = ended
+	serve := child.Server{Name: "s1", DataDir: s.dataDir, Raft: "127.0.0.1:0", GRPC: s.address, HTTP: "127.0.0.1:0"}
+	cmd := exec.Command(s.binary, serve.Args("--member-ttl", "1h", "--timing", "local")...)
+	cmd.Stderr = &s.log
+	var err error
+	s.server, err = child.Start(cmd)
+	must(s.t, err)
 	if s.client != nil {
 		return
 	}
-	var err error
 	s.client, err = lookupclient.Open(lookupclient.Config{Servers: []string{s.address}})
 	must(s.t, err)
 	s.t.Cleanup(func() { _ = s.client.Close() })
@@ -88,19 +86,15 @@ func (s *site) open() {
 }
 
 // kill sends SIGKILL to the server.
-func (s *site) kill() {
-	s.t.Helper()
-	_ = s.server.Process.Kill()
-	<-s.ended
-}
+func (s *site) kill() { _ = s.server.Kill() }
 
-// standstill returns the kernel and goroutine stacks of a stuck server, and stops it. It also makes
+// stacks returns the kernel and goroutine stacks of a stuck server, and stops it. It also makes
 // the disk's process dump its stacks to standard error and exit, because a server that is waiting
 // for the disk cannot exit.
-func (s *site) standstill() string {
+func (s *site) stacks() string {
 	s.t.Helper()
 	var kernel strings.Builder
-	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", s.server.Process.Pid))
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", s.server.PID()))
 	must(s.t, err)
 	for _, thread := range threads {
 		for _, name := range []string{"wchan", "syscall", "stack"} {
@@ -111,19 +105,18 @@ func (s *site) standstill() string {
 			fmt.Fprintf(&kernel, "%s/%s: %s\n", thread, name, bytes.TrimSpace(b))
 		}
 	}
-	_ = s.server.Process.Signal(syscall.SIGQUIT)
+	_ = s.server.Signal(syscall.SIGQUIT)
 	select {
-	case err := <-s.ended:
-		s.ended <- err
+	case <-s.server.Done():
 	case <-time.After(5 * time.Second): // time to dump the stacks
 	}
 	_ = syscall.Kill(s.disk.PID(), syscall.SIGQUIT)
-	s.ended <- <-s.ended
-	return fmt.Sprintf("the server's threads are\n%sand it says\n%s", kernel.String(), s.log.String())
+	<-s.server.Done()
+	return fmt.Sprintf("the server's threads are\n%sand its log is\n%s", kernel.String(), s.log.String())
 }
 
-// placing places carts with unique keys until ctx is done.
-func (s *site) placing(ctx context.Context, round int) {
+// placeLoop places carts with unique keys until ctx is done.
+func (s *site) placeLoop(ctx context.Context, round int) {
 	var callers sync.WaitGroup
 	for n := range 4 {
 		callers.Go(func() {
@@ -148,11 +141,10 @@ func (s *site) faults() []string {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	ended := s.ended // the next server gets a new channel
+	exited := s.server.Done() // the next server gets a new channel
 	go func() {
 		select {
-		case err := <-ended:
-			ended <- err
+		case <-exited:
 			cancel()
 		case <-ctx.Done():
 		}
@@ -165,9 +157,9 @@ func (s *site) faults() []string {
 	for chunk := range slices.Chunk(ids, lookupclient.BatchMax) {
 		results, err := s.client.LookupAll(ctx, chunk)
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return append(out, fmt.Sprintf("%v; %s", err, s.standstill()))
+			return append(out, fmt.Sprintf("%v; %s", err, s.stacks()))
 		} else if err != nil {
-			return append(out, fmt.Sprintf("%v; the server says\n%s", err, s.log.String()))
+			return append(out, fmt.Sprintf("%v; the server's log:\n%s", err, s.log.String()))
 		}
 		for i, r := range results {
 			if r.Err != nil || r.Placement.Epoch != s.placed[chunk[i]] {
@@ -187,21 +179,21 @@ func (s *site) powerLosses(loss func(seed uint64) PowerLoss) []string {
 		s.open()
 		before := len(s.placed)
 		ctx, cancel := context.WithCancel(context.Background())
-		placing := make(chan struct{})
+		placeLoop := make(chan struct{})
 		go func() {
-			defer close(placing)
-			s.placing(ctx, round)
+			defer close(placeLoop)
+			s.placeLoop(ctx, round)
 		}()
 		// Kill at a random time, but only after some placements were acknowledged.
 		for begin := time.Now(); s.acknowledged() < before+20; time.Sleep(time.Millisecond) {
 			if time.Since(begin) > time.Minute {
-				s.t.Fatalf("round %d: nothing is placed; %s", round, s.standstill())
+				s.t.Fatalf("round %d: timed out waiting for placements; %s", round, s.stacks())
 			}
 		}
 		time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
 		s.kill()
 		cancel()
-		<-placing
+		<-placeLoop
 		if err := s.disk.PowerLoss(loss(uint64(round))); err != nil {
 			s.t.Fatal(err)
 		}
@@ -234,20 +226,20 @@ var losses = map[string]struct {
 	faults Faults
 	loss   func(seed uint64) PowerLoss
 }{
-	"all that was not synced":                  {Faults{}, func(uint64) PowerLoss { return PowerLoss{} }},
-	"half of what was not synced":              {Faults{}, func(seed uint64) PowerLoss { return PowerLoss{KeepPercent: 50, Seed: seed} }},
-	"directories that were not synced as well": {Faults{StrictDirectories: true}, func(uint64) PowerLoss { return PowerLoss{} }},
+	"all unsynced data":         {Faults{}, func(uint64) PowerLoss { return PowerLoss{} }},
+	"half of the unsynced data": {Faults{}, func(seed uint64) PowerLoss { return PowerLoss{KeepPercent: 50, Seed: seed} }},
+	"unsynced directories too":  {Faults{StrictDirectories: true}, func(uint64) PowerLoss { return PowerLoss{} }},
 }
 
 // Acknowledged placements survive a kill followed by a power loss.
-func TestBerth_KilledAndPowerLost_KeepsWhatItAcknowledged(t *testing.T) {
+func TestBerth_SurvivesPowerLoss(t *testing.T) {
 	binary := build(t, &overlay.Files{})
 	for name, tt := range losses {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, binary)
 			must(t, s.disk.SetFaults(tt.faults))
 			if faults := s.powerLosses(tt.loss); faults != nil {
-				t.Errorf("%d faults, such as %s", len(faults), faults[0])
+				t.Errorf("got %d failures, such as %s; want none", len(faults), faults[0])
 			}
 		})
 	}
@@ -255,7 +247,7 @@ func TestBerth_KilledAndPowerLost_KeepsWhatItAcknowledged(t *testing.T) {
 
 // The test above can fail: a server that does not sync its log and vote loses acknowledged
 // placements.
-func TestBerth_WithoutSync_IsFound(t *testing.T) {
+func TestBerth_LosesDataWithoutSync(t *testing.T) {
 	longtest.Skip(t)
 	const dir = "../../raftnode/internal/storage/"
 	var files overlay.Files
@@ -269,7 +261,7 @@ func TestBerth_WithoutSync_IsFound(t *testing.T) {
 			must(t, s.disk.SetFaults(tt.faults))
 			faults := s.powerLosses(tt.loss)
 			if faults == nil {
-				t.Fatal("no fault was found")
+				t.Fatal("no placement was lost, want a loss")
 			}
 			t.Logf("%d faults, such as %s", len(faults), faults[0])
 		})

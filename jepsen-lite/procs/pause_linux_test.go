@@ -9,7 +9,7 @@ import (
 
 // A process on another processor keeps running briefly after SIGSTOP, and for longer if all
 // processors are busy.
-func TestProcess_Pause_ReturnsWhenItHasStopped(t *testing.T) {
+func TestProcess_PauseWaitsUntilStopped(t *testing.T) {
 	var done atomic.Bool
 	var busy sync.WaitGroup
 	for range 2 * runtime.GOMAXPROCS(0) {
@@ -27,7 +27,7 @@ func TestProcess_Pause_ReturnsWhenItHasStopped(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := state(t, p.PID()); got != "T" {
-			t.Fatalf("Pause %d has returned, and the process is %s", n, got)
+			t.Fatalf("state after Pause %d = %s, want T", n, got)
 		}
 		if err := p.Resume(); err != nil {
 			t.Fatal(err)

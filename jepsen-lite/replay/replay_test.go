@@ -24,7 +24,7 @@ import (
 
 // The logs on the disks of real servers agree, and replaying them yields the servers' state and
 // digest.
-func TestReplay_LogsOfRealServers_GiveTheirState(t *testing.T) {
+func TestReplay_MatchesRealServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 3, nil)
 		defer c.Close()
@@ -75,7 +75,7 @@ func TestReplay_LogsOfRealServers_GiveTheirState(t *testing.T) {
 		var logs [][]replay.Entry
 		for _, s := range c.Servers {
 			if _, err := replay.FromDataDir(s.Dir); err == nil {
-				t.Errorf("the log of %s was read while it runs", s.Name)
+				t.Errorf("FromDataDir of the running %s succeeded, want an error", s.Name)
 			}
 			s.Stop()
 			log, err := replay.FromDataDir(s.Dir)
@@ -107,7 +107,7 @@ func TestReplay_LogsOfRealServers_GiveTheirState(t *testing.T) {
 
 // For a crash loop on a real server, the model emits the same events as a watch, in the same order:
 // each block, each throttled retry, and each unblock.
-func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
+func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 1, nil)
 		defer c.Close()
@@ -140,7 +140,7 @@ func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 		leader := c.Leader(nil)
 		v := c.Save()
 		types := []string{replay.Failed, replay.Unsettled, replay.BlockAdded, replay.RetryThrottled, replay.BlockRemoved}
-		var told, want []string
+		var watched, want []string
 		emit := func(list *[]string, e replay.Event) {
 			if slices.Contains(types, e.Type) {
 				*list = append(*list, fmt.Sprintf("%d %s %s %s %d %d", e.Index, e.Type, e.Identity, e.Member, e.Incarnation, e.Epoch))
@@ -152,7 +152,7 @@ func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 			}
 			for _, e := range u.Events {
 				if e.Index <= v.Index {
-					emit(&told, replay.Event{Index: e.Index, Type: strings.ToLower(e.Type.String()), Identity: e.Kind + "/" + e.Key, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch})
+					emit(&watched, replay.Event{Index: e.Index, Type: strings.ToLower(e.Type.String()), Identity: e.Kind + "/" + e.Key, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch})
 				}
 			}
 			if u.Position.Index >= v.Index {
@@ -171,25 +171,25 @@ func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 		for _, e := range all.Events {
 			emit(&want, e)
 		}
-		if !slices.Equal(told, want) {
-			t.Errorf("told is\n%s\nand the log has\n%s", strings.Join(told, "\n"), strings.Join(want, "\n"))
+		if !slices.Equal(watched, want) {
+			t.Errorf("the watch sent\n%s\nwant\n%s", strings.Join(watched, "\n"), strings.Join(want, "\n"))
 		}
 		for _, kind := range []string{"cart", "room"} {
 			n := 0
-			for _, line := range told {
+			for _, line := range watched {
 				if strings.Contains(line, replay.RetryThrottled+" "+kind+"/1 m ") {
 					n++
 				}
 			}
 			if n < 2 {
-				t.Errorf("of %s/1 %d retries are held back, want the third crash in a row and some behind it:\n%s", kind, n, strings.Join(told, "\n"))
+				t.Errorf("%s/1 had %d throttled retries, want one at the third crash in a row and some after it:\n%s", kind, n, strings.Join(watched, "\n"))
 			}
 		}
 	})
 }
 
 // A replay that starts from an intermediate state matches the full replay from there on.
-func TestReplay_FromAStateInTheMiddle_SameFromThere(t *testing.T) {
+func TestReplay_FromIntermediateState(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 2, Ops: 400, Kills: 2})
 	all, err := replay.Replay(w.Log, nil, 1<<40)
 	if err != nil {
@@ -221,7 +221,7 @@ func TestReplay_FromAStateInTheMiddle_SameFromThere(t *testing.T) {
 		}
 	}
 	if _, err := replay.Replay(w.Log[5:], nil, 1<<40); !errors.Is(err, replay.ErrBadLog) {
-		t.Errorf("without the state before: %v", err)
+		t.Errorf("Replay without the initial state = %v, want ErrBadLog", err)
 	}
 }
 
@@ -234,32 +234,32 @@ func stateAfter(t *testing.T, log []replay.Entry) *snapshot.View {
 	return v
 }
 
-func TestReplay_UncommittedEnd_IsLeftOut(t *testing.T) {
+func TestReplay_SkipsUncommittedEntries(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 3})
 	got, err := replay.Replay(append(slices.Clone(w.Log), replay.Entry{Index: uint64(len(w.Log) + 1), Term: 9, Command: []byte("no command")}), nil, uint64(len(w.Log)))
 	if err != nil || got.Last != uint64(len(w.Log)) {
-		t.Errorf("up to %d, %v", got.Last, err)
+		t.Errorf("Last = %d, %v; want %d", got.Last, err, len(w.Log))
 	}
 }
 
-func TestAgree_OneEntryDiffers_SaysWhere(t *testing.T) {
+func TestAgree_ReportsDifferingIndex(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 3})
 	other := slices.Clone(w.Log)
 	other[50].Command = slices.Clone(other[50].Command)
 	other[50].Command[0] ^= 1
 	if err := replay.Agree(w.Log, other[10:], 1<<40); !errors.Is(err, replay.ErrDisagree) || !strings.Contains(err.Error(), "index 51") {
-		t.Errorf("agree: %v", err)
+		t.Errorf("Agree = %v, want ErrDisagree at index 51", err)
 	}
 	if err := replay.Agree(w.Log, other[10:], 50); err != nil {
-		t.Errorf("before it: %v", err)
+		t.Errorf("Agree before the difference: %v", err)
 	}
 	if err := replay.Agree(w.Log, nil, 50); err != nil {
-		t.Errorf("with nothing: %v", err)
+		t.Errorf("Agree with an empty log: %v", err)
 	}
 }
 
 // Each request is applied at one position, and only a Place sets Placed.
-func TestReplay_Requests_SayWhatWasPlaced(t *testing.T) {
+func TestReplay_RecordsRequests(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 4, Ops: 400})
 	line, err := replay.Replay(w.Log, nil, 1<<40)
 	if err != nil {
@@ -277,26 +277,26 @@ func TestReplay_Requests_SayWhatWasPlaced(t *testing.T) {
 			case op.F == history.Place && c.Placed == op.Identity:
 				placed++
 				if c.Unconfirmed != (line.Settled(c) == 0) {
-					t.Errorf("%s is settled at index %d, and unconfirmed: %t", c.Placed, line.Settled(c), c.Unconfirmed)
+					t.Errorf("%s settled at index %d, Unconfirmed = %t; want the opposite", c.Placed, line.Settled(c), c.Unconfirmed)
 				}
 			case op.F != history.Place && c.Placed == "":
 				others++
 			default:
-				t.Errorf("%s of %s placed %q", op.F, op.Identity, c.Placed)
+				t.Errorf("%s of %s placed %q, want nothing", op.F, op.Identity, c.Placed)
 			}
 		}
 		if n := len(line.Requests[op.Request]); n > 1 {
-			t.Errorf("%s of %s was applied %d times", op.F, op.Identity, n)
+			t.Errorf("%s of %s was applied %d times, want at most once", op.F, op.Identity, n)
 		}
 	}
 	if placed == 0 || others == 0 {
-		t.Errorf("%d placed, %d others", placed, others)
+		t.Errorf("%d requests placed and %d did not, want some of each", placed, others)
 	}
 }
 
 // A claim ends when its session expires. With a lock-delay, it stays in place until the delay has
 // passed.
-func TestReplay_SessionExpires_ClaimIsGoneBehindItsDelay(t *testing.T) {
+func TestReplay_ClaimEndsAfterLockDelay(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Second} {
 		log := []replay.Entry{{Index: 1, Term: 1, Command: fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "c"})}}
 		epoch := func(index uint64) placement.Epoch { return placement.MakeEpoch(0, index, 0) }
@@ -327,7 +327,7 @@ func TestReplay_SessionExpires_ClaimIsGoneBehindItsDelay(t *testing.T) {
 	}
 }
 
-func TestRead_WhatWasWritten(t *testing.T) {
+func TestRead_RoundTrip(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 3, Ops: 100})
 	var b bytes.Buffer
 	if err := replay.Write(&b, w.Log); err != nil {
@@ -335,11 +335,11 @@ func TestRead_WhatWasWritten(t *testing.T) {
 	}
 	got, err := replay.Read(bytes.NewReader(b.Bytes()))
 	if err != nil || !reflect.DeepEqual(got, w.Log) {
-		t.Errorf("%d entries, %v", len(got), err)
+		t.Errorf("Read = %d entries, %v; want the written log", len(got), err)
 	}
 	for _, bad := range []string{"x\n", `{"index":0,"term":1}` + "\n", `{"index":1,"term":1}` + "\n" + `{"index":3,"term":1}` + "\n", `{"index":1,"term":1,"x":2}` + "\n"} {
 		if _, err := replay.Read(strings.NewReader(bad)); !errors.Is(err, replay.ErrBadLog) {
-			t.Errorf("%q: %v", bad, err)
+			t.Errorf("Read(%q) = %v, want ErrBadLog", bad, err)
 		}
 	}
 }

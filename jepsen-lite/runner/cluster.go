@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
@@ -25,9 +26,9 @@ import (
 type cluster struct {
 	*hosts
 	config *Config
-	dir    rundir.Dir
-	rec    *history.Recorder
-	start  int64 // start of the run, from history.Now
+	dir    rundir.Dir        // the run directory
+	rec    *history.Recorder // the test process's own history
+	start  int64             // start of the run, from history.Now
 	certs  certificates
 	// resourceSocket is the path of the fenced resource's socket.
 	resourceSocket string
@@ -37,17 +38,17 @@ type cluster struct {
 
 	mu struct {
 		sync.Mutex
-		servers    []*server // current servers
-		removed    []*server
-		nextServer int // index of the next server
-		disks      []*lossyfs.Disk
-		leader     string
-		baseline   history.Usage // highest usage of any server before clients started
+		servers    []*server       // current servers
+		removed    []*server       // servers that have left the cluster
+		nextServer int             // index of the next server
+		disks      []*lossyfs.Disk // every lossy disk that was started
+		leader     string          // the last known leader
+		baseline   history.Usage   // highest usage of any server before clients started
 		// restored holds the processes of the cluster that is restored from a snapshot.
 		restored []*worker
 	}
-	members, lockers, askers []*worker
-	floods                   atomic.Int64 // calls of Overload so far
+	members, lockers, clientProcs []*worker    // fixed after the set-up
+	floods                        atomic.Int64 // calls of Overload so far
 	// membershipMu is held while a server is replaced or corrupted. Two such faults at the same
 	// time could leave no majority.
 	membershipMu sync.Mutex
@@ -93,13 +94,13 @@ func newCluster(r *run) (*cluster, error) {
 	for _, x := range k.mu.servers {
 		first = append(first, x.grpc)
 	}
-	kinds := identityKind + "," + summonedKind
+	kinds := identityKind + "," + onDemandKind
 	if c.Scenario.overloads() {
 		kinds += "," + workload.FloodKind
 	}
 	for i := range c.Members {
 		name := fmt.Sprintf("m%d", i+1)
-		m, err := k.newWorker(name, "member", append(slices.Concat(c.counterArgs(), k.chatArgs(name), r.jobArgs()), "--kinds", kinds, "--summons", summonedKind, "--servers", strings.Join(first, ","))...)
+		m, err := k.newWorker(name, "member", append(slices.Concat(c.counterArgs(), k.chatArgs(name), r.jobArgs()), "--kinds", kinds, "--summons", onDemandKind, "--servers", strings.Join(first, ","))...)
 		if err != nil {
 			return k, err
 		}
@@ -119,28 +120,28 @@ func newCluster(r *run) (*cluster, error) {
 		k.lockers = append(k.lockers, l)
 	}
 	for i := range c.Askers {
-		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker", "--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", askerInterval.String(),
+		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker", "--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", clientInterval.String(),
 			"--seed", fmt.Sprint(c.Seed+uint64(i)), "--servers", strings.Join(first, ","))
 		if err != nil {
 			return k, err
 		}
 		a.kind = "client"
-		k.askers = append(k.askers, a)
+		k.clientProcs = append(k.clientProcs, a)
 	}
 	return k, nil
 }
 
-// askerInterval is the mean delay between operations in a client process. It gives each identity a
+// clientInterval is the mean delay between operations in a client process. It gives each identity a
 // few hundred operations while it is in use.
-const askerInterval = 60 * time.Millisecond
+const clientInterval = 60 * time.Millisecond
 
 // nonServers returns the members, lock holders and client processes.
-func (k *cluster) nonServers() []*worker { return slices.Concat(k.members, k.lockers, k.askers) }
+func (k *cluster) nonServers() []*worker { return slices.Concat(k.members, k.lockers, k.clientProcs) }
 
 const identityKind = "room"
 
-// summonedKind is the kind of the identities that members activate on their own initiative.
-const summonedKind = "note"
+// onDemandKind is the kind of the identities that members activate on their own initiative.
+const onDemandKind = "note"
 
 var lockNames = []string{"nightly", "gate", "printer"}
 
@@ -174,17 +175,14 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 			return nil, errors.Join(err, s.disk.Close())
 		}
 	}
-	args := []string{k.config.Binary, "serve", "--name", name, "--data-dir", s.data, "--raft-addr", s.raft, "--grpc-addr", s.grpc, "--http-addr", s.http,
-		"--join", strings.Join(joined, ","), "--timing", "lan", "--member-ttl", memberTTL.String(), "--read-lease", cmp.Or(k.config.Scenario.ReadLease, readLease).String(),
-		"--activation-timeout", "1s"}
+	serve := child.Server{Name: name, DataDir: s.data, Raft: s.raft, GRPC: s.grpc, HTTP: s.http, Join: joined, Expect: expect}
+	args := append([]string{k.config.Binary}, serve.Args("--timing", "lan", "--member-ttl", memberTTL.String(),
+		"--read-lease", cmp.Or(k.config.Scenario.ReadLease, readLease).String(), "--activation-timeout", "1s")...)
 	security, err := k.certs.serverArgs(name, k.site(name).Address())
 	if err != nil {
 		return nil, err
 	}
 	args = append(args, security...)
-	if expect > 0 {
-		args = append(args, "--expect", fmt.Sprint(expect))
-	}
 	entries := neverSnapshot
 	if !s.keepsLog {
 		entries = 300
@@ -245,9 +243,9 @@ func (k *cluster) launch(w *worker) error {
 		if !w.exitAllowed() {
 			what = history.ProcessCrash
 		}
-		k.rec.Record(history.Event{Process: &history.Process{Name: w.Name, Kind: w.kind, What: what, Status: w.How()}})
+		k.rec.Record(history.Event{Process: &history.Process{Name: w.Name, Kind: w.kind, What: what, Status: w.ExitStatus()}})
 		if what == history.ProcessCrash {
-			k.config.Note("%s exited unexpectedly (%s): %s", w.Name, w.How(), w.Tail(400))
+			k.config.Note("%s exited unexpectedly (%s): %s", w.Name, w.ExitStatus(), w.Tail(400))
 		}
 	})
 	return nil
@@ -354,7 +352,7 @@ func (k *cluster) recordCrashes() error {
 func (k *cluster) checkHistoriesComplete() error {
 	var errs []error
 	for _, w := range k.nonServers() {
-		if w.PID() == 0 || strings.HasPrefix(w.How(), "signal: ") {
+		if w.PID() == 0 || strings.HasPrefix(w.ExitStatus(), "signal: ") {
 			continue // it never ran or was killed
 		}
 		dir := filepath.Dir(w.Log)

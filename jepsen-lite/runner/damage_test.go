@@ -11,36 +11,28 @@ import (
 
 // A small file is corrupted as often as a large one, in one place each time, and no other file
 // changes.
-func TestDamage_LargeAndSmallFile_BothAreHit(t *testing.T) {
+func TestDamage_IgnoresFileSize(t *testing.T) {
 	dir := t.TempDir()
 	files := map[string][]byte{"log.db": bytes.Repeat([]byte{7}, 1<<20), "snapshots/1": bytes.Repeat([]byte{7}, 100), "empty": nil}
-	if err := os.Mkdir(filepath.Join(dir, "snapshots"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(filepath.Join(dir, "snapshots"), 0o700))
 	cut, flipped := map[string]int{}, map[string]int{}
 	for seed := range uint64(60) {
 		for name, b := range files {
-			if err := os.WriteFile(filepath.Join(dir, name), b, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(filepath.Join(dir, name), b, 0o600))
 		}
 		what, err := corruptFile(dir, rand.New(rand.NewPCG(seed, 1)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for name, b := range files {
 			now, err := os.ReadFile(filepath.Join(dir, name))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			named := strings.HasPrefix(what, name)
 			switch {
 			case bytes.Equal(now, b):
 				if named {
-					t.Errorf("%s: it is as it was", what)
+					t.Errorf("%s: the file is unchanged", what)
 				}
 			case !named:
-				t.Errorf("%s: and %s was changed", what, name)
+				t.Errorf("%s: %s changed too", what, name)
 			case len(now) < len(b):
 				cut[name]++
 			default:
@@ -50,20 +42,20 @@ func TestDamage_LargeAndSmallFile_BothAreHit(t *testing.T) {
 	}
 	for _, name := range []string{"log.db", "snapshots/1"} {
 		if cut[name] < 3 || flipped[name] < 8 {
-			t.Errorf("of 60 damages %s was cut off by %d and had a bit flipped by %d", name, cut[name], flipped[name])
+			t.Errorf("in 60 draws %s had %d truncations and %d bit flips, want at least 3 and 8", name, cut[name], flipped[name])
 		}
 	}
 }
 
-func TestDamage_NoFiles_IsSaid(t *testing.T) {
+func TestDamage_NoFiles(t *testing.T) {
 	if what, err := corruptFile(t.TempDir(), rand.New(rand.NewPCG(1, 1))); err != nil || !strings.HasPrefix(what, "nothing") {
-		t.Errorf("%q, %v", what, err)
+		t.Errorf("corruptFile = %q, %v; want nothing corrupted", what, err)
 	}
 }
 
 // The damage scenario must produce snapshots, or there would be none to corrupt.
-func TestScenarios_Damage_ServersMakeSnapshots(t *testing.T) {
+func TestScenarios_DamageMakesSnapshots(t *testing.T) {
 	if s, ok := Find("damage"); !ok || !s.Compact {
-		t.Errorf("damage: %t, compact is %t", ok, s.Compact)
+		t.Errorf("Find(damage) = %t with Compact %t, want both true", ok, s.Compact)
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Each disk fault maps to a file system fault, and two faults combine.
-func TestFaultsOf_Faults_AreTheFileSystems(t *testing.T) {
+func TestCombineDiskFaults(t *testing.T) {
 	type faults = nemesis.DiskFault
 	for _, x := range []struct {
 		faults []faults
@@ -40,7 +40,7 @@ func TestFaultsOf_Faults_AreTheFileSystems(t *testing.T) {
 }
 
 // A server with a failing disk may exit if it logs the disk error. Otherwise it has crashed.
-func TestWorker_EndedByItself_NamesWhatItsDiskDid(t *testing.T) {
+func TestWorker_ExitNeedsDiskError(t *testing.T) {
 	eio, enospc := diskErrorStrings(nemesis.DiskFault{BadReads: true}), diskErrorStrings(nemesis.DiskFault{Full: true})
 	for _, x := range []struct {
 		log     string
@@ -57,18 +57,16 @@ func TestWorker_EndedByItself_NamesWhatItsDiskDid(t *testing.T) {
 		{"", eio, true, true},
 	} {
 		path := filepath.Join(t.TempDir(), "log")
-		if err := os.WriteFile(path, []byte(x.log), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path, []byte(x.log), 0o600))
 		w := &worker{Process: &procs.Process{Config: procs.Config{Log: path}}, diskErrors: x.blamed, exitExpected: x.excused}
 		if got := w.exitAllowed(); got != x.want {
-			t.Errorf("it says %q, its disk did %q, excused %t: %t", x.log, x.blamed, x.excused, got)
+			t.Errorf("log %q, disk errors %q, exit expected %t: exitAllowed = %t, want %t", x.log, x.blamed, x.excused, got, x.want)
 		}
 	}
 }
 
 // Concurrent disk faults always leave a majority of the disks healthy.
-func TestScenarios_DisksThatFail_AreAMinority(t *testing.T) {
+func TestScenarios_MostDisksStayHealthy(t *testing.T) {
 	for _, s := range Scenarios() {
 		lanes := 1
 		if s.Together {
@@ -77,7 +75,7 @@ func TestScenarios_DisksThatFail_AreAMinority(t *testing.T) {
 		for _, f := range s.Faults {
 			one := f.Target == nemesis.Leader || f.Target == nemesis.Follower || f.Target == nemesis.Server
 			if f.Fails() && (!one || 2*lanes >= s.Servers) {
-				t.Errorf("%s, with %d at a time of %d servers: %v", s.Name, lanes, s.Servers, f)
+				t.Errorf("%s, with %d lanes and %d servers: %v can fail a majority of the disks", s.Name, lanes, s.Servers, f)
 			}
 		}
 	}

@@ -14,32 +14,32 @@ func expected(t *testing.T, name string) Config {
 	c := short(t)
 	s, ok := Find(name)
 	if !ok || len(s.Breaks) == 0 {
-		t.Fatalf("%s, which breaks %v: it is there: %t", name, s.Breaks, ok)
+		t.Fatalf("Find(%s) has Breaks %v, %t; want a scenario that violates a guarantee", name, s.Breaks, ok)
 	}
 	c.Scenario, c.Duration = s, nemesis.Certain(s.Faults)
 	return c
 }
 
-func TestRun_LocksUnfenced_AreFound(t *testing.T) {
+func TestRun_DetectsUnfencedLocks(t *testing.T) {
 	longtest.Skip(t)
-	passes(t, expected(t, "locks-unfenced"))
+	checkPasses(t, expected(t, "locks-unfenced"))
 }
 
-func TestRun_LostUpdates_AreFound(t *testing.T) {
+func TestRun_DetectsLostUpdates(t *testing.T) {
 	longtest.Skip(t)
 	c := expected(t, "updates-unclaimed")
 	c.Duration = DurationMin
-	passes(t, c)
+	checkPasses(t, c)
 }
 
-func TestVerdict_NothingFoundThatHadToBe_SaysSo(t *testing.T) {
+func TestVerdict_MissingExpectedViolation(t *testing.T) {
 	for _, x := range []struct {
 		valid        check.Valid
 		passed, says bool
 	}{{check.True, true, false}, {check.True, false, true}, {check.False, false, true}, {check.False, true, true}} {
 		r := &check.Results{ExpectedToFail: true, Passed: x.passed, Checkers: []check.Result{{Checker: "order", Valid: x.valid}}}
 		if line := Verdict(r); (line != "") != x.says {
-			t.Errorf("%+v: %q", x, line)
+			t.Errorf("%+v: Verdict = %q, want a message: %t", x, line, x.says)
 		}
 	}
 }

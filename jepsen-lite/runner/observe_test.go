@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-func TestSeen_Next_WhatIsNewIsRecorded(t *testing.T) {
+func TestLastStatus_RecordsChanges(t *testing.T) {
 	const second = int64(time.Second)
 	status := func(index uint64, left time.Duration) *apiv1.ServerStatusResponse {
 		r := &apiv1.ServerStatusResponse{Name: "s1", Role: apiv1.Role_FOLLOWER, Term: 3, Leader: "s2", Index: index}
@@ -39,7 +39,7 @@ func TestSeen_Next_WhatIsNewIsRecorded(t *testing.T) {
 	} {
 		s, isNew := last.next(x.now, x.status)
 		if isNew != x.isNew || s.LeaseUntil != x.leaseUntil || s.Name != "s1" || s.Role != "follower" || s.Term != 3 || s.Leader != "s2" {
-			t.Errorf("%d: %+v, %t", i, s, isNew)
+			t.Errorf("step %d: next = %+v, %t; want LeaseUntil %d, %t", i, s, isNew, x.leaseUntil, x.isNew)
 		}
 	}
 }

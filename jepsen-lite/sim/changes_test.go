@@ -11,7 +11,7 @@ import (
 
 // Two servers are replaced concurrently under load. Their replacements have the whole state and
 // serve requests.
-func TestRun_ServersAreReplaced_OthersTakeTheirPlace(t *testing.T) {
+func TestRun_ReplacesServers(t *testing.T) {
 	longtest.Skip(t)
 	p := PlanOf(1) // for its clock rates
 	p.Servers, p.Length, p.SnapshotEntries, p.Patient = 3, 25*time.Second, 100, "s3"
@@ -29,7 +29,7 @@ func TestRun_ServersAreReplaced_OthersTakeTheirPlace(t *testing.T) {
 	}
 	final := out.History.FinalServers()
 	if !slices.Equal(final, []string{"s3", "s4", "s5"}) {
-		t.Errorf("the servers in the end are %v", final)
+		t.Errorf("final servers = %v, want [s3 s4 s5]", final)
 	}
 	for _, s := range final {
 		if !slices.ContainsFunc(out.History.Digests, func(d history.Timed[history.Digest]) bool { return d.V.Server == s && d.V.Final }) {

@@ -131,7 +131,7 @@ func ping(t *testing.T, h *Host, address string, timeout time.Duration) (time.Du
 
 var kinds = []Kind{TAP, Veth}
 
-func TestNetwork_Hosts_ReachEachOther(t *testing.T) {
+func TestNetwork_ConnectsHosts(t *testing.T) {
 	for _, kind := range kinds {
 		n := network(t, kind, "a", "b", "c")
 		address := echo(t, n.Host("b"))
@@ -156,7 +156,7 @@ func cut(t *testing.T, n *Network, cut bool) {
 	}
 }
 
-func TestNetwork_Cut_IsSilentAndHeals(t *testing.T) {
+func TestNetwork_CutAndHeal(t *testing.T) {
 	for _, kind := range kinds {
 		n := network(t, kind, "a", "b")
 		address := echo(t, n.Host("b"))
@@ -204,53 +204,53 @@ func arrives(t *testing.T, from, to *net.UDPConn, timeout time.Duration) bool {
 	return err == nil
 }
 
-func TestNetwork_CutOneWay_TheOtherCarries(t *testing.T) {
+func TestNetwork_CutOneWay(t *testing.T) {
 	for _, kind := range kinds {
 		n := network(t, kind, "a", "b", "c")
 		a, b, c := datagrams(t, n, "a"), datagrams(t, n, "b"), datagrams(t, n, "c")
-		for _, so := range []bool{false, true, false, true} {
-			cut(t, n, so)
-			if so && arrives(t, a, b, 100*time.Millisecond) {
-				t.Errorf("%s: a datagram got over a cut", kind)
+		for _, isCut := range []bool{false, true, false, true} {
+			cut(t, n, isCut)
+			if isCut && arrives(t, a, b, 100*time.Millisecond) {
+				t.Errorf("%s: a datagram crossed a cut link", kind)
 			}
-			if !so && !arrives(t, a, b, 5*time.Second) {
+			if !isCut && !arrives(t, a, b, 5*time.Second) {
 				t.Errorf("%s: a healthy link delivers nothing", kind)
 			}
 			if !arrives(t, b, a, 5*time.Second) || !arrives(t, a, c, 5*time.Second) || !arrives(t, c, b, 5*time.Second) {
-				t.Errorf("%s: with that cut %t, another way carries nothing", kind, so)
+				t.Errorf("%s, cut %t: an unaffected link dropped a datagram", kind, isCut)
 			}
 		}
 	}
 }
 
 // All links of the largest possible network can be cut and healed.
-func TestNetwork_EverythingCut_Heals(t *testing.T) {
+func TestNetwork_CutAllLinks(t *testing.T) {
 	names := make([]string, HostsMax)
 	for i := range names {
 		names[i] = fmt.Sprint("h", i)
 	}
 	n := network(t, Veth, names...)
 	first, last := datagrams(t, n, names[0]), datagrams(t, n, names[HostsMax-1])
-	for _, so := range []bool{true, false} {
+	for _, isCut := range []bool{true, false} {
 		begin := time.Now()
-		if err := n.Change(func(_, _ string, l *Link) { l.Cut = so }); err != nil {
+		if err := n.Change(func(_, _ string, l *Link) { l.Cut = isCut }); err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("%d ways took %v", HostsMax*(HostsMax-1), time.Since(begin))
 		timeout := 5 * time.Second
-		if so {
+		if isCut {
 			timeout = 200 * time.Millisecond // no datagram is expected
 		}
-		if arrives(t, first, last, timeout) == so || arrives(t, last, first, timeout) == so {
-			t.Errorf("with everything cut %t, that is not what a datagram sees", so)
+		if arrives(t, first, last, timeout) == isCut || arrives(t, last, first, timeout) == isCut {
+			t.Errorf("all links cut %t: delivery does not match", isCut)
 		}
 	}
 }
 
-func TestNetwork_Veth_RefusesAllButCuts(t *testing.T) {
+func TestNetwork_VethSupportsOnlyCuts(t *testing.T) {
 	n := network(t, Veth, "a", "b")
 	if n.Shapes() {
-		t.Error("it says that it can slow links")
+		t.Error("Shapes of veth = true, want false")
 	}
 	for _, l := range []Link{{Delay: time.Millisecond}, {Loss: 1}, {Cut: true, Duplicate: 1}, {BytesPerSecond: RateMin}} {
 		err := n.Change(func(_, _ string, x *Link) { *x = l })
@@ -260,14 +260,14 @@ func TestNetwork_Veth_RefusesAllButCuts(t *testing.T) {
 		}
 	}
 	if _, err := ping(t, n.Host("a"), echo(t, n.Host("b")), 5*time.Second); err != nil {
-		t.Errorf("a change that was refused: %v", err)
+		t.Errorf("ping after a rejected change: %v", err)
 	}
 	if !network(t, TAP, "a", "b").Shapes() {
-		t.Error("TAP devices cannot slow links")
+		t.Error("Shapes of TAP = false, want true")
 	}
 }
 
-func TestOpen_NoTAPDevice_VethPairsTakeItsPlace(t *testing.T) {
+func TestOpen_FallsBackToVeth(t *testing.T) {
 	c := exec.Command(os.Args[0])
 	c.Env = append(os.Environ(), "SWITCHNET_TEST_OWNER=without")
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS}
@@ -276,26 +276,26 @@ func TestOpen_NoTAPDevice_VethPairsTakeItsPlace(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if refusal, rest, _ := strings.Cut(string(out), "\n"); !strings.Contains(refusal, "needs a TAP device") || rest != "shapes false\n" {
-		t.Errorf("it says %q", out)
+		t.Errorf("output = %q, want a rejection of TAP and a network without shaping", out)
 	}
 }
 
-func TestNetwork_Delay_IsMeasured(t *testing.T) {
+func TestNetwork_Delay(t *testing.T) {
 	n := network(t, TAP, "a", "b")
 	address := echo(t, n.Host("b"))
 	if err := n.Change(func(_, _ string, l *Link) { l.Delay = 20 * time.Millisecond }); err != nil {
 		t.Fatal(err)
 	}
 	if took, err := ping(t, n.Host("a"), address, 5*time.Second); err != nil || took < 40*time.Millisecond {
-		t.Errorf("there and back took %v (%v), want at least 40ms", took, err)
+		t.Errorf("the round trip took %v (%v), want at least 40ms", took, err)
 	}
 	err := n.Change(func(_, _ string, l *Link) { l.Delay = -1 })
 	if err == nil || !strings.Contains(err.Error(), "Delay") {
-		t.Errorf("a link that is not valid: %v", err)
+		t.Errorf("invalid link: got %v, want an error that names Delay", err)
 	}
 }
 
-func TestNetwork_OwnerKilled_NothingIsLeft(t *testing.T) {
+func TestNetwork_CleansUpIfOwnerKilled(t *testing.T) {
 	owner := exec.Command(os.Args[0])
 	owner.Env = append(os.Environ(), "SWITCHNET_TEST_OWNER=own")
 	owner.Stderr = os.Stderr
@@ -319,7 +319,7 @@ func TestNetwork_OwnerKilled_NothingIsLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	if own, err := os.Readlink("/proc/self/ns/net"); err != nil || own == namespace {
-		t.Fatalf("the process is in the namespace of the machine (%v)", err)
+		t.Fatalf("the process is in the machine's namespace (%v), want its own", err)
 	}
 	if err := owner.Process.Kill(); err != nil {
 		t.Fatal(err)

@@ -54,7 +54,7 @@ func withFabric(t *testing.T, do func(f *fabric, p []*memoryPort)) {
 	})
 }
 
-func TestFabric_Frames_GoToWhomTheyAreFor(t *testing.T) {
+func TestFabric_RoutesByAddress(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		p[0].sent <- ethernet(macAddress(1), "a")
 		p[0].sent <- ethernet(macAddress(2), "b")
@@ -67,12 +67,12 @@ func TestFabric_Frames_GoToWhomTheyAreFor(t *testing.T) {
 			t.Fatalf("the ports got %d, %d and %d frames, want 0, 1 and 1", len(p[0].got), len(p[1].got), len(p[2].got))
 		}
 		if got := <-p[2].got; string(got[14:]) != "b" {
-			t.Errorf("got %q", got)
+			t.Errorf("got %q, want the payload b", got)
 		}
 	})
 }
 
-func TestFabric_Change_IsOfOneDirection(t *testing.T) {
+func TestFabric_ChangeIsOneWay(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		f.change(func(from, to int, l *Link) { l.Cut = from == 0 && to == 1 })
 		p[0].sent <- ethernet(macAddress(1), "cut")
@@ -86,15 +86,15 @@ func TestFabric_Change_IsOfOneDirection(t *testing.T) {
 		p[0].sent <- ethernet(macAddress(1), "healed")
 		synctest.Wait()
 		if len(p[1].got) != 1 {
-			t.Error("nothing came after the cut was healed")
+			t.Error("no frame arrived after healing, want one")
 		}
 		if c := f.counts(); c.Carried != 3 || c.Dropped != 1 {
-			t.Errorf("counts are %+v", c)
+			t.Errorf("counts = %+v, want 3 carried and 1 dropped", c)
 		}
 	})
 }
 
-func TestFabric_Delay_IsKept(t *testing.T) {
+func TestFabric_Delay(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		f.change(func(from, _ int, l *Link) { l.Delay = time.Duration(from+1) * 100 * time.Millisecond })
 		p[1].sent <- ethernet(macAddress(2), "second")
@@ -103,13 +103,13 @@ func TestFabric_Delay_IsKept(t *testing.T) {
 		for i, want := range []string{"first", "second"} {
 			got := <-p[2].got
 			if took := time.Since(begin); string(got[14:]) != want || took != time.Duration(i+1)*100*time.Millisecond {
-				t.Errorf("got %q after %v", got[14:], took)
+				t.Errorf("got %q after %v, want %q after %d00ms", got[14:], took, want, i+1)
 			}
 		}
 	})
 }
 
-func TestFabric_Full_FramesAreLost(t *testing.T) {
+func TestFabric_DropsWhenFull(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		f.change(func(_, _ int, l *Link) { l.Delay = time.Second })
 		for range maxInFlight + 10 {

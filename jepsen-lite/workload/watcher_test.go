@@ -10,8 +10,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-func TestWatcher_SnapshotBeginsAgain_FormerRecordsAreVoid(t *testing.T) {
-	j := &kept{}
+func TestWatcher_DiscardsPartialSnapshot(t *testing.T) {
+	j := &memoryJournal{}
 	s := watchStream{Watcher: &Watcher{Journal: j, Random: rand.New(rand.NewPCG(1, 1))}}
 	for _, epoch := range []uint64{1, 2} {
 		p := &apiv1.Placement{Kind: "cart", Key: "1", Phase: apiv1.Placement_SETTLED, Member: "m1", Epoch: epoch}
@@ -25,6 +25,6 @@ func TestWatcher_SnapshotBeginsAgain_FormerRecordsAreVoid(t *testing.T) {
 		}
 	}
 	if !slices.Equal(epochs, []uint64{2}) {
-		t.Errorf("the snapshot has the epochs %v", epochs)
+		t.Errorf("epochs in the snapshot = %v, want [2]", epochs)
 	}
 }

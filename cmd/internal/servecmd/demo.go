@@ -23,6 +23,8 @@ import (
 	"github.com/berth/berth/cmd/internal/idlist"
 	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/child"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -157,7 +159,7 @@ func (d *demoCmd) command(ctx context.Context, args ...string) *exec.Cmd {
 	d.Logf("   $ berth %s", strings.ReplaceAll(localcluster.Command(args), d.dir, "$DIR"))
 	state := d.cluster.State()
 	cmd := exec.CommandContext(ctx, d.berth, args...)
-	cmd.Env = append(localcluster.Environment(), "BERTH_SERVER="+strings.Join(state.Addresses(), ","))
+	cmd.Env = append(child.Environment(), "BERTH_SERVER="+strings.Join(state.Addresses(), ","))
 	cmd.Stderr = d.Err
 	return cmd
 }
@@ -249,9 +251,7 @@ func (d *demoCmd) compareDigests(ctx context.Context) error {
 			d.result.Index, d.result.Digest = resp.Servers[0].Index, resp.Servers[0].Digest
 			return nil
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, 100*time.Millisecond) {
 			return err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // A recorded seed runs first.
-func TestOrder_SeedThatIsKnown_Begins(t *testing.T) {
+func TestSeedOrder_RecordedSeedFirst(t *testing.T) {
 	for _, x := range []struct {
 		budget, known uint64
 		want          []uint64
@@ -25,29 +25,30 @@ func TestOrder_SeedThatIsKnown_Begins(t *testing.T) {
 
 // A sample contains only mutants that must be detected. It includes those that need real processes
 // only if the machine can run them.
-func TestInTurn_OfAll_AreThoseThatMustBeFound(t *testing.T) {
+func TestSample_OnlyDetectableMutants(t *testing.T) {
 	h := search{sample: 1000}
 	for _, h.processes = range []bool{false, true} {
 		some := h.sampleFor(allMutants(), time.Now())
 		if len(some) < 40 {
-			t.Errorf("%d of %d mutants must be found", len(some), len(allMutants()))
+			t.Errorf("the sample has %d of %d mutants, want at least 40", len(some), len(allMutants()))
 		}
 		for _, m := range some {
 			if m.Test == "" && (m.Gap != "" || m.Scenario != "" && !h.processes) || m.Name == control.Name {
-				t.Errorf("%s is one of them", m.Name)
+				t.Errorf("the sample has %s, want only detectable mutants", m.Name)
 			}
 		}
 		if slices.ContainsFunc(some, func(m mutants.Mutant) bool { return m.Name == "no-directory-sync" }) != h.processes {
-			t.Errorf("with real processes %t: is no-directory-sync found by anything else?", h.processes)
+			t.Errorf("real processes %t: want no-directory-sync in the sample only with them", h.processes)
 		}
 	}
-	if h.sample = 0; len(h.sampleFor(allMutants(), time.Now())) != len(allMutants()) {
-		t.Error("some are missing of all")
+	h.sample = 0
+	if len(h.sampleFor(allMutants(), time.Now())) != len(allMutants()) {
+		t.Error("a sample of 0 omits mutants, want all")
 	}
 }
 
 // Consecutive samples cover all mutants, and so do samples taken at the same time every day.
-func TestInTurn_RunAfterRun_AllAreTried(t *testing.T) {
+func TestSample_CoversAllMutants(t *testing.T) {
 	all := len((&search{sample: 1000, processes: true}).sampleFor(allMutants(), time.Now()))
 	for _, sample := range []int{6, 3} {
 		h, parts := search{sample: sample, processes: true}, (all+sample-1)/sample
@@ -63,38 +64,38 @@ func TestInTurn_RunAfterRun_AllAreTried(t *testing.T) {
 				}
 			}
 			if len(tried) != all {
-				t.Errorf("%d at a time, every %v: %d runs have tried %d of %d", sample, every, parts, len(tried), all)
+				t.Errorf("sample of %d every %v: %d runs tried %d mutants, want %d", sample, every, parts, len(tried), all)
 			}
 		}
 	}
 }
 
 // An unknown name is an error, so that a typo cannot pass by testing nothing.
-func TestNamed_UnknownName_IsRefused(t *testing.T) {
+func TestSelectByName_RejectsUnknown(t *testing.T) {
 	if list, err := selectByName(allMutants(), ""); err != nil || len(list) != len(allMutants()) {
-		t.Errorf("no name: %d, %v", len(list), err)
+		t.Errorf("no name: got %d mutants, %v; want all", len(list), err)
 	}
 	if list, err := selectByName(allMutants(), "early-expiry,none"); err != nil || len(list) != 2 || list[0].Name != "early-expiry" || list[1].Name != control.Name {
-		t.Errorf("two names: %+v, %v", list, err)
+		t.Errorf("two names: got %+v, %v; want those two", list, err)
 	}
 	for _, names := range []string{"early", "early-expiry,,none", "none,x"} {
 		if list, err := selectByName(allMutants(), names); err == nil {
-			t.Errorf("%q: %d, and no error", names, len(list))
+			t.Errorf("%q: got %d mutants, want an error", names, len(list))
 		}
 	}
 }
 
 // Any failure of the unmodified code counts, because it would also occur in every mutant.
-func TestSees_UnbrokenBerthStumbles_IsFound(t *testing.T) {
+func TestDetect_AnyFailureOfControl(t *testing.T) {
 	for _, out := range []string{
 		"panic: cart/0 is overwritten at barrier 7\n", "    sim_test.go:82: seed 3: log: unknown: the log is damaged\n--- FAIL: TestSeeds\n",
 		"fatal error: all goroutines are asleep - deadlock!\n",
 	} {
 		if checker, _ := detect(&control, out); checker == "" {
-			t.Errorf("nothing is found in %q", out)
+			t.Errorf("detect(%q) found nothing, want a failure", out)
 		}
 	}
 	if checker, why := detect(&control, "--- PASS: TestSeeds (1.00s)\nPASS\n"); checker != "" {
-		t.Errorf("%s finds %s", checker, why)
+		t.Errorf("detect of a passing run = %s, %s; want nothing", checker, why)
 	}
 }
