@@ -55,7 +55,7 @@ func block(t *testing.T, c *lookupclient.Client, req *apiv1.BlockRequest) *apiv1
 	return resp
 }
 
-func TestBlock_Identity_IsRefusedAndAskedBack(t *testing.T) {
+func TestBlock_Identity(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -112,7 +112,7 @@ func TestBlock_Identity_IsRefusedAndAskedBack(t *testing.T) {
 	})
 }
 
-func TestListBlocks_PagesAreWhole(t *testing.T) {
+func TestListBlocks_Pagination(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		c := w.client("client")
 		blocks := apiv1.NewBlocksClient(c.Conn())
@@ -149,7 +149,7 @@ func TestListBlocks_PagesAreWhole(t *testing.T) {
 }
 
 // A drain removes all placements from a running member, even across a leader change.
-func TestDrain_TakesEverything_OverAFailover(t *testing.T) {
+func TestDrain_AcrossFailover(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", nil)
 		c := w.client("client")
@@ -243,7 +243,7 @@ func TestExpire_WaitsForTheLease(t *testing.T) {
 	})
 }
 
-func TestMove_GoesWhereItIsTold(t *testing.T) {
+func TestMove_ToTarget(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c := w.client("client")
@@ -287,7 +287,7 @@ func TestMove_GoesWhereItIsTold(t *testing.T) {
 
 // The process rejoins as soon as it learns that its incarnation was expired. If the leader fails
 // during the ExpireMember call, the retry must not expire the new incarnation too.
-func TestExpire_LeaderEnds_OneIncarnationEnds(t *testing.T) {
+func TestExpire_RetrySparesNewIncarnation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -325,7 +325,7 @@ func TestExpire_LeaderEnds_OneIncarnationEnds(t *testing.T) {
 
 // A move is applied once. A retry after a lost response does not place an identity that was removed
 // in the meantime. A move that was interrupted before the target had the identity continues.
-func TestMove_AskedForAgain_IsCarriedOutOnce(t *testing.T) {
+func TestMove_RetryIsAppliedOnce(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c := w.client("client")
@@ -395,7 +395,7 @@ func removedOnItsWay(ctx context.Context, t *testing.T, c, other *lookupclient.C
 }
 
 // Removing an identity during a move ends the move, and the call that waits for it.
-func TestMove_RemovedOnItsWay_IsNotPlacedAnew(t *testing.T) {
+func TestMove_RemovedWhileStopping(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		stop := make(chan struct{})
 		w.member("a", func(m *lookupclient.MemberConfig) {
@@ -414,7 +414,7 @@ func TestMove_RemovedOnItsWay_IsNotPlacedAnew(t *testing.T) {
 }
 
 // The same holds if the identity is removed while the target is activating it.
-func TestMove_RemovedWhileItBegins_IsNotPlacedAnew(t *testing.T) {
+func TestMove_RemovedWhileActivating(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c, other := w.client("client"), w.client("other")
@@ -438,7 +438,7 @@ func TestMove_RemovedWhileItBegins_IsNotPlacedAnew(t *testing.T) {
 
 // If a second caller moves an identity while the first is waiting for its own move, the second move
 // wins. The first caller does not move it back.
-func TestMove_MovedOnMeanwhile_IsNotMovedBack(t *testing.T) {
+func TestMove_LaterMoveWins(t *testing.T) {
 	away := func(t *testing.T, c *lookupclient.Client, to string) {
 		r, err := apiv1.NewPlacementsClient(c.Conn()).Move(t.Context(), &apiv1.MoveRequest{Kind: "cart", Key: "1", To: to, Wait: durationpb.New(0)})
 		if err != nil || r.Done {
@@ -503,7 +503,7 @@ func TestMove_MovedOnMeanwhile_IsNotMovedBack(t *testing.T) {
 
 // The cluster loses its quorum while a removal or move waits for the owner. The operation continues
 // when the quorum is back. A caller that gives up earlier is not told that nothing was changed.
-func TestRemoveAndMove_NoMajorityWhileTheyWait_GoOn(t *testing.T) {
+func TestRemoveAndMove_SurviveQuorumLoss(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -562,7 +562,7 @@ func TestRemoveAndMove_NoMajorityWhileTheyWait_GoOn(t *testing.T) {
 
 // If the owner is unresponsive, the move waits for its lease to expire. A concurrent Place finds
 // the identity on the target.
-func TestMove_OwnerDoesNotAnswer_WaitsForItsLease(t *testing.T) {
+func TestMove_UnresponsiveOwner(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -597,7 +597,7 @@ func TestMove_OwnerDoesNotAnswer_WaitsForItsLease(t *testing.T) {
 
 // For a kind that is settled on placement, the cluster sends no activation orders. The owner
 // activates an identity on first use.
-func TestKind_SettledOnPlace_IsActivatedWhenItIsUsed(t *testing.T) {
+func TestSettleOnPlace_ActivatesOnFirstUse(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var began atomic.Int64
 		kind := func(name string) func(*lookupclient.MemberConfig) {
@@ -662,7 +662,7 @@ func TestKind_SettledOnPlace_IsActivatedWhenItIsUsed(t *testing.T) {
 }
 
 // A rate-limited drain keeps to its rate, and continues after a failover.
-func TestDrain_AtARate(t *testing.T) {
+func TestDrain_RateLimit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -702,7 +702,7 @@ func TestDrain_AtARate(t *testing.T) {
 // A rate-limited Leave keeps to its rate, whichever side stops the activations. That holds even if
 // the member was superseded, so that the cluster sends no orders. At the deadline, Leave lists what
 // it has not stopped. No two activations overlap.
-func TestMember_LeaveAtARate(t *testing.T) {
+func TestLeave_RateLimit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

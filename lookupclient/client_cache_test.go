@@ -44,7 +44,7 @@ func lookup(t *testing.T, c *lookupclient.Client, id placement.Identity) lookupc
 	return p
 }
 
-func TestCache_Lookup_AnswersUntilItEnds(t *testing.T) {
+func TestCache_HitsUntilInvalidated(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c, other := w.caching("client", nil), w.client("other")
@@ -98,7 +98,7 @@ func TestCache_Lookup_AnswersUntilItEnds(t *testing.T) {
 
 // PlaceAll returns when all identities are settled. A placement that has ended by then is not
 // cached.
-func TestCache_EndsDuringPlaceAll_IsNotRemembered(t *testing.T) {
+func TestCache_SkipsPlacementEndedDuringPlaceAll(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		short, slow := cart(1), cart(2)
 		w.member("m", func(c *lookupclient.MemberConfig) {
@@ -134,7 +134,7 @@ func TestCache_EndsDuringPlaceAll_IsNotRemembered(t *testing.T) {
 }
 
 // When a member leaves or expires, its cached placements are invalidated.
-func TestCache_MemberEnds_ItsPlacementsAreGone(t *testing.T) {
+func TestCache_InvalidatesEndedMember(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		c := w.caching("client", nil)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -165,7 +165,7 @@ func TestCache_MemberEnds_ItsPlacementsAreGone(t *testing.T) {
 
 // A client that receives no invalidations bypasses its cache. After it reconnects, it never serves
 // a placement that ended in the meantime.
-func TestCache_CutOff_IsNotAskedAndCatchesUp(t *testing.T) {
+func TestCache_BypassedWhilePartitioned(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c, other := w.caching("client", nil), w.client("other")
@@ -201,7 +201,7 @@ func TestCache_CutOff_IsNotAskedAndCatchesUp(t *testing.T) {
 
 // A client that was partitioned while many placements ended bypasses its cache until it has
 // received all invalidations.
-func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
+func TestCache_BypassedUntilCaughtUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -242,7 +242,7 @@ func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
 
 // If the watch's server is silently partitioned from the client, the watch resumes on another
 // server.
-func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
+func TestCache_WatchFailsOver(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -271,7 +271,7 @@ func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
 
 // If the watch's server and the client are partitioned from the other servers, the server's marks
 // describe an outdated state. The cache must be bypassed.
-func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
+func TestCache_BypassedInMinorityPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -306,7 +306,7 @@ func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
 }
 
 // A client sees its own moves and removals, even if the watch's server is partitioned.
-func TestCache_OwnMoveAndRemove_AreSeen(t *testing.T) {
+func TestCache_ReadsOwnWrites(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		w.member("b", nil)

@@ -17,7 +17,7 @@ import (
 
 // A leaving member releases so much that sending the events takes longer than the watch's idle
 // timeout, and responses queue behind them. The cache still catches up, and is used again.
-func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
+func TestCache_CatchesUpOnSlowLink(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -73,7 +73,7 @@ func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
 }
 
 // A caching client receives one event for an expired member, not one for each of its placements.
-func TestCache_MemberWithMuchEnds_IsToldInAWord(t *testing.T) {
+func TestCache_OneEventPerExpiredMember(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -107,7 +107,7 @@ func TestCache_MemberWithMuchEnds_IsToldInAWord(t *testing.T) {
 
 // A server that has dropped events sends a snapshot instead. The cache ignores it, clears itself,
 // restarts the watch, and is used again.
-func TestCache_EventsAreLost_GoesOnWithoutTheState(t *testing.T) {
+func TestCache_ResetsAfterLostEvents(t *testing.T) {
 	settled := func(_ context.Context, req *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 		p := &apiv1.Placement{Kind: req.Kind, Key: req.Key, Epoch: 1, Phase: apiv1.Placement_SETTLED, Member: "m"}
 		return &apiv1.LookupResponse{Placement: p, Read: &apiv1.Read{Index: 20, Level: apiv1.Level_LEASED}}, nil

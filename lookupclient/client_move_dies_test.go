@@ -14,7 +14,7 @@ import (
 
 // If the target of a move dies before it confirms, the move fails, even if the caller has polled
 // again in the meantime, as Client.Move does every second. The next Place assigns a new owner.
-func TestMove_MemberDiesBeforeItConfirms_IsOver(t *testing.T) {
+func TestMove_TargetDiesBeforeConfirming(t *testing.T) {
 	for _, asked := range []bool{false, true} { // whether the caller polls again before the member expires
 		bubbleWith(t, 3, func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }, func(t *testing.T, w *world) {
 			w.member("a", nil)
@@ -53,7 +53,7 @@ func TestMove_MemberDiesBeforeItConfirms_IsOver(t *testing.T) {
 
 // If no member can activate a moved identity, the caller gets the reason, even if that takes more
 // than one poll.
-func TestMove_ActivateFailsLate_SaysWhy(t *testing.T) {
+func TestMove_ReportsLateActivationFailure(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", func(m *lookupclient.MemberConfig) {
 			var n int

@@ -17,7 +17,7 @@ import (
 
 // The owner stops slowly, and so many writes happen meanwhile that the cluster evicts the result of
 // the move request.
-func TestMove_MovedOnMeanwhile_RequestIsForgotten_IsNotMovedBack(t *testing.T) {
+func TestMove_LaterMoveWinsAfterResultEviction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -14,7 +14,7 @@ import (
 
 // After the owner dies, Reach finds the next owner as soon as there is one, with or without a
 // cache.
-func TestClient_Reach_OwnerDies_TheNextOneIsReached(t *testing.T) {
+func TestReach_FindsNextOwner(t *testing.T) {
 	for _, cache := range []int{0, 100} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			w.member("a", nil)
@@ -66,7 +66,7 @@ func TestClient_Reach_OwnerDies_TheNextOneIsReached(t *testing.T) {
 
 // Reach gives up at the attempt limit, at the deadline, and when the client is closed. It returns
 // other errors of f unchanged.
-func TestClient_Reach_GivesUp(t *testing.T) {
+func TestReach_GivesUp(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		gone := func(context.Context, lookupclient.Placement) error {
@@ -100,7 +100,7 @@ func TestClient_Reach_GivesUp(t *testing.T) {
 }
 
 // With the default settings, Reach waits long enough for a vanished owner to be replaced.
-func TestReach_OwnerVanishes_DefaultsAreEnough(t *testing.T) {
+func TestReach_DefaultsOutlastFailover(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		members := map[placement.MemberID]*lookupclient.Member{"a": w.member("a", nil), "b": w.member("b", nil)}
 		c := w.clientWith("client", func(c *lookupclient.Config) { c.Timeout = 0 })

@@ -57,7 +57,7 @@ func TestReach_NoMember_Limits(t *testing.T) {
 }
 
 // Reach neither repeats a failed activation nor waits for a full member.
-func TestReach_MemberCannotTake(t *testing.T) {
+func TestReach_FailedOrFullMember(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		var failures atomic.Int64
 		w.member("m", func(c *lookupclient.MemberConfig) {

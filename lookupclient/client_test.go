@@ -157,7 +157,7 @@ func (w *world) isolate(host string, cut bool) {
 	}
 }
 
-func TestClient_PlaceAndLookup_OnEveryServer(t *testing.T) {
+func TestClient_PlaceAndLookup(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		for i := range 3 {
 			w.member(fmt.Sprint("m", i), nil)
@@ -256,7 +256,7 @@ func TestClient_Errors(t *testing.T) {
 
 // At the placement limit, a new placement is rejected immediately, singly or in a batch. Existing
 // placements are unaffected.
-func TestClient_AsManyPlacementsAsThereMayBe_NewOnesAreRefused(t *testing.T) {
+func TestPlace_PlacementLimit(t *testing.T) {
 	bubbleWith(t, 3, func(c *raftnode.Config) { c.PlacementsMax = 3 }, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c, ctx := w.client("client"), context.Background()
@@ -288,7 +288,7 @@ func TestClient_AsManyPlacementsAsThereMayBe_NewOnesAreRefused(t *testing.T) {
 
 // Protobuf cannot encode a string that is not valid UTF-8. Every call reports that as an invalid
 // argument.
-func TestClient_NotUTF8_IsInvalid(t *testing.T) {
+func TestClient_InvalidUTF8(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		c := w.client("client")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -321,7 +321,7 @@ func TestClient_NotUTF8_IsInvalid(t *testing.T) {
 	})
 }
 
-func TestClient_Close_EndsCallsAtOnce(t *testing.T) {
+func TestClose_CancelsCalls(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("m", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error { <-ctx.Done(); return ctx.Err() }}
@@ -350,7 +350,7 @@ func TestClient_Close_EndsCallsAtOnce(t *testing.T) {
 }
 
 // A member in an idle cluster keeps a lease with the minimum TTL.
-func TestMember_ShortestTTL_IsKept(t *testing.T) {
+func TestMember_KeepsLeaseWithMinimumTTL(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -363,7 +363,7 @@ func TestMember_ShortestTTL_IsKept(t *testing.T) {
 	})
 }
 
-func TestClient_NobodyThere_GivesUp(t *testing.T) {
+func TestClient_GiveUpAfter(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		refuse := func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 		c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"a:1", "b:1"}, Timeout: time.Minute, GiveUpAfter: time.Second, Dial: refuse})
@@ -387,7 +387,7 @@ func TestClient_NobodyThere_GivesUp(t *testing.T) {
 	})
 }
 
-func TestClient_NoMajority_IsToldFromAnElection(t *testing.T) {
+func TestClient_ReportsNoQuorum(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		c := w.client("client")
 		l := w.c.Leader(nil)
@@ -408,7 +408,7 @@ func TestClient_NoMajority_IsToldFromAnElection(t *testing.T) {
 	})
 }
 
-func TestClient_LeaderKilled_CallsGoOn(t *testing.T) {
+func TestClient_LeaderFailover(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		for i := range 3 {
 			w.member(fmt.Sprint("m", i), nil)
@@ -469,7 +469,7 @@ func TestClient_LeaderKilled_CallsGoOn(t *testing.T) {
 
 // A batch in flight during a leadership transfer continues like a single call: that call places
 // every identity.
-func TestClient_PlaceAll_LeadershipIsHandedOver_EverythingIsPlaced(t *testing.T) {
+func TestPlaceAll_DuringLeadershipTransfer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -504,7 +504,7 @@ func TestClient_PlaceAll_LeadershipIsHandedOver_EverythingIsPlaced(t *testing.T)
 	})
 }
 
-func TestClient_Remove_ContextEnds_SaysWhatIsWaitedFor(t *testing.T) {
+func TestRemove_TimeoutNamesOwner(t *testing.T) {
 	for _, patience := range []time.Duration{300 * time.Millisecond, time.Second, 2500 * time.Millisecond} {
 		bubble(t, 1, func(t *testing.T, w *world) {
 			release := make(chan struct{})
@@ -528,7 +528,7 @@ func TestClient_Remove_ContextEnds_SaysWhatIsWaitedFor(t *testing.T) {
 
 // Remove polls again after the owner has released the identity, but before all servers have seen
 // that. A placement made between the two polls is not removed.
-func TestClient_Remove_PlacedAnewBetweenTwoCalls_Stays(t *testing.T) {
+func TestRemove_SparesNewPlacement(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c, other := w.client("client"), w.client("other")
@@ -557,7 +557,7 @@ func TestClient_Remove_PlacedAnewBetweenTwoCalls_Stays(t *testing.T) {
 	})
 }
 
-func TestClient_Remove_AsksTheOwnerAndWaits(t *testing.T) {
+func TestRemove_WaitsForOwner(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		release, causes := make(chan struct{}), make(chan error, 9)
 		w.member("m", func(c *lookupclient.MemberConfig) {
@@ -600,7 +600,7 @@ func TestClient_Remove_AsksTheOwnerAndWaits(t *testing.T) {
 }
 
 // In a batch, only the key that is not valid UTF-8 is rejected, and the error names it.
-func TestClient_NotUTF8AmongOthers_OthersAreAnswered(t *testing.T) {
+func TestClient_InvalidUTF8InBatch(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c := w.client("client")

@@ -118,7 +118,7 @@ func late(t *testing.T, play func(t *testing.T, s *scene)) {
 
 // A retry of a Place is served by another server, and the placement is later removed. When the
 // first attempt finally reaches the leader, it must not place the identity again.
-func TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved(t *testing.T) {
+func TestDelayedAttempt_Place(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -150,7 +150,7 @@ func TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved(t *testing.T) {
 }
 
 // Likewise, a delayed attempt of a Remove that found nothing must not remove a later placement.
-func TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced(t *testing.T) {
+func TestDelayedAttempt_Remove(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -175,7 +175,7 @@ func TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced(t *testing.T) {
 
 // A session cancels its claim to a lock, as Acquire does when its context is done, and then
 // acquires the lock again. A delayed attempt of the cancellation must not release it.
-func TestClient_ReleaseWasAnsweredElsewhere_LockHasOneHolder(t *testing.T) {
+func TestDelayedAttempt_ReleaseLock(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -200,7 +200,7 @@ func TestClient_ReleaseWasAnsweredElsewhere_LockHasOneHolder(t *testing.T) {
 
 // A client is idle while others write a lot, so its known index is old. Its next write goes to an
 // unresponsive server, and must succeed on another.
-func TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade(t *testing.T) {
+func TestPlace_FailsOverAfterIdle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -220,7 +220,7 @@ func TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade(t *testing.T) {
 
 // A follower forwards a call that has no request ID. The forwarded call is delayed, and a new
 // leader serves the retry. The first leader is the leader again when the delayed call arrives.
-func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
+func TestDelayedAttempt_ForwardedPlace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -270,7 +270,7 @@ func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
 }
 
 // A client sends a PlaceAll to a server that has restarted and is lagging.
-func TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced(t *testing.T) {
+func TestPlaceAll_ThroughLaggingServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -308,7 +308,7 @@ func TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced(t *testing.T) {
 
 // One call places two identities. The first takes seconds to activate, and a removal of the second
 // is still completing.
-func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
+func TestPlaceAll_OutlastsResultEviction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -377,7 +377,7 @@ func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
 
 // A member whose first Join failed joins once the cluster is reachable, even after many writes and
 // with a server down.
-func TestMember_FirstJoinIsForgotten_AServerIsDown_Joins(t *testing.T) {
+func TestJoin_RetriesAfterResultEviction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

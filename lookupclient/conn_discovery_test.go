@@ -75,7 +75,7 @@ func (w *world) order(s *raftnodetest.Server, last bool) []*raftnodetest.Server 
 }
 
 // Clients keep working after all three configured servers have been replaced.
-func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
+func TestDiscovery_AllServersReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -166,7 +166,7 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 // Vanished machines cause timeouts. A member dials all servers concurrently, so its lease outlasts
 // those. With a lease of 20s, it abandons the stream after 10s, and an attempt on one server takes
 // up to 3s more.
-func TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation(t *testing.T) {
+func TestDiscovery_MemberSurvivesVanishedServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -189,7 +189,7 @@ func TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation(t *testing.T) {
 }
 
 // If the first server is unresponsive, there is always another one to hedge a lookup to.
-func TestClient_MachinesOfAllServersVanish_GoesOn(t *testing.T) {
+func TestDiscovery_LookupsSurviveVanishedServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -285,7 +285,7 @@ func unreachable(t *testing.T, c *lookupclient.Client) *lookupclient.Error {
 
 // Advertised addresses may be unreachable from a client. They are not dialed while a configured
 // server is available, including after it recovers.
-func TestClient_ServersOutOfReach_AreNotDialled(t *testing.T) {
+func TestDiscovery_DialsOnlyAsFallback(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -317,7 +317,7 @@ func TestClient_ServersOutOfReach_AreNotDialled(t *testing.T) {
 }
 
 // Discovered servers are used only while the configured ones are down.
-func TestClient_GivenServerIsBack_IsUsedAgain(t *testing.T) {
+func TestDiscovery_ReturnsToConfiguredServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -359,7 +359,7 @@ func TestClient_GivenServerIsBack_IsUsedAgain(t *testing.T) {
 }
 
 // With ServersOnly, the client uses only the configured servers, and sends no discovery requests.
-func TestClient_ServersOnly_NobodyElseIsAsked(t *testing.T) {
+func TestDiscovery_ServersOnly(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var d dialling
 		c := w.clientWith("client", func(c *lookupclient.Config) {
@@ -378,7 +378,7 @@ func TestClient_ServersOnly_NobodyElseIsAsked(t *testing.T) {
 
 // A client is idle for a minute while all servers but one are replaced. It keeps working when that
 // one is replaced too.
-func TestClient_IdleDuringReplacements_GoesOn(t *testing.T) {
+func TestDiscovery_AfterIdle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -397,7 +397,7 @@ func TestClient_IdleDuringReplacements_GoesOn(t *testing.T) {
 
 // gRPC closes connections that are idle for 30 minutes. If all discovered servers were replaced in
 // that time, the client gets the current list from a server that remains.
-func TestClient_IdleForHalfAnHourDuringReplacements_GoesOn(t *testing.T) {
+func TestDiscovery_AfterIdleConnectionsClose(t *testing.T) {
 	var answers []answer
 	for i := range 6 {
 		answers = append(answers, found(fmt.Sprint("s", i+1), 0))
@@ -438,7 +438,7 @@ func TestClient_IdleForHalfAnHourDuringReplacements_GoesOn(t *testing.T) {
 
 // A discovered address may lead to another cluster, because it was reused or resolves differently
 // for the client. The client skips it, and no member stops.
-func TestClient_LearnedServerIsOfAnotherCluster_IsPassedOver(t *testing.T) {
+func TestDiscovery_SkipsForeignCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -496,7 +496,7 @@ func TestClient_LearnedServerIsOfAnotherCluster_IsPassedOver(t *testing.T) {
 
 // A member has one configured server, and the discovered addresses lead to another cluster. It must
 // not stop when the configured server is briefly down.
-func TestMember_LearnedServersAreOfAnotherCluster_GivenOneRestarts_GoesOn(t *testing.T) {
+func TestDiscovery_MemberSkipsForeignCluster(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		other := raftnodetest.NewCluster(t, 1, nil)
 		defer other.Close()
@@ -531,7 +531,7 @@ func TestMember_LearnedServersAreOfAnotherCluster_GivenOneRestarts_GoesOn(t *tes
 }
 
 // All configured servers were replaced, and another cluster now uses their addresses.
-func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
+func TestDiscovery_ConfiguredAddressesReused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -588,7 +588,7 @@ func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
 }
 
 // Discovery calls are infrequent, and invisible to the application.
-func TestClient_AsksWhereServersAre_SeldomAndSilently(t *testing.T) {
+func TestDiscovery_InfrequentAndUntraced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -23,7 +23,7 @@ type placed struct {
 
 // Nearly all lookups are hedged and many are pipelined, while link delays vary and the servers are
 // partitioned in turn. Every result must be linearizable.
-func TestClient_Hedge_Turmoil_LookUpsAreLinearizable(t *testing.T) {
+func TestHedge_LinearizableUnderFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

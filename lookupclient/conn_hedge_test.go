@@ -21,7 +21,7 @@ import (
 
 // In a healthy cluster, few lookups are hedged. With latencies of 1-2 ms, only those that hit a
 // pause are. In a uniformly slow cluster, at most one in ten is.
-func TestClient_AllIsWell_FewAreAskedForTwice(t *testing.T) {
+func TestHedge_Rate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -112,7 +112,7 @@ func (c *slowConn) Write(b []byte) (int, error) {
 
 // Both servers get the same request. The first definitive response wins, and the client does not
 // wait for the other.
-func TestClient_Hedge_FirstAnswerCounts(t *testing.T) {
+func TestHedge_FirstResponseWins(t *testing.T) {
 	const never = time.Minute
 	for name, x := range map[string]struct {
 		slow, quick answer
@@ -158,7 +158,7 @@ func TestClient_Hedge_FirstAnswerCounts(t *testing.T) {
 }
 
 // A write is never hedged, however slow it is. Neither is a lookup if hedging is disabled.
-func TestClient_Hedge_LookUpsAlone(t *testing.T) {
+func TestHedge_OnlyLookups(t *testing.T) {
 	slow := []answer{found("s1", 0), found("s2", 0)}
 	hedges := 0
 	for _, after := range []time.Duration{0, -1} {

@@ -10,7 +10,7 @@ import (
 
 // Writes go directly to the leader, also after a leader change, so that followers need not forward
 // them.
-func TestClient_Changes_GoToTheLeader(t *testing.T) {
+func TestClient_SendsWritesToLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		conn := w.client("client").Conn()

@@ -113,7 +113,7 @@ func mustPlace(t *testing.T, c *lookupclient.Client, id placement.Identity) (loo
 	return p, created
 }
 
-func TestPipeline_ManyAtOnce_GoTogether(t *testing.T) {
+func TestPipeline_BatchesConcurrentLookups(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
 		var tasks sync.WaitGroup
 		begin := time.Now()
@@ -135,7 +135,7 @@ func TestPipeline_ManyAtOnce_GoTogether(t *testing.T) {
 }
 
 // Slow calls in flight do not delay a later one.
-func TestPipeline_TwoWait_ThirdIsAsFast(t *testing.T) {
+func TestPipeline_NoHeadOfLineBlocking(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		ready := make(chan struct{})
 		w.member("slow", func(c *lookupclient.MemberConfig) {
@@ -168,7 +168,7 @@ func TestPipeline_TwoWait_ThirdIsAsFast(t *testing.T) {
 }
 
 // A lookup without a deadline takes at most Config.Timeout, however long the hedging delay is.
-func TestPipeline_NobodyAnswers_TimeoutIsKept(t *testing.T) {
+func TestPipeline_HonorsTimeout(t *testing.T) {
 	patient := func(c *lookupclient.Config) { c.HedgeAfter, c.Timeout = 10*time.Second, 5*time.Second }
 	pipelineWorldWith(t, nil, patient, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
@@ -189,7 +189,7 @@ func TestPipeline_NobodyAnswers_TimeoutIsKept(t *testing.T) {
 }
 
 // Lookups stay on the pipeline if the server must contact distant peers before it responds.
-func TestPipeline_AnswersTakeLong_AreWaitedFor(t *testing.T) {
+func TestPipeline_SlowResponses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -219,7 +219,7 @@ func TestPipeline_AnswersTakeLong_AreWaitedFor(t *testing.T) {
 }
 
 // An oversized key fails only its own lookup, and the others are still pipelined.
-func TestPipeline_KeyIsFarTooLong_OthersGoTogether(t *testing.T) {
+func TestPipeline_OversizedKey(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
 		long := placement.Identity{Kind: "cart", Key: strings.Repeat("x", 5<<20)}
 		var tasks sync.WaitGroup
@@ -240,7 +240,7 @@ func TestPipeline_KeyIsFarTooLong_OthersGoTogether(t *testing.T) {
 }
 
 // A lookup that the client does not sample is pipelined, and the server does not sample it either.
-func TestPipeline_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
+func TestPipeline_UnsampledCalls(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	traced := func(c *lookupclient.Config) {
 		c.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
@@ -281,7 +281,7 @@ func TestPipeline_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
 }
 
 // Lookups are pipelined if the application is traced but the client is not.
-func TestPipeline_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
+func TestPipeline_UntracedClient(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
 		ctx, span := sdktrace.NewTracerProvider().Tracer("program").Start(t.Context(), "request")
 		defer span.End()
@@ -301,7 +301,7 @@ func TestPipeline_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
 }
 
 // An identity that is unsettled, not placed or invalid delays or fails only its own lookup.
-func TestPipeline_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
+func TestPipeline_LookupsAreIndependent(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		ready := make(chan struct{})
 		w.member("slow", func(c *lookupclient.MemberConfig) {
@@ -341,7 +341,7 @@ func TestPipeline_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
 }
 
 // A lookup is canceled only by its own context.
-func TestPipeline_ContextEnds_OnlyItsOwn(t *testing.T) {
+func TestPipeline_CancelAffectsOneCall(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
 			w.c.Network.Delay("client", s.Host, 20*time.Millisecond)
@@ -367,7 +367,7 @@ func TestPipeline_ContextEnds_OnlyItsOwn(t *testing.T) {
 	})
 }
 
-func TestPipeline_Closed_AllEnd(t *testing.T) {
+func TestPipeline_CloseCancelsAll(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
 			w.c.Network.Delay("client", s.Host, 20*time.Millisecond)
@@ -389,7 +389,7 @@ func TestPipeline_Closed_AllEnd(t *testing.T) {
 }
 
 // If the chosen server goes silent, every waiting lookup is hedged, not only the budget's burst.
-func TestPipeline_SilentServer_AllLookupsAreHedged(t *testing.T) {
+func TestPipeline_HedgesAllOnUnresponsiveServer(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		p, err := c.Lookup(t.Context(), cart(0))
 		if err != nil {
@@ -417,7 +417,7 @@ func TestPipeline_SilentServer_AllLookupsAreHedged(t *testing.T) {
 }
 
 // During an election, while the chosen server is partitioned, pipelined lookups are hedged.
-func TestPipeline_LeaderVanishes_LookupsGoOn(t *testing.T) {
+func TestPipeline_LeaderPartitioned(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -451,7 +451,7 @@ func TestPipeline_LeaderVanishes_LookupsGoOn(t *testing.T) {
 
 // No hook runs after all calls have returned, even if the callers gave up or a hook closed the
 // client.
-func TestPipeline_CallsHaveReturned_HooksAreSilent(t *testing.T) {
+func TestPipeline_NoHookAfterReturn(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, _ *lookupclient.Client, _ *traffic) {
 		for _, byHook := range []bool{false, true} {
 			var armed, over atomic.Bool

@@ -15,7 +15,7 @@ import (
 
 // A call is attempted Config.Attempts times or, by default, until its deadline. The error reports
 // the number of attempts and the last reason.
-func TestClient_Attempts_AreAtMostSoMany(t *testing.T) {
+func TestAttempts_LimitWrites(t *testing.T) {
 	for _, x := range []struct {
 		attempts int
 		reasons  []apiv1.Reason
@@ -53,7 +53,7 @@ func TestClient_Attempts_AreAtMostSoMany(t *testing.T) {
 }
 
 // Config.Attempts also limits lookups, including cache misses.
-func TestClient_Attempts_OfLookups(t *testing.T) {
+func TestAttempts_LimitLookups(t *testing.T) {
 	for _, cache := range []int{0, 10} {
 		for _, why := range []apiv1.Reason{apiv1.ReasonUnsettled, apiv1.ReasonNoQuorum} {
 			told(t, func(c *lookupclient.Config) { c.Attempts, c.Cache = 2, cache }, []answer{refused(why, 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
@@ -69,7 +69,7 @@ func TestClient_Attempts_OfLookups(t *testing.T) {
 
 // A lookup that times out during an attempt returns the previous attempt's error. If no server
 // responded, or none is still reachable, it reports that instead.
-func TestClient_EndsInAnAttempt_SaysWhatItWasToldBefore(t *testing.T) {
+func TestAttempts_TimeoutReportsPreviousError(t *testing.T) {
 	patient := func(c *lookupclient.Config) { c.Timeout, c.HedgeAfter = time.Second, -1 }
 	for _, x := range []struct {
 		takes time.Duration
@@ -111,7 +111,7 @@ func TestClient_EndsInAnAttempt_SaysWhatItWasToldBefore(t *testing.T) {
 
 // Passing one request to two calls makes two writes, because a call does not modify the caller's
 // request.
-func TestConn_RequestIsUsedAgain_IsAnotherChange(t *testing.T) {
+func TestConn_ReusedRequestIsNewWrite(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c := w.client("client")
@@ -141,7 +141,7 @@ func TestConn_RequestIsUsedAgain_IsAnotherChange(t *testing.T) {
 }
 
 // An unknown outcome stays unknown if the client is closed during the backoff.
-func TestClient_Close_InAPause_UnknownStaysUnknown(t *testing.T) {
+func TestClose_DuringBackoff(t *testing.T) {
 	for why, want := range map[apiv1.Reason]error{apiv1.ReasonOutcomeUnknown: lookupclient.ErrUnknown, apiv1.ReasonOverloaded: lookupclient.ErrClosed} {
 		serve(t, &scripted{reasons: []apiv1.Reason{why}}, nil, func(t *testing.T, c *lookupclient.Client, s *scripted) {
 			begin := time.Now()
@@ -156,7 +156,7 @@ func TestClient_Close_InAPause_UnknownStaysUnknown(t *testing.T) {
 
 // A write that is waiting for a connection when the client is closed was never sent, so its outcome
 // is known.
-func TestClient_Close_NothingWasSent_SaysSo(t *testing.T) {
+func TestClose_BeforeWriteIsSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent := func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: silent})
@@ -171,7 +171,7 @@ func TestClient_Close_NothingWasSent_SaysSo(t *testing.T) {
 }
 
 // Closing the client ends a Join that gets no response, like any other call.
-func TestClient_Close_WhileItJoins_JoinEnds(t *testing.T) {
+func TestClose_CancelsJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent := func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: silent})
@@ -190,7 +190,7 @@ func TestClient_Close_WhileItJoins_JoinEnds(t *testing.T) {
 }
 
 // A closed client or member rejects all calls.
-func TestClient_Closed_RefusesEverything(t *testing.T) {
+func TestClose_RejectsLaterCalls(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		m := w.member("m", nil)
 		c := w.client("client")

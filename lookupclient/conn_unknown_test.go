@@ -61,7 +61,7 @@ func serve(t *testing.T, s *scripted, change func(*lookupclient.Config), f func(
 }
 
 // An unknown outcome stays unknown unless a later attempt is conclusive.
-func TestClient_UnknownOutcome_StaysUnknown(t *testing.T) {
+func TestUnknownOutcome_SurvivesRetries(t *testing.T) {
 	for _, tt := range []struct {
 		reasons []apiv1.Reason
 		want    error
@@ -88,7 +88,7 @@ func TestClient_UnknownOutcome_StaysUnknown(t *testing.T) {
 
 // If a placement is removed before Place returns, Place reports that. Methods that need an owner
 // place the identity again.
-func TestClient_PlacedAndRemovedMeanwhile_IsPlacedAgainWhenItIsNeeded(t *testing.T) {
+func TestPlace_RemovedBeforeReturn(t *testing.T) {
 	ctx := context.Background()
 	for _, tt := range []struct {
 		name  string
@@ -113,7 +113,7 @@ func TestClient_PlacedAndRemovedMeanwhile_IsPlacedAgainWhenItIsNeeded(t *testing
 }
 
 // A write whose context is already done is not sent, and reports that nothing was changed.
-func TestClient_ContextHasEnded_NothingWasChanged(t *testing.T) {
+func TestPlace_CanceledContextSendsNothing(t *testing.T) {
 	told(t, nil, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 		connectAll(t, c, servers)
 		ctx, cancel := context.WithCancel(context.Background())
@@ -139,7 +139,7 @@ func (b *ending) Place(ctx context.Context, _ *apiv1.PlaceRequest) (*apiv1.Place
 
 // If a server stops while it has a call, the outcome is unknown. That holds even if the server
 // announced its shutdown and its port is closed.
-func TestClient_ServerEndsWhileItHasTheCall_OutcomeIsUnknown(t *testing.T) {
+func TestUnknownOutcome_ServerStopsDuringCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := raftnodetest.NewNetwork()
 		l, err := network.Host("s1").Listen("s1:7420")

@@ -45,7 +45,7 @@ func lookupPlaced(c *lookupclient.Client, n int) error {
 
 // A server vanishes silently, which gRPC would take over ten seconds to notice. Lookups are hedged,
 // and writes fail over after an unanswered probe.
-func TestClient_ServerVanishes_CallsGoOn(t *testing.T) {
+func TestFailover_VanishedServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -99,7 +99,7 @@ func TestClient_ServerVanishes_CallsGoOn(t *testing.T) {
 
 // If a server vanishes at any point during a long call, the client notices within about two
 // seconds.
-func TestClient_ServerVanishesUnderAWaitingCall_IsNoticed(t *testing.T) {
+func TestFailover_DuringLongCall(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		holder := w.session("holder", time.Minute)
 		rng := rand.New(rand.NewPCG(7, 7))
@@ -149,7 +149,7 @@ func TestClient_ServerVanishesUnderAWaitingCall_IsNoticed(t *testing.T) {
 
 // If a reachable server is partitioned from its peers, calls go to the other servers as soon as its
 // read lease has expired.
-func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
+func TestFailover_PartitionedServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -211,7 +211,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 
 // A watch does not start on a server that is known to be partitioned from its peers, where it would
 // wait for ten seconds.
-func TestWatch_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
+func TestWatch_SkipsPartitionedServer(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c := w.client("client")
@@ -234,7 +234,7 @@ func TestWatch_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 
 // Lookups go to the nearest server, and occasionally to the others, so that the client notices when
 // another one becomes nearer.
-func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
+func TestLookup_PrefersNearestServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -290,7 +290,7 @@ func (busy) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthp
 
 // A server that does not respond to probes keeps its connection as long as it sends other
 // responses.
-func TestClient_ServerIsBusy_IsNotLeft(t *testing.T) {
+func TestFailover_KeepsBusyServer(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		toldWith(t, busy{}, func(c *lookupclient.Config) { c.Timeout = 20 * time.Second }, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 			connectAll(t, c, servers)
@@ -332,7 +332,7 @@ func (u *unready) Check(context.Context, *healthpb.HealthCheckRequest) (*healthp
 }
 
 // A call fails over from a server that is not ready, unless this is its last attempt.
-func TestClient_ServerIsNotReady_LastAttemptWaitsThere(t *testing.T) {
+func TestFailover_NotOnLastAttempt(t *testing.T) {
 	for attempts, want := range map[int]int{1: 1, 2: 2} {
 		toldWith(t, &unready{}, func(c *lookupclient.Config) { c.Attempts = attempts }, []answer{found("s1", 0), found("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 			connectAll(t, c, servers)
@@ -349,7 +349,7 @@ func TestClient_ServerIsNotReady_LastAttemptWaitsThere(t *testing.T) {
 }
 
 // If all links are temporarily slower than the probe timeout, calls still succeed.
-func TestClient_LinksAreSlow_CallsAreAnswered(t *testing.T) {
+func TestFailover_NotOnSlowLinks(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		var mu sync.Mutex
@@ -384,7 +384,7 @@ func TestClient_LinksAreSlow_CallsAreAnswered(t *testing.T) {
 }
 
 // Close cancels calls in flight immediately, even on partitioned connections, and leaks nothing.
-func TestClient_Close_CutOff_IsAtOnce(t *testing.T) {
+func TestClose_WhilePartitioned(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c := w.client("client")
@@ -458,7 +458,7 @@ func (c *stuck) Close() error {
 
 // gRPC transparently moves a call that it could not send to another server. That server must be
 // probed too.
-func TestClient_CallMovesToAServerThatVanished_IsNoticed(t *testing.T) {
+func TestFailover_AfterTransparentRetry(t *testing.T) {
 	var vanished atomic.Bool
 	change := func(c *lookupclient.Config) {
 		dial := c.Dial

@@ -12,7 +12,7 @@ import (
 
 // Whatever a call was doing when its context ended, its error matches both the context's error and
 // the call's outcome. A definitive response is returned unchanged.
-func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
+func TestError_WrapsContextError(t *testing.T) {
 	lookup := func(ctx context.Context, c *lookupclient.Client) error {
 		_, err := c.Lookup(ctx, cart(1))
 		return err
@@ -78,7 +78,7 @@ func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 }
 
 // The timeout of one of a method's calls is not reported as the expiry of the caller's context.
-func TestClient_TimeOfOneCallIsOver_CallersIsNot(t *testing.T) {
+func TestError_CallTimeoutIsNotCallerDeadline(t *testing.T) {
 	told(t, nil, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 		servers[0].stop()
 		err := c.Remove(context.Background(), cart(1), 0, nil)

@@ -19,7 +19,7 @@ import (
 
 // Hooks report what the client does. A warning is logged immediately, and then once every ten
 // seconds.
-func TestClient_Hooks_AreToldAndWarningsAreFew(t *testing.T) {
+func TestHooks_EventsAndThrottledWarnings(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -88,7 +88,7 @@ func TestClient_Hooks_AreToldAndWarningsAreFew(t *testing.T) {
 
 // Hooks report each identity that is looked up or placed, with its outcome, and each call, with its
 // number of attempts.
-func TestClient_Hooks_CountWhatIsResolved(t *testing.T) {
+func TestHooks_ReportEachIdentityAndCall(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		var mu sync.Mutex
@@ -156,7 +156,7 @@ func reasonOf(err error) apiv1.Reason {
 }
 
 // A member that cannot connect logs a warning immediately, and then periodically.
-func TestMember_NoSession_WarningsAreFew(t *testing.T) {
+func TestMember_ThrottlesConnectionWarnings(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -115,7 +115,7 @@ func granted(token uint64) (*apiv1.AcquireLockResponse, error) {
 
 // A server responds shortly before the deadline, so that the response arrives in time. The client
 // must not spend the remaining time on a burst of further calls.
-func TestSession_Acquire_DeadlineComes_IsNotAskedAgainAndAgain(t *testing.T) {
+func TestAcquire_NoBurstNearDeadline(t *testing.T) {
 	l := &scriptLocks{
 		acquire: func(int64) (*apiv1.AcquireLockResponse, error) {
 			return &apiv1.AcquireLockResponse{Name: "nightly", Session: 7}, nil
@@ -141,7 +141,7 @@ func TestSession_Acquire_DeadlineComes_IsNotAskedAgainAndAgain(t *testing.T) {
 
 // A grant that took longer than the TTL is outdated: the lock may have been broken and freed since.
 // The client requests it again.
-func TestSession_GrantComesLate_IsAskedForAgain(t *testing.T) {
+func TestAcquire_RetriesOutdatedGrant(t *testing.T) {
 	l := &scriptLocks{acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
 		if n == 1 {
 			time.Sleep(lockTTL)
@@ -158,7 +158,7 @@ func TestSession_GrantComesLate_IsAskedForAgain(t *testing.T) {
 }
 
 // A known loss applies even if the grant arrives after it. The lost claim is released.
-func TestSession_LossComesBeforeTheGrant_IsLost(t *testing.T) {
+func TestAcquire_LossBeforeGrant(t *testing.T) {
 	l := &scriptLocks{
 		keep: func(int64) *apiv1.KeepSessionResponse {
 			return &apiv1.KeepSessionResponse{Lost: []*apiv1.LostLock{{Name: "nightly", Token: 5}}}
@@ -177,7 +177,7 @@ func TestSession_LossComesBeforeTheGrant_IsLost(t *testing.T) {
 
 // A keepalive response that arrives after the lease has expired is ignored, even if the expiry has
 // not been noticed yet. By then, a broken lock may have become free again.
-func TestSession_KeepaliveAnsweredAfterTheEnd_DoesNotReviveIt(t *testing.T) {
+func TestSession_IgnoresKeepaliveAfterExpiry(t *testing.T) {
 	var jump atomic.Int64
 	l := &scriptLocks{
 		keep: func(n int64) *apiv1.KeepSessionResponse {
@@ -209,7 +209,7 @@ func TestSession_KeepaliveAnsweredAfterTheEnd_DoesNotReviveIt(t *testing.T) {
 
 // If the outcome of canceling a claim is unknown, the session cannot request that lock again. The
 // release has no token, so a late one would silently free a newer grant.
-func TestSession_GivingUpIsUnknown_SameLockIsNotAskedForAgain(t *testing.T) {
+func TestAcquire_RejectedAfterUnknownCancel(t *testing.T) {
 	l := &scriptLocks{release: 3 * time.Second, acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
 		if n == 1 {
 			time.Sleep(time.Second) // longer than the caller waits
@@ -232,7 +232,7 @@ func TestSession_GivingUpIsUnknown_SameLockIsNotAskedForAgain(t *testing.T) {
 }
 
 // An acquire that gives up before it has sent anything has no claim to cancel, and may be repeated.
-func TestSession_NobodyWasAsked_SameLockIsAskedFor(t *testing.T) {
+func TestAcquire_AllowedAfterUnsentCall(t *testing.T) {
 	l := &scriptLocks{release: 3 * time.Second, acquire: func(int64) (*apiv1.AcquireLockResponse, error) { return granted(5) }}
 	rehearseLocks(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -249,7 +249,7 @@ func TestSession_NobodyWasAsked_SameLockIsAskedFor(t *testing.T) {
 // An unresponsive server may apply an acquire call at any later time, even after another server has
 // responded to it. A session that is done with a lock therefore cancels all its calls. Otherwise it
 // could hold a lock without knowing.
-func TestSession_HasDoneWithALock_NoCallForItIsLeft(t *testing.T) {
+func TestSession_CancelsAllAcquireRequests(t *testing.T) {
 	waits := func() (*apiv1.AcquireLockResponse, error) {
 		time.Sleep(lockTTL / 2)
 		return &apiv1.AcquireLockResponse{Name: "nightly", Token: 5, Session: 7}, nil
@@ -301,7 +301,7 @@ func TestSession_HasDoneWithALock_NoCallForItIsLeft(t *testing.T) {
 }
 
 // OpenSession fails if the response takes longer than the TTL.
-func TestClient_OpenSession_AnswerComesLate_IsLost(t *testing.T) {
+func TestOpenSession_ResponseAfterTTL(t *testing.T) {
 	l := &scriptLocks{opens: lockTTL}
 	rehearseClient(t, l, func(t *testing.T, c *lookupclient.Client) {
 		if s, err := c.OpenSession(t.Context(), lookupclient.SessionConfig{Holder: "m", TTL: lockTTL, Now: memberNow}); !errors.Is(err, lookupclient.ErrLeaseLost) {

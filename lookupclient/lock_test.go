@@ -49,7 +49,7 @@ func acquire(t *testing.T, s *lookupclient.Session, name string, o lookupclient.
 
 // Ten sessions contend for one lock. They hold it one at a time, in FIFO order, with increasing
 // tokens.
-func TestSession_Acquire_OneAtATimeInTheirOrder(t *testing.T) {
+func TestAcquire_ExclusiveAndFIFO(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var mu sync.Mutex
 		var order []int
@@ -95,7 +95,7 @@ func TestSession_Acquire_OneAtATimeInTheirOrder(t *testing.T) {
 }
 
 // A waiter keeps its place in the queue through any outage that its session survives.
-func TestSession_Acquire_NoMajorityForAWhile_KeepsItsPlace(t *testing.T) {
+func TestAcquire_KeepsPositionAfterQuorumLoss(t *testing.T) {
 	outageWhileItWaits(t, func(w *world) {
 		for _, s := range w.c.Servers[:2] {
 			s.Kill()
@@ -109,7 +109,7 @@ func TestSession_Acquire_NoMajorityForAWhile_KeepsItsPlace(t *testing.T) {
 }
 
 // The same holds if only the waiter is partitioned.
-func TestSession_Acquire_CutOffForAWhile_KeepsItsPlace(t *testing.T) {
+func TestAcquire_KeepsPositionAfterPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -205,7 +205,7 @@ func TestSession_Modes(t *testing.T) {
 }
 
 // A canceled waiter leaves the queue, and the next one advances.
-func TestSession_AcquireIsCancelled_PlaceIsGivenUp(t *testing.T) {
+func TestAcquire_CancelLeavesQueue(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b, c := w.session("a", 0), w.session("b", 0), w.session("c", 0)
 		acquire(t, a, "rw", lookupclient.LockOptions{Mode: placement.LockShared})
@@ -238,7 +238,7 @@ func TestSession_AcquireIsCancelled_PlaceIsGivenUp(t *testing.T) {
 
 // An acquire call may be in flight to one server while its cancellation goes through another. The
 // lock ends up free, whichever arrives first.
-func TestSession_AcquireIsCancelledOnItsWay_NobodyHoldsTheLock(t *testing.T) {
+func TestAcquire_CancelInFlight(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b := w.session("a", 0), w.session("b", 0)
 		far := w.c.Leader(nil).Host // a near leader would get all calls, and none would be late
@@ -277,7 +277,7 @@ func TestSession_AcquireIsCancelledOnItsWay_NobodyHoldsTheLock(t *testing.T) {
 }
 
 // A failed Close may be retried, and succeeds only when the locks are free.
-func TestSession_CloseFails_NextOneTellsTheCluster(t *testing.T) {
+func TestSession_RetryFailedClose(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b := w.session("a", time.Minute), w.session("b", time.Minute)
 		acquire(t, a, "nightly", lookupclient.LockOptions{})
@@ -303,7 +303,7 @@ func TestSession_CloseFails_NextOneTellsTheCluster(t *testing.T) {
 
 // A Release whose response was lost may be retried. The retry does not report the lock as lost,
 // whichever call was applied.
-func TestLock_Release_AnswerIsLost_MayBeCalledAgain(t *testing.T) {
+func TestRelease_RetryAfterUnknownOutcome(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.session("a", 0)
 		for name, cut := range map[string][2]string{"the answer": {"s1", "a"}, "the call": {"a", "s1"}} {
@@ -327,7 +327,7 @@ func TestLock_Release_AnswerIsLost_MayBeCalledAgain(t *testing.T) {
 
 // A released lock becomes free while the session continues, even if the first release never reached
 // the cluster.
-func TestSession_GivesUpUnheard_OthersGetTheLock(t *testing.T) {
+func TestRelease_CompletesAfterPartition(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b := w.session("a", 0), w.session("b", 0)
 		soon, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -383,7 +383,7 @@ func TestSession_GivesUpUnheard_OthersGetTheLock(t *testing.T) {
 
 // A partitioned holder stops by its own clock before the lock is granted to another session, even
 // if the clocks run at different rates.
-func TestSession_CutOff_EndsBeforeAnotherHoldsTheLock(t *testing.T) {
+func TestSession_ExpiresBeforeNextGrant(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -425,7 +425,7 @@ func TestSession_CutOff_EndsBeforeAnotherHoldsTheLock(t *testing.T) {
 }
 
 // The lock-delay applies after a holder dies, but not after it closes its session.
-func TestSession_Dies_LockDelayPasses(t *testing.T) {
+func TestLockDelay_AfterExpiry(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		const ttl, delay = 4 * time.Second, 10 * time.Second
 		a, b := w.session("a", ttl), w.session("b", ttl)
@@ -449,7 +449,7 @@ func TestSession_Dies_LockDelayPasses(t *testing.T) {
 
 // A holder that never learns that its lock was broken stops when its lease expires. The lock-delay
 // then applies, as after a session expiry.
-func TestSession_LockIsBroken_LockDelayPasses(t *testing.T) {
+func TestLockDelay_AfterBreak(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		const ttl, delay = 8 * time.Second, 10 * time.Second
 		a, b := w.session("a", ttl), w.session("b", ttl)
@@ -469,7 +469,7 @@ func TestSession_LockIsBroken_LockDelayPasses(t *testing.T) {
 
 // The holder of a broken lock finds out with its next keepalive, within a quarter of its TTL. The
 // lock becomes free when the holder releases it, or else when its lease has certainly expired.
-func TestSession_LockIsBroken_HolderIsToldFirst(t *testing.T) {
+func TestBreakLock_HolderStopsFirst(t *testing.T) {
 	for _, cut := range []bool{false, true} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			const ttl = 8 * time.Second
@@ -516,7 +516,7 @@ func TestSession_LockIsBroken_HolderIsToldFirst(t *testing.T) {
 // Twenty forced elections in a minute, half of them caused by a partitioned leader, cost no live
 // session or member its 30s lease. Dead ones expire when the longest lease, plus the clock-drift
 // margin, has passed since the last change of tenure.
-func TestSession_TwentyElections_LivingOnesLast(t *testing.T) {
+func TestSession_SurvivesRepeatedElections(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -591,7 +591,7 @@ func TestSession_TwentyElections_LivingOnesLast(t *testing.T) {
 // If a session's clock jumps an hour in either direction, the session and its locks end
 // immediately, before any timer fires. Another session gets the locks when the lease has expired.
 // Other sessions are unaffected.
-func TestSession_ClockJumpsAnHour_EndsAtOnce(t *testing.T) {
+func TestSession_ExpiresOnClockJump(t *testing.T) {
 	for _, jump := range []time.Duration{time.Hour, -time.Hour} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			var skip atomic.Int64
@@ -617,7 +617,7 @@ func TestSession_ClockJumpsAnHour_EndsAtOnce(t *testing.T) {
 }
 
 // Sessions from before a restore are not valid in the restored cluster.
-func TestSession_OfAnotherCluster_IsRefused(t *testing.T) {
+func TestSession_InvalidAfterRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -639,7 +639,7 @@ func TestSession_OfAnotherCluster_IsRefused(t *testing.T) {
 }
 
 // Releasing a lock a second time reports that it was already released, not that it was lost.
-func TestLock_Release_GivenUpBefore_SaysSo(t *testing.T) {
+func TestRelease_AlreadyReleased(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.session("a", 0)
 		released, closed := acquire(t, a, "nightly", lookupclient.LockOptions{}), acquire(t, a, "weekly", lookupclient.LockOptions{})
@@ -656,7 +656,7 @@ func TestLock_Release_GivenUpBefore_SaysSo(t *testing.T) {
 
 // The cancellation of a claim can be in flight twice if its connection broke. The late copy must
 // not free a newer grant to the same session.
-func TestSession_GivenUpAndAskedForAgain_LateReleaseFreesNothing(t *testing.T) {
+func TestAcquire_LateCancelSparesNewGrant(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

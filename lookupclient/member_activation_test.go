@@ -14,7 +14,7 @@ import (
 
 // Member.Activation returns the activation, with the value that Kind.Activate set, only while it
 // may act and only for its epoch.
-func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
+func TestActivation_OnlyWhileOwner(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ready := make(chan struct{})
 		m := w.member("m", func(c *lookupclient.MemberConfig) {
@@ -66,7 +66,7 @@ func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
 
 // Every request reaches an activation through Reach and Member.Activation, while members join and
 // leave gracefully.
-func TestMember_Activation_BehindReach_EveryRequestIsAnswered(t *testing.T) {
+func TestActivation_ReachedWhileMembersChange(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var mu sync.Mutex
 		members := map[placement.MemberID]*lookupclient.Member{}

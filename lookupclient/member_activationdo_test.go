@@ -11,7 +11,7 @@ import (
 )
 
 // The timer holds the turn almost all the time, so the member's checks find it running.
-func TestActivationDo_BusyTimerIsNoUse(t *testing.T) {
+func TestActivationDo_BusyTimerCountsAsIdle(t *testing.T) {
 	hostCarts(t, lookupclient.Kind{IdleTimeout: time.Second, Run: func(a *lookupclient.Activation) {
 		work := func(ctx context.Context, _ *lookupclient.Activation) error {
 			time.Sleep(700*time.Millisecond - time.Microsecond)

@@ -41,7 +41,7 @@ func unblock(t *testing.T, c *lookupclient.Client, member string) *apiv1.Unblock
 // A blocked member releases its placements long before its lease expires, and its incarnation ends.
 // Its Joins are rejected with the block's author and reason, which it logs periodically. Once
 // unblocked, it joins as a new incarnation and gets placements again.
-func TestBlock_Member_ReleasesAndEnds(t *testing.T) {
+func TestBlock_MemberReleasesPlacements(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -101,7 +101,7 @@ func TestBlock_Member_ReleasesAndEnds(t *testing.T) {
 // A blocked member that does not release its placements stops when its lease expires by its own
 // clock, and no other member acts before then. That holds even if the block ends earlier or the
 // leader changes.
-func TestBlock_MemberThatDoesNotLetGo_EndsWithItsLease(t *testing.T) {
+func TestBlock_StuckMemberExpires(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -168,7 +168,7 @@ func TestBlock_MemberThatDoesNotLetGo_EndsWithItsLease(t *testing.T) {
 }
 
 // A block expires even in an idle cluster, and the waiting member then joins.
-func TestBlock_EndsByItsTime_InAClusterThatIsIdle(t *testing.T) {
+func TestBlock_ExpiresInIdleCluster(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.member("a", nil)
 		c := w.client("client")
@@ -183,7 +183,7 @@ func TestBlock_EndsByItsTime_InAClusterThatIsIdle(t *testing.T) {
 
 // A block applies to the name, so a superseded incarnation is not renewed either, and is not
 // revived when the block ends. Both processes rejoin, one after the other.
-func TestBlock_FormerLife_EndsToo(t *testing.T) {
+func TestBlock_EndsSupersededIncarnation(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		first := w.member("a", nil)
 		c := w.client("client")

@@ -25,7 +25,7 @@ func settledByPlacing(t *testing.T, c *lookupclient.Client) {
 
 // A removal races with the owner's first use of an identity. In either order, no member acts on a
 // released placement.
-func TestActivate_MeetsARemoval_NobodyActsOnWhatWasReleased(t *testing.T) {
+func TestActivate_RacesWithRemove(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		members := map[placement.MemberID]*lookupclient.Member{"a": w.member("a", nil), "b": w.member("b", nil)}
 		c := w.client("client")
@@ -69,7 +69,7 @@ func TestActivate_MeetsARemoval_NobodyActsOnWhatWasReleased(t *testing.T) {
 
 // If a member leaves during Activate, the caller gets ErrLeaving, not the error of the interrupted
 // callback.
-func TestActivate_MemberLeaves_SaysSo(t *testing.T) {
+func TestActivate_DuringLeave(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
@@ -91,7 +91,7 @@ func TestActivate_MemberLeaves_SaysSo(t *testing.T) {
 
 // An identity whose activation failed is requested again before the cluster has the failure report.
 // It is placed again.
-func TestActivate_FailedJustBefore_IsPlacedAnew(t *testing.T) {
+func TestActivate_AfterFailure(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -127,7 +127,7 @@ func TestActivate_FailedJustBefore_IsPlacedAnew(t *testing.T) {
 
 // If Activate is called while the activation is stopping, the identity is placed again after it has
 // stopped.
-func TestActivate_WhileItStops_IsPlacedAnew(t *testing.T) {
+func TestActivate_DuringStop(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
 			run := w.run("a")
@@ -158,7 +158,7 @@ func TestActivate_WhileItStops_IsPlacedAnew(t *testing.T) {
 }
 
 // Activate is called after the activation has ended on its own, while its release is in flight.
-func TestActivate_WhileItIsReleased_IsPlacedAnew(t *testing.T) {
+func TestActivate_DuringRelease(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		idle := make(chan struct{})
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
@@ -193,7 +193,7 @@ func TestActivate_WhileItIsReleased_IsPlacedAnew(t *testing.T) {
 
 // A member is partitioned while it prepares an activation, and another member is chosen. Check
 // never succeeds on both concurrently. A released activation has no lease left.
-func TestActivation_Check_NotBeforeTheClusterHasAgreed(t *testing.T) {
+func TestActivation_CheckFailsUntilConfirmed(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		begun, acts := make(chan *lookupclient.Activation, 2), make(chan *lookupclient.Activation, 2)
 		names := make(chan string, 2)

@@ -326,7 +326,7 @@ func (s *site) report(rounds int, all []acting) (found []overlap, handed int) {
 
 // Member processes are stopped and killed while they own identities. By a clock shared by all
 // processes, a previous owner never acts after the next one has started.
-func TestOverlap_StoppedAndKilledMembers_OneActsAtATime(t *testing.T) {
+func TestOverlap_StoppedAndKilledMembers(t *testing.T) {
 	longtest.Skip(t)
 	s := newSite(t, false)
 	found, handed := s.report(*overlapRounds, s.rounds(*overlapRounds))
@@ -340,7 +340,7 @@ func TestOverlap_StoppedAndKilledMembers_OneActsAtATime(t *testing.T) {
 
 // The same check does find overlaps if a member's clock does not advance while the process is
 // stopped.
-func TestOverlap_ClocksThatDoNotCountAStop_AreFound(t *testing.T) {
+func TestOverlap_DetectedWithPausingClock(t *testing.T) {
 	longtest.Skip(t)
 	const rounds = 9
 	s := newSite(t, true)
@@ -350,7 +350,7 @@ func TestOverlap_ClocksThatDoNotCountAStop_AreFound(t *testing.T) {
 }
 
 // Examples of what counts as an overlap.
-func TestOverlaps_AreFound(t *testing.T) {
+func TestOverlaps_Examples(t *testing.T) {
 	for name, tt := range map[string]struct {
 		all  []acting
 		want int

@@ -16,7 +16,7 @@ import (
 
 // If a member gets more orders than it can activate in time, those that it never attempted do not
 // count as crashes.
-func TestMember_MoreThanItCanActivateInTime_IsNoCrash(t *testing.T) {
+func TestPool_BacklogIsNotCrash(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {

@@ -172,7 +172,7 @@ func rehearse(t *testing.T, kind lookupclient.Kind, f func(t *testing.T, l *scri
 }
 
 // A member acts only after a confirmation for the exact epoch that it was given.
-func TestMember_ConfirmationRefused_DoesNotAct(t *testing.T) {
+func TestMember_ActsOnlyAfterConfirmation(t *testing.T) {
 	ready, acts := make(chan *lookupclient.Activation, 10), make(chan placement.Epoch, 10)
 	kind := lookupclient.Kind{
 		Activate: func(_ context.Context, a *lookupclient.Activation) error {
@@ -225,7 +225,7 @@ func TestMember_ConfirmationRefused_DoesNotAct(t *testing.T) {
 // A confirmation is resent if its response is late. The second response arrives after the
 // activation has ended, and must not be mistaken for the response to the release, which is resent
 // until it is acknowledged.
-func TestMember_SecondConsentComesLate_ReleaseIsStillDue(t *testing.T) {
+func TestMember_ResendsReleaseAfterLateConfirm(t *testing.T) {
 	rehearse(t, lookupclient.Kind{Run: func(*lookupclient.Activation) {}}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
 		s.hear()
@@ -253,7 +253,7 @@ func TestMember_SecondConsentComesLate_ReleaseIsStillDue(t *testing.T) {
 
 // A Kind callback may exit its goroutine, as t.FailNow does. That is reported as a failure for
 // Activate, and as a release for Run.
-func TestMember_FunctionEndsItsGoroutine_IsReported(t *testing.T) {
+func TestMember_ReportsGoexit(t *testing.T) {
 	kind := lookupclient.Kind{
 		Activate: func(_ context.Context, a *lookupclient.Activation) error {
 			if a.Epoch == 7 {
@@ -301,7 +301,7 @@ func TestMember_FunctionEndsItsGoroutine_IsReported(t *testing.T) {
 
 // An application's error text may have any bytes and any length. The failure is still reported, and
 // does not block other reports.
-func TestMember_FailsWithAnyText_IsReported(t *testing.T) {
+func TestMember_ReportsAnyErrorText(t *testing.T) {
 	for name, text := range map[string]string{"not UTF-8": "no key \xff", "5 MiB": strings.Repeat("x", 5<<20)} {
 		kind := lookupclient.Kind{
 			Activate: func(_ context.Context, a *lookupclient.Activation) error {
@@ -332,7 +332,7 @@ func TestMember_FailsWithAnyText_IsReported(t *testing.T) {
 
 // However late a response is, the lease runs from the time of the request, for Join, Keepalive and
 // Resume.
-func TestMember_LateAnswer_LeaseRunsFromTheAsking(t *testing.T) {
+func TestMember_LeaseStartsAtRequest(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		left := func(m *lookupclient.Member, when string, want time.Duration) {
 			t.Helper()
@@ -385,7 +385,7 @@ func TestMember_LateAnswer_LeaseRunsFromTheAsking(t *testing.T) {
 // If the response to a Resume arrives after the lease has expired, the member joins as a new
 // incarnation. Its activations have stopped, and would otherwise stay placed on a live incarnation
 // that does not serve them.
-func TestMember_ResumedWhenItsLeaseIsOver_JoinsAgain(t *testing.T) {
+func TestMember_RejoinsAfterLateResume(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
 		s.late.Store(-1)
@@ -420,7 +420,7 @@ func TestMember_ResumedWhenItsLeaseIsOver_JoinsAgain(t *testing.T) {
 }
 
 // A leaving member rejects new activation orders.
-func TestMember_OrderWhileLeaving_Fails(t *testing.T) {
+func TestLeave_RejectsNewOrders(t *testing.T) {
 	var activated atomic.Int64
 	kind := lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error {
 		activated.Add(1)
@@ -458,7 +458,7 @@ func TestMember_OrderWhileLeaving_Fails(t *testing.T) {
 
 // A leader with a full queue drops a member's messages without a response. The member resends its
 // Leave until it is acknowledged.
-func TestMember_LeaveIsNotAnswered_SaysItAgain(t *testing.T) {
+func TestLeave_ResendsUntilAcknowledged(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
 		s.hear()
@@ -487,7 +487,7 @@ func TestMember_LeaveIsNotAnswered_SaysItAgain(t *testing.T) {
 // If Leave is called while a rejoin is in flight, the member waits for the response, so that it
 // leaves no unattended incarnation behind. Without a response Leave still succeeds, because the
 // member holds nothing.
-func TestMember_LeavesWhileItJoinsAgain_LeavesThatLifeToo(t *testing.T) {
+func TestLeave_DuringRejoin(t *testing.T) {
 	for _, patience := range []time.Duration{time.Minute, 3 * time.Second, time.Second} {
 		answered := patience == time.Minute
 		rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
@@ -525,7 +525,7 @@ func TestMember_LeavesWhileItJoinsAgain_LeavesThatLifeToo(t *testing.T) {
 
 // Leave cancels activations that are starting. They are reported as not attempted, so they go to
 // other members and do not count as crashes.
-func TestMember_LeavesWhileItActivates_HasNotTried(t *testing.T) {
+func TestLeave_DuringActivation(t *testing.T) {
 	kind := lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 		<-ctx.Done()
 		return errors.New("the connection to the database was lost")
@@ -558,7 +558,7 @@ func TestMember_LeavesWhileItActivates_HasNotTried(t *testing.T) {
 
 // An order for a kind that the member does not host is rejected, or the identity would wait in
 // vain.
-func TestMember_OrderForAnotherKind_Fails(t *testing.T) {
+func TestMember_RejectsUnknownKind(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
 		s.hear()
@@ -578,7 +578,7 @@ func TestMember_OrderForAnotherKind_Fails(t *testing.T) {
 
 // A member whose keepalives grant no time keeps its stream and its keepalive rate, follows stop
 // orders, and stops when its lease expires.
-func TestMember_NoMoreTime_EndsWithItsLease(t *testing.T) {
+func TestMember_ExpiresWithoutRenewal(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
 		s.hear()
@@ -608,7 +608,7 @@ func TestMember_NoMoreTime_EndsWithItsLease(t *testing.T) {
 
 // If a Join was applied long ago and its incarnation has ended, the member uses a new request ID
 // instead of retrying forever.
-func TestMember_JoinOfAnEndedLife_IsMadeAnew(t *testing.T) {
+func TestJoin_NewRequestIDAfterGone(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
 		first := s.hear().GetJoin().GetRetry()
@@ -624,7 +624,7 @@ func TestMember_JoinOfAnEndedLife_IsMadeAnew(t *testing.T) {
 }
 
 // A cluster at its member limit has room again when members end, so Join keeps retrying.
-func TestMember_TableOfMembersIsFull_JoinsWhenThereIsRoom(t *testing.T) {
+func TestJoin_RetriesAtMemberLimit(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		for range 3 {
 			s := <-l.sessions

@@ -60,7 +60,7 @@ func endsInTime(t *testing.T, what string, begin time.Time, list ...context.Cont
 
 // If the servers' disks stall, the leader cannot confirm its leadership, although it still
 // responds. Activations and locks must end in time.
-func TestMember_ServersDisksStall_ContextsEndInTime(t *testing.T) {
+func TestMember_FencesOnServerDiskStall(t *testing.T) {
 	var disks gate
 	change := func(c *raftnode.Config) {
 		c.Seams.Write = func(string) error { disks.pass(); return nil }
@@ -94,7 +94,7 @@ func (l stalledLog) Handle(context.Context, slog.Record) error { l.disk.pass(); 
 
 // Contexts are canceled in time even if the member's process is blocked by a stalled logger or an
 // OnChange that does not return.
-func TestMember_OwnDiskStalls_ContextsEndInTime(t *testing.T) {
+func TestMember_FencesOnOwnDiskStall(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var disk gate
 		h := w.c.Network.Host("a")

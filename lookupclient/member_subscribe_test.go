@@ -59,7 +59,7 @@ func TestSubscribe(t *testing.T) {
 	})
 }
 
-func TestActivationDo_TimerIsNoUse(t *testing.T) {
+func TestActivationDo_TimerCountsAsIdle(t *testing.T) {
 	hostCarts(t, lookupclient.Kind{IdleTimeout: time.Second, Run: func(a *lookupclient.Activation) {
 		for a.Do(a.Context(), noWork) == nil {
 			time.Sleep(333 * time.Millisecond)

@@ -24,7 +24,7 @@ import (
 
 // A partitioned member stops by its own clock before another one is chosen. Its identities are
 // placed elsewhere, and it rejoins as a new incarnation.
-func TestMember_CutOff_FencesItself(t *testing.T) {
+func TestMember_FencesOnPartition(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var mu sync.Mutex
 		var ended []error
@@ -91,7 +91,7 @@ func TestMember_CutOff_FencesItself(t *testing.T) {
 // Wherever in the keepalive cycle a partition starts, the context is canceled when the lease
 // expires. That is at most one TTL after the partition, and earlier by at most one keepalive
 // interval plus one response timeout.
-func TestMember_CutOff_ContextEndsWithTheLease(t *testing.T) {
+func TestMember_CancelsContextAtLeaseExpiry(t *testing.T) {
 	const ttl = 5 * time.Second
 	bubble(t, 3, func(t *testing.T, w *world) {
 		began := make(chan *lookupclient.Activation, 1)
@@ -122,7 +122,7 @@ func TestMember_CutOff_ContextEndsWithTheLease(t *testing.T) {
 
 // A member counts its lease from the request (M2). On a slow link, at least a round trip of it is
 // used up when the response arrives.
-func TestMember_SlowLinks_LeaseIsCountedFromTheRequest(t *testing.T) {
+func TestMember_LeaseOnSlowLinks(t *testing.T) {
 	const ttl, late = 5 * time.Second, 150 * time.Millisecond
 	bubble(t, 3, func(t *testing.T, w *world) {
 		for _, s := range w.c.Servers {
@@ -145,7 +145,7 @@ func TestMember_SlowLinks_LeaseIsCountedFromTheRequest(t *testing.T) {
 
 // A member replaces an unresponsive leader within its lease, wherever that leader is in its server
 // list.
-func TestMember_LeaderFallsSilent_KeepsItsIncarnation(t *testing.T) {
+func TestMember_SurvivesUnresponsiveLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -177,7 +177,7 @@ func TestMember_LeaderFallsSilent_KeepsItsIncarnation(t *testing.T) {
 
 // Two of five servers are paused together: the leader, and the one that members try first. Both
 // still accept connections. A new leader is elected soon.
-func TestMember_TwoOfFiveServersFallSilent_KeepsItsIncarnation(t *testing.T) {
+func TestMember_SurvivesTwoPausedServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -230,7 +230,7 @@ func TestMember_TwoOfFiveServersFallSilent_KeepsItsIncarnation(t *testing.T) {
 
 // After its stream breaks, a member reconnects to a leader that it knows only from discovery,
 // because all other servers redirect to it.
-func TestMember_LeaderWasLearned_HasASessionAgain(t *testing.T) {
+func TestMember_ReconnectsToDiscoveredLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -267,7 +267,7 @@ func TestMember_LeaderWasLearned_HasASessionAgain(t *testing.T) {
 }
 
 // With clock drift up to the bound, a partitioned member still stops before another one starts.
-func TestMember_CutOff_ClocksOfDifferentRates_OneOwner(t *testing.T) {
+func TestMember_FencesDespiteClockDrift(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -315,7 +315,7 @@ func TestMember_CutOff_ClocksOfDifferentRates_OneOwner(t *testing.T) {
 
 // A new leader does not know which leases the previous one granted. It must not replace a member
 // before that member's lease has expired, even if its own TTL is shorter.
-func TestMember_LeaderKilled_NewTenureGrantsTheFullTime(t *testing.T) {
+func TestMember_NewLeaderWaitsOutLease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -373,7 +373,7 @@ func TestMember_LeaderKilled_NewTenureGrantsTheFullTime(t *testing.T) {
 
 // After a process pause, Check and the context's Err notice the expiry before any timer fires. A
 // clock that jumps back ends the incarnation too.
-func TestMember_ProcessStopped_CheckSaysNo(t *testing.T) {
+func TestActivation_CheckFailsAfterPause(t *testing.T) {
 	check := func(a *lookupclient.Activation) error { return a.Check() }
 	for name, tt := range map[string]struct {
 		jump time.Duration
@@ -427,7 +427,7 @@ func TestMember_ProcessStopped_CheckSaysNo(t *testing.T) {
 }
 
 // A member keeps searching for the leader after its clock jumps back.
-func TestMember_ClockJumpsBackWhileNobodyIsThere_JoinsAgain(t *testing.T) {
+func TestMember_RejoinsAfterClockJumpsBack(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var skip atomic.Int64
 		m := w.member("a", func(c *lookupclient.MemberConfig) {
@@ -448,7 +448,7 @@ func TestMember_ClockJumpsBackWhileNobodyIsThere_JoinsAgain(t *testing.T) {
 	})
 }
 
-func TestMember_ActivateFails_NextCandidateAndAllReasons(t *testing.T) {
+func TestPlace_SkipsFailingMembers(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		fails := func(why string) func(*lookupclient.MemberConfig) {
 			return func(c *lookupclient.MemberConfig) {
@@ -473,7 +473,7 @@ func TestMember_ActivateFails_NextCandidateAndAllReasons(t *testing.T) {
 }
 
 // A chosen member that does not respond is skipped after the activation timeout.
-func TestMember_ActivateHangs_NextCandidate(t *testing.T) {
+func TestPlace_SkipsHangingMember(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Weight = 1000
@@ -505,7 +505,7 @@ func TestMember_ActivateHangs_NextCandidate(t *testing.T) {
 
 // When a member is skipped, its hung Activate calls are canceled, so that it can activate other
 // identities.
-func TestMember_PassedOver_ActivateIsToldToEnd(t *testing.T) {
+func TestMember_CancelsSkippedActivation(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var down atomic.Bool
 		var hang atomic.Int64
@@ -544,7 +544,7 @@ func TestMember_PassedOver_ActivateIsToldToEnd(t *testing.T) {
 
 // The same holds if the member was disconnected at that moment, even if the leader has changed
 // since.
-func TestMember_PassedOverWithoutASession_ActivateIsToldToEnd(t *testing.T) {
+func TestMember_CancelsSkippedActivationOnResume(t *testing.T) {
 	for name, elect := range map[string]bool{"the same leader": false, "the next leader": true} {
 		t.Run(name, func(t *testing.T) {
 			bubbleWith(t, 3, func(c *raftnode.Config) { c.MemberTTL = 30 * time.Second }, func(t *testing.T, w *world) {
@@ -589,7 +589,7 @@ func TestMember_PassedOverWithoutASession_ActivateIsToldToEnd(t *testing.T) {
 
 // A chosen member expires before it confirms, shortly after it failed to activate the same identity.
 // The call must not fail for that, because another member can take the identity.
-func TestMember_DiesBeforeItConfirms_FormerFailuresAreOver(t *testing.T) {
+func TestPlace_IgnoresEarlierFailureAfterDeath(t *testing.T) {
 	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
 	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
 		var refused atomic.Bool
@@ -621,7 +621,7 @@ func TestMember_DiesBeforeItConfirms_FormerFailuresAreOver(t *testing.T) {
 
 // Two clients wait for one placement, whose owner dies before it confirms. Exactly one of them
 // reports that it created the replacement.
-func TestMember_DiesBeforeItConfirms_OneCallHasMadeThePlacement(t *testing.T) {
+func TestPlace_OneCreatorAfterDeath(t *testing.T) {
 	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
 	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
 		w.member("a", func(c *lookupclient.MemberConfig) {
@@ -669,7 +669,7 @@ func TestMember_DiesBeforeItConfirms_OneCallHasMadeThePlacement(t *testing.T) {
 
 // A retried Place waits for the placement of its first attempt, and replaces it if the owner dies
 // before it confirms. If that placement ended in any other way, the request is not applied again.
-func TestMember_DiesBeforeItConfirms_SecondTryGoesOn(t *testing.T) {
+func TestPlace_RetryReplacesDeadOwner(t *testing.T) {
 	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
 	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
 		w.member("a", func(c *lookupclient.MemberConfig) {
@@ -707,7 +707,7 @@ func TestMember_DiesBeforeItConfirms_SecondTryGoesOn(t *testing.T) {
 
 // A request's placement was removed, and its retry finds the placement of another request. If the
 // first candidate for that one fails, only one of the two calls may report that it created it.
-func TestMember_ActivateFails_OneCallHasMadeThePlacement(t *testing.T) {
+func TestPlace_OneCreatorAfterFailure(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		fail := make(chan struct{})
 		w.member("a", func(c *lookupclient.MemberConfig) {
@@ -752,7 +752,7 @@ func TestMember_ActivateFails_OneCallHasMadeThePlacement(t *testing.T) {
 	})
 }
 
-func TestMember_RunReturns_IdentityIsFree(t *testing.T) {
+func TestMember_ReleasesWhenRunReturns(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		done := make(chan struct{})
 		w.member("a", func(c *lookupclient.MemberConfig) {
@@ -773,7 +773,7 @@ func TestMember_RunReturns_IdentityIsFree(t *testing.T) {
 
 // Leave releases everything without overlap, and the identities can be placed elsewhere without
 // waiting for the lease.
-func TestMember_Leave_ReleasesEverything(t *testing.T) {
+func TestLeave_ReleasesEverything(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", nil)
 		c := w.client("client")
@@ -807,7 +807,7 @@ func TestMember_Leave_ReleasesEverything(t *testing.T) {
 	})
 }
 
-func TestMember_LeaveWithDeadline_SaysWhatIsLeft(t *testing.T) {
+func TestLeave_DeadlineListsRemaining(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		release := make(chan struct{})
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
@@ -840,7 +840,7 @@ func TestMember_LeaveWithDeadline_SaysWhatIsLeft(t *testing.T) {
 }
 
 // Leave also waits for callbacks of an ended incarnation, until its context is done.
-func TestMember_LeaveWithoutALease_SaysWhatIsLeft(t *testing.T) {
+func TestLeave_WithoutLeaseListsRemaining(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		release := make(chan struct{})
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
@@ -865,7 +865,7 @@ func TestMember_LeaveWithoutALease_SaysWhatIsLeft(t *testing.T) {
 	})
 }
 
-func TestMember_Join_BadDescription_IsRefused(t *testing.T) {
+func TestJoin_InvalidConfig(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		for _, change := range []func(*lookupclient.MemberConfig){
 			func(c *lookupclient.MemberConfig) { c.Name = "a b" },
@@ -882,7 +882,7 @@ func TestMember_Join_BadDescription_IsRefused(t *testing.T) {
 }
 
 // A closed member holds nothing, and reports that to OnChange.
-func TestMember_Closed_HoldsNothing(t *testing.T) {
+func TestMember_CloseResetsState(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		var held atomic.Int64
 		m := w.member("a", func(c *lookupclient.MemberConfig) { c.OnChange = func(n int) { held.Store(int64(n)) } })
@@ -899,7 +899,7 @@ func TestMember_Closed_HoldsNothing(t *testing.T) {
 
 // Leave is called twice, as by a signal handler and a defer. Both calls wait for the same
 // operation, and the second one giving up does not interrupt it.
-func TestMember_LeaveTwice_SecondWaitsForTheFirst(t *testing.T) {
+func TestLeave_ConcurrentCalls(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
 			run := w.run("a")
@@ -938,7 +938,7 @@ func TestMember_LeaveTwice_SecondWaitsForTheFirst(t *testing.T) {
 }
 
 // Fail(nil) does nothing.
-func TestActivation_FailNil_IsNoFault(t *testing.T) {
+func TestActivation_FailNilIsNoOp(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("m", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { a.Fail(nil) }}
@@ -957,7 +957,7 @@ func TestActivation_FailNil_IsNoFault(t *testing.T) {
 	})
 }
 
-func TestMember_Join_NoCluster_EndsWithTheContext(t *testing.T) {
+func TestJoin_TimesOutWithoutCluster(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.c.Servers[0].Stop()
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
@@ -969,7 +969,7 @@ func TestMember_Join_NoCluster_EndsWithTheContext(t *testing.T) {
 	})
 }
 
-func TestMember_Join_Blocked_SaysSo(t *testing.T) {
+func TestJoin_ReportsBlock(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		block(t, w.client("client"), &apiv1.BlockRequest{Member: "m", Reason: "bad disk", By: "ops"})
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -982,7 +982,7 @@ func TestMember_Join_Blocked_SaysSo(t *testing.T) {
 }
 
 // If Join is canceled or the member is closed just as its stream opens, no connection leaks.
-func TestMember_Join_GivenUpAsItIsAnswered_LeavesNoConnection(t *testing.T) {
+func TestJoin_CancelLeaksNoConnection(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var open atomic.Int64
 		c := w.clientWith("m", func(c *lookupclient.Config) {
@@ -1033,7 +1033,7 @@ func (c *countedConn) Close() error {
 // Members and leaders are partitioned while clients place and remove identities. No two members
 // run one identity concurrently, and in each round another member takes over an identity that the
 // partitioned member was running.
-func TestMember_Turmoil_OneOwner(t *testing.T) {
+func TestMember_OneOwnerUnderPartitions(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		for i := range 4 {
 			w.member(fmt.Sprint("m", i), nil)
@@ -1157,7 +1157,7 @@ func (w *world) atRest(ctx context.Context, c *lookupclient.Client, n int) (faul
 // An identity that crashes repeatedly is blocked for longer each time, across members and leader
 // changes. Failures before and after the confirmation count alike. The error gives the reason, and
 // removing the block resets the count.
-func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
+func TestMember_CrashLoopBackoff(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -1262,7 +1262,7 @@ func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
 
 // If a replacement process starts alongside the old one and fails, the old one carries on as
 // before.
-func TestMember_SuccessorFails_FormerOneIsGivenPlacementsAgain(t *testing.T) {
+func TestMember_ReinstatedAfterSuccessorFails(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

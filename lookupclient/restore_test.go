@@ -21,7 +21,7 @@ import (
 // soon as a server of the new cluster responds, and the client's calls are rejected. New clients
 // and members work. A partitioned member that the new cluster does not know must not overlap with a
 // new owner, which the world checks.
-func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
+func TestRestore_RejectsOldMembersAndClients(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -128,7 +128,7 @@ func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 	})
 }
 
-func TestClient_Cluster_IsExpected(t *testing.T) {
+func TestConfig_ClusterID(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -163,7 +163,7 @@ func (stranger) Session(grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMembe
 
 // One wrong address does not stop a member while servers of its own cluster respond, even without a
 // leader.
-func TestMember_OneAddressIsAnotherClusters_GoesOn(t *testing.T) {
+func TestMember_ToleratesOneForeignAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -211,7 +211,7 @@ func TestMember_OneAddressIsAnotherClusters_GoesOn(t *testing.T) {
 // Two of three servers restart with older states: one was down in the meantime, and the other's
 // disk is restored from a copy. Acknowledged placements are lost, and may be given to another
 // member. The original owner keeps running, but stops the activations that the state no longer has.
-func TestMember_ServersComeBackWithAnOlderState_StopsWhatTheyDoNotHave(t *testing.T) {
+func TestMember_StopsPlacementsLostInRollback(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -49,7 +49,7 @@ func (w *world) recordingClient(host string, change func(*lookupclient.Config)) 
 }
 
 // Each attempt has a child span of the call's span, which records the outcome.
-func TestClient_Attempts_AreTraced(t *testing.T) {
+func TestTracing_Attempts(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c, r := w.recordingClient("client", nil)
@@ -93,7 +93,7 @@ func TestClient_Attempts_AreTraced(t *testing.T) {
 }
 
 // A cache hit has no span.
-func TestCache_Hit_IsNotTraced(t *testing.T) {
+func TestTracing_NoSpanForCacheHit(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c, r := w.recordingClient("client", func(c *lookupclient.Config) { c.Cache = 100 })
@@ -118,7 +118,7 @@ func TestCache_Hit_IsNotTraced(t *testing.T) {
 
 // An activation has a span that lasts until the confirmation. Activate runs inside it, and it
 // records any failure.
-func TestMember_Activations_AreTraced(t *testing.T) {
+func TestTracing_Activations(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		c, r := w.recordingClient("a", nil)
 		var within oteltrace.SpanContext

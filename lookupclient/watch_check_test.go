@@ -214,7 +214,7 @@ func pictured(x *apiv1.Placement) string {
 }
 
 // The checker detects deliberately broken histories, and names the violated guarantee.
-func TestWatchCheck_BrokenHistories_AreCaught(t *testing.T) {
+func TestWatchCheck_DetectsViolations(t *testing.T) {
 	event := func(index uint64, key string) *apiv1.Event {
 		return &apiv1.Event{Index: index, Type: apiv1.Event_PLACED, Kind: "cart", Key: key, Member: "m", Epoch: index, Time: timestamppb.New(timestamppb.Now().AsTime())}
 	}

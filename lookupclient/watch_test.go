@@ -190,7 +190,7 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 
 // Whatever happens to the servers, every watcher gets all matching events once, in order and
 // atomically, and can resume on any server. All servers deliver the same events.
-func TestWatch_Turmoil_EveryPromiseHolds(t *testing.T) {
+func TestWatch_GuaranteesUnderFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -310,7 +310,7 @@ func ownerOf(m *placement.Member) string {
 }
 
 // Each event type is delivered when the corresponding change happens.
-func TestWatch_EveryType_IsTold(t *testing.T) {
+func TestWatch_AllEventTypes(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
@@ -469,7 +469,7 @@ func long(i int) placement.Identity {
 }
 
 // A watcher that does not read slows no other client, and gets a snapshot when it reads again.
-func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
+func TestWatch_SlowReaderGetsSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -552,7 +552,7 @@ func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 
 // Watchers that never read hold no snapshot slot and pin no state. Other watchers still get
 // snapshots, and memory use stays low.
-func TestWatch_NeverRead_TakesLittle(t *testing.T) {
+func TestWatch_StalledReadersUseLittleMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -625,7 +625,7 @@ func TestWatch_NeverRead_TakesLittle(t *testing.T) {
 }
 
 // Marks arrive every second while the log advances, and every five seconds otherwise.
-func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
+func TestWatch_PeriodicMarks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -684,7 +684,7 @@ func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
 }
 
 // A filter with an invalid name is rejected, because it could never match.
-func TestWatch_NothingCanBeCalledSo_IsInvalid(t *testing.T) {
+func TestWatch_InvalidFilter(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		c := w.client("client")
 		for _, config := range []lookupclient.WatchConfig{{Kind: "cart/42"}, {Kind: "cart "}, {Prefix: "42\n"}, {Member: "host 1"}, {Member: "host-1:9000", Snapshot: true}} {
@@ -699,7 +699,7 @@ func TestWatch_NothingCanBeCalledSo_IsInvalid(t *testing.T) {
 }
 
 // If a server is partitioned from its peers, its watchers soon resume on another one.
-func TestWatch_ServerIsCutOff_AnotherGoesOn(t *testing.T) {
+func TestWatch_FailsOverFromPartitionedServer(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
@@ -743,7 +743,7 @@ func TestWatch_ServerIsCutOff_AnotherGoesOn(t *testing.T) {
 
 // A restored cluster is a different cluster. Existing watchers get an error, and old positions are
 // not valid in it.
-func TestWatch_Restored_IsAReset(t *testing.T) {
+func TestWatch_AfterRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

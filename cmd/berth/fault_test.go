@@ -12,7 +12,7 @@ import (
 )
 
 // A run stops its processes with a signal. If one then fails, only its log can explain why.
-func TestFaultProcesses_FailAfterTheSignal_SayWhy(t *testing.T) {
+func TestFaultProcesses_LogErrorAfterSignal(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	noFolder := filepath.Join(os.DevNull, "histories")

@@ -26,7 +26,7 @@ func (eventful) History(_ context.Context, req *apiv1.HistoryRequest) (*apiv1.Hi
 	return &apiv1.HistoryResponse{Events: make([]*apiv1.PlacementEvent, n), More: true, Read: &apiv1.Read{}}, nil
 }
 
-func TestHistory_ThereIsMore_LimitThatShowsItIsSaid(t *testing.T) {
+func TestHistory_SuggestsLargerLimit(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -31,7 +31,7 @@ func (u *until) Write(b []byte) (int, error) {
 }
 
 // A member keeps trying to join, and logs why it cannot.
-func TestHost_NobodyTakesIt_SaysWhy(t *testing.T) {
+func TestHost_LogsJoinFailure(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	errs := &until{text: "UNREACHABLE", end: cancel}

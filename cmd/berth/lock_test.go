@@ -39,7 +39,7 @@ func (l *lender) RenewLock(_ context.Context, req *apiv1.RenewLockRequest) (*api
 
 // After a wait, the lock is renewed before it is printed, so that its TTL does not count from the
 // start of the wait.
-func TestLockAcquire_AfterAWait_IsRenewedBeforeItIsPrinted(t *testing.T) {
+func TestLockAcquire_RenewsAfterWait(t *testing.T) {
 	for name, tt := range map[string]struct {
 		lender  lender
 		renewed bool
@@ -108,7 +108,7 @@ func serveLocks(t *testing.T, server interface {
 
 // After losing the lock, berth exits when the command has stopped. It does not wait --timeout for
 // an unreachable cluster.
-func TestLockRun_ClusterIsGone_EndsWithTheCommand(t *testing.T) {
+func TestLockRun_ExitsWithoutCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), scriptPatience) // shorter than --timeout
 	defer cancel()
 	c := exec.CommandContext(ctx, executable, "lock", "run", "nightly", "--server", serveDeaf(t), "--timeout", "1m", "--ttl", "1s", "--", "sleep", "1000")

@@ -48,7 +48,7 @@ func (l *lending) CloseSession(context.Context, *apiv1.CloseSessionRequest) (*ap
 }
 
 // Ctrl-C also reaches the command, so berth lets the command handle it.
-func TestLockRun_InterruptedAtATerminal_CommandCleansUp(t *testing.T) {
+func TestLockRun_TerminalInterrupt(t *testing.T) {
 	for signal, key := range map[string]string{"INT": "\x03", "QUIT": "\x1c"} {
 		t.Run(signal, func(t *testing.T) { testInterruptKey(t, signal, key) })
 	}
@@ -93,7 +93,7 @@ func (g *giving) CloseSession(ctx context.Context, req *apiv1.CloseSessionReques
 
 // Closing the terminal stops the whole job before the lock is released. A process that received the
 // hangup first gets time to exit by itself.
-func TestLockRun_TerminalIsClosed_NothingOfTheJobIsLeft(t *testing.T) {
+func TestLockRun_TerminalHangup(t *testing.T) {
 	heard := make(chan os.Signal, 1)
 	signal.Notify(heard, syscall.SIGHUP) // so that berth does not inherit an ignored SIGHUP under nohup
 	defer signal.Stop(heard)
@@ -146,7 +146,7 @@ func TestLockRun_TerminalIsClosed_NothingOfTheJobIsLeft(t *testing.T) {
 }
 
 // Under nohup, a job outlives its terminal.
-func TestLockRun_UnderNohup_GoesOn(t *testing.T) {
+func TestLockRun_Nohup(t *testing.T) {
 	c := exec.Command("sh", "-c", `trap "" HUP; exec "$0" lock run nightly -- sh -c "echo ready; read x; exit 7"`, executable)
 	c.Env = append(os.Environ(), "BERTH_SERVER="+serveLocks(t, &lending{}))
 	begun, out := pipe(t)

@@ -46,7 +46,7 @@ func writeSnapshot(t *testing.T, path string, n int) {
 
 // A restore that is killed at any point leaves either the complete state or nothing that a server
 // accepts. It can then be repeated.
-func TestRestore_Killed_NothingOrTheWhole(t *testing.T) {
+func TestRestore_AtomicWhenKilled(t *testing.T) {
 	longtest.Skip(t)
 	const placed = 100_000
 	file := filepath.Join(t.TempDir(), "state.berth")

@@ -54,7 +54,7 @@ func saving(t *testing.T, path string, before func() error) (save func(more ...s
 	}
 }
 
-func TestSnapshotSave_FileAppearsMeanwhile_IsReplacedOnlyWithForce(t *testing.T) {
+func TestSave_ReplacesNewFileOnlyWithForce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.berth")
 	save := saving(t, path, func() error { return os.WriteFile(path, []byte("another's"), 0o600) })
 	status, said := save()
@@ -70,7 +70,7 @@ func TestSnapshotSave_FileAppearsMeanwhile_IsReplacedOnlyWithForce(t *testing.T)
 }
 
 // Even --force does not replace anything but a regular file, such as /dev/null or /dev/stdout.
-func TestSnapshotSave_ForceOnWhatIsNoFile_IsRefused(t *testing.T) {
+func TestSave_ForceRejectsSpecialFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "null")
 	if err := os.Symlink(os.DevNull, path); err != nil {
 		t.Fatal(err)

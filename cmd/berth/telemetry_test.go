@@ -166,7 +166,7 @@ func eventually(t *testing.T, wrong func() string) {
 
 // A Place call through a follower produces one trace across real processes, from the client to the
 // leader's state machine. Each process's metrics arrive under their usual names.
-func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
+func TestTelemetry_ForwardedPlaceIsOneTrace(t *testing.T) {
 	c := newCollector(t)
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "100")
 	t.Setenv("OTEL_METRIC_EXPORT_INTERVAL", "500")
@@ -266,7 +266,7 @@ func metricNames(t *testing.T, address string) (names []string) {
 
 // If the collector accepts connections but never responds, the server still serves, warns once, and
 // shuts down in time.
-func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
+func TestServe_UnresponsiveCollector(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // The real binary shows a progress bar on a real terminal, and none in a pipe.
-func TestProgress_SnapshotVerify_OnARealTerminal(t *testing.T) {
+func TestProgress_RealTerminal(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "slow.berth")
 	writeSnapshot(t, path, 100_000)
 	showAll, err := os.ReadFile(path)

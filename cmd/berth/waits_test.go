@@ -58,7 +58,7 @@ func (s *slow) ExpireMember(_ context.Context, req *apiv1.ExpireMemberRequest) (
 
 // --wait bounds only the wait for completion, and --timeout bounds the request. The request is sent
 // even with --wait 0, and a cluster without a leader is retried only for --timeout.
-func TestWait_BoundsTheWaitingAlone(t *testing.T) {
+func TestWait_IndependentOfTimeout(t *testing.T) {
 	for _, name := range []string{"remove cart/1", "move cart/1 --to m", "member expire m"} {
 		for _, tt := range []struct {
 			server      *slow
@@ -104,7 +104,7 @@ func (s leaderless) Save(_ *apiv1.SaveRequest, stream grpc.ServerStreamingServer
 }
 
 // Downloading the state has no deadline, but a missing leader is reported within --timeout.
-func TestFetch_NobodyLeads_HeedsTheTimeout(t *testing.T) {
+func TestFetch_HonorsTimeoutWithoutLeader(t *testing.T) {
 	status, _, stderr, took := timeAgainst(t, func(g *grpc.Server) {
 		apiv1.RegisterSnapshotsServer(g, leaderless{})
 	}, "plan", "--replace-all")
@@ -134,7 +134,7 @@ func (s *asked) ExpireMember(_ context.Context, req *apiv1.ExpireMemberRequest) 
 }
 
 // The process may rejoin immediately, and a retry must not expire its new incarnation.
-func TestExpire_EveryCall_NamesTheIncarnation(t *testing.T) {
+func TestExpire_PinsIncarnations(t *testing.T) {
 	s := &asked{answer: func(call int) (*apiv1.ExpireMemberResponse, error) {
 		switch call {
 		case 1:
@@ -174,7 +174,7 @@ func (s *rejoining) ListMembers(context.Context, *apiv1.ListMembersRequest) (*ap
 
 // An operator who waits for a drain is about to stop the machine. A member that has rejoined can
 // receive placements again, so the drain fails even if it owns nothing.
-func TestDrain_MemberJoinsAgain_IsNoSuccess(t *testing.T) {
+func TestDrain_FailsIfMemberRejoins(t *testing.T) {
 	register := func(g *grpc.Server) { apiv1.RegisterMembersServer(g, &rejoining{}) }
 	status, _, said := runAgainst(t, register, "member", "drain", "host-1", "--wait", "1m")
 	if status != cli.ExitLost || !strings.Contains(said, "no longer draining") || strings.Contains(said, "owns nothing") {

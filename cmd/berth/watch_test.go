@@ -34,7 +34,7 @@ func (s *exportErrorLogger) Watch(req *apiv1.WatchRequest, stream grpc.ServerStr
 }
 
 // A watch survives a restart of all servers. If it fails, it prints the position to resume from.
-func TestWatch_NoServerForAWhile_GoesOn(t *testing.T) {
+func TestWatch_ReconnectsAfterOutage(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func TestWatch_NoServerForAWhile_GoesOn(t *testing.T) {
 
 // A retry-throttled event can be selected by type, and shows the cause, the crash count and the end
 // of the throttling.
-func TestWatch_RetryThrottled_IsShownWithWhyAndUntilWhen(t *testing.T) {
+func TestWatch_PrintsRetryThrottled(t *testing.T) {
 	begin := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestTake_TakenPort_IsNamed(t *testing.T) {
+func TestTake_ErrorNamesBusyPort(t *testing.T) {
 	p, err := Take(3)
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func TestTake_TakenPort_IsNamed(t *testing.T) {
 
 // A reserved port has no listener and a server can bind it, but Take does not return it again until
 // it is released.
-func TestTake_Twice_NobodyElseGetsIt(t *testing.T) {
+func TestTake_ReservesUntilClose(t *testing.T) {
 	p, err := Take(2)
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestTake_Twice_NobodyElseGetsIt(t *testing.T) {
 	other.Close()
 }
 
-func TestAddress_OfATest_IsFreeForAServer(t *testing.T) {
+func TestAddress_CanBeBound(t *testing.T) {
 	l, err := net.Listen("tcp", Address(t))
 	if err != nil {
 		t.Fatal(err)

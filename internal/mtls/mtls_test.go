@@ -70,7 +70,7 @@ func meet(t *testing.T, server, client *Keys, from Callers, address string) (ofS
 	return <-served, err
 }
 
-func TestKeys_WhoIsLetIn(t *testing.T) {
+func TestKeys_Admission(t *testing.T) {
 	a := authority(t)
 	s1, s2, shop, stranger := open(t, a, "s1", "s1.berth", "10.0.0.1"), open(t, a, "s2", "s2.berth"), open(t, a, "shop"), open(t, authority(t), "shop", "s1.berth")
 	for _, tt := range []struct {
@@ -103,7 +103,7 @@ func TestKeys_WhoIsLetIn(t *testing.T) {
 
 // Replaced files take effect. While the new certificate and key do not match, the old ones stay in
 // use.
-func TestKeys_FilesAreReplaced_NewOnesAreUsed(t *testing.T) {
+func TestKeys_ReloadsReplacedFiles(t *testing.T) {
 	a := authority(t)
 	k := open(t, a, "s1", "s1.berth")
 	before, _ := k.current()
@@ -137,7 +137,7 @@ func TestKeys_FilesAreReplaced_NewOnesAreUsed(t *testing.T) {
 	}
 }
 
-func TestOpen_BadFiles_SaysWhich(t *testing.T) {
+func TestOpen_NamesInvalidFile(t *testing.T) {
 	a := authority(t)
 	f, err := a.Issue("s1", time.Hour)
 	if err != nil {
@@ -154,7 +154,7 @@ func TestOpen_BadFiles_SaysWhich(t *testing.T) {
 	}
 }
 
-func TestOpenAuthority_Again_IsTheSame(t *testing.T) {
+func TestOpenAuthority_Reopen(t *testing.T) {
 	a := authority(t)
 	again, created, err := OpenAuthority(a.dir)
 	if err != nil || created || !again.pair.Leaf.Equal(a.pair.Leaf) {
@@ -172,7 +172,7 @@ func TestOpenAuthority_Again_IsTheSame(t *testing.T) {
 }
 
 // Concurrent callers that create the first certificates end up with the same CA.
-func TestOpenAuthority_SeveralAtOnce_HaveOne(t *testing.T) {
+func TestOpenAuthority_Concurrent(t *testing.T) {
 	for range 20 {
 		dir := filepath.Join(t.TempDir(), "certs")
 		var all [4]*Authority
@@ -200,7 +200,7 @@ func TestOpenAuthority_SeveralAtOnce_HaveOne(t *testing.T) {
 	}
 }
 
-func TestAuthority_Hosts_AreThoseOfTheCertificate(t *testing.T) {
+func TestAuthority_ProfileHosts(t *testing.T) {
 	a := authority(t)
 	open(t, a, "s1", "s1.berth", "10.0.0.1")
 	open(t, a, "shop")

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestNew_OwnerGone_IsRemoved(t *testing.T) {
+func TestNew_RemovesOrphanedDirs(t *testing.T) {
 	dir := t.TempDir()
 	gone := exec.Command("true")
 	if err := gone.Run(); err != nil {

@@ -12,7 +12,7 @@ type tests func() int
 
 func (f tests) Run() int { return f() }
 
-func TestTests_FilesAreInMemory_AndGoneAfterwards(t *testing.T) {
+func TestTests_UsesAndRemovesMemoryDir(t *testing.T) {
 	t.Setenv("TMPDIR", "")
 	var dir string
 	code := Tests(tests(func() int {
@@ -30,7 +30,7 @@ func TestTests_FilesAreInMemory_AndGoneAfterwards(t *testing.T) {
 	}
 }
 
-func TestTests_BenchmarksAndAGivenDirectory_StayOnTheDisk(t *testing.T) {
+func TestTests_DiskForBenchmarksAndTMPDIR(t *testing.T) {
 	given := t.TempDir()
 	t.Setenv("TMPDIR", given)
 	where := func() (dir string) {

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestTraced_MethodsOfTheAPI_AndNoStreams(t *testing.T) {
+func TestTraced_OnlyUnaryAPIMethods(t *testing.T) {
 	for method, want := range map[string]bool{
 		Placements_Lookup_FullMethodName: true, Locks_AcquireLock_FullMethodName: true, Cluster_Status_FullMethodName: true, Blocks_Block_FullMethodName: true,
 		Kinds_SetKind_FullMethodName: true, Sessions_OpenSession_FullMethodName: true, Members_DrainMember_FullMethodName: true,

@@ -32,7 +32,7 @@ func (r *refusing) AcquireLock(context.Context, *apiv1.AcquireLockRequest, ...gr
 	return nil, &lookupclient.Error{Reason: apiv1.ReasonLockHeld, Metadata: data}
 }
 
-func TestStorage_Acquire_OthersAreInTheWay(t *testing.T) {
+func TestStorage_AcquireContention(t *testing.T) {
 	for _, tt := range []struct {
 		holders []string
 		free    bool
@@ -87,7 +87,7 @@ func (g *granting) KeepSession(context.Context, *apiv1.KeepSessionRequest, ...gr
 
 // If the session of a late Store ends before its first renewal, OnLost is called immediately,
 // because another process may already store.
-func TestStorage_SessionEndsWithinAStore_IsLostAtOnce(t *testing.T) {
+func TestStorage_SessionExpiresDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, lost, begin := &granting{}, make(chan time.Duration, 1), time.Now()
 		c := Config{Now: func() time.Duration { return time.Since(begin) }}

@@ -154,12 +154,12 @@ func store(t testing.TB, s *contract.Storage, id placement.Identity, a placement
 }
 
 // A partitioned Storage detects the loss by its own clock before another one can store.
-func TestStorage_CutOff_IsToldBeforeAnotherStores(t *testing.T) {
+func TestStorage_LostOnPartition(t *testing.T) {
 	toldBeforeAnotherStores(t, func(*world) {})
 }
 
 // The same holds if the activation's lock is broken during the partition.
-func TestStorage_CutOffAndBroken_IsToldBeforeAnotherStores(t *testing.T) {
+func TestStorage_LostOnPartitionAndBreak(t *testing.T) {
 	toldBeforeAnotherStores(t, func(w *world) {
 		api := apiv1.NewLocksClient(w.client("operator").Conn())
 		list, err := api.ListLocks(within(w.t), &apiv1.ListLocksRequest{PageToken: "berth.storage/default/stored/"})
@@ -211,7 +211,7 @@ func toldBeforeAnotherStores(t *testing.T, meanwhile func(*world)) {
 
 // During a system suspend, timers stop but the clock advances. The loss is reported as soon as the
 // process resumes, even with a renewal in flight. A backward clock jump has the same effect.
-func TestStorage_Suspended_IsToldAtOnce(t *testing.T) {
+func TestStorage_LostOnClockJump(t *testing.T) {
 	for _, jump := range []time.Duration{time.Hour, -time.Hour} {
 		for _, cut := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
@@ -240,7 +240,7 @@ func TestStorage_Suspended_IsToldAtOnce(t *testing.T) {
 }
 
 // OnLost is called for a removal by another Storage, but not for a local one.
-func TestStorage_RemovedElsewhere_IsLost(t *testing.T) {
+func TestStorage_LostOnRemoteRemove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		lost := make(chan placement.Identity, 10)
@@ -263,7 +263,7 @@ func TestStorage_RemovedElsewhere_IsLost(t *testing.T) {
 }
 
 // A stored activation survives a leader change and ends when its Storage is closed.
-func TestStorage_LeaderKilled_StaysUntilClose(t *testing.T) {
+func TestStorage_SurvivesFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		l := w.c.Leader(nil)
@@ -303,7 +303,7 @@ func TestStorage_LeaderKilled_StaysUntilClose(t *testing.T) {
 }
 
 // Close returns when its context is done, even if an earlier request is still unanswered.
-func TestStorage_Close_CutOff_EndsWithTheContext(t *testing.T) {
+func TestStorage_CloseHonorsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, host := w.storage(contract.Config{Stale: 8 * time.Second})
@@ -325,7 +325,7 @@ func TestStorage_Close_CutOff_EndsWithTheContext(t *testing.T) {
 
 // A Store concurrent with Close must not leave an activation that is never renewed or reported
 // lost. Either Store fails or Close removes it.
-func TestStorage_ClosedWithinAStore_NothingIsLeft(t *testing.T) {
+func TestStorage_CloseDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		other, _ := w.storage(contract.Config{})
@@ -360,7 +360,7 @@ func TestStorage_ClosedWithinAStore_NothingIsLeft(t *testing.T) {
 }
 
 // Spaces are isolated from each other and from unrelated locks.
-func TestStorage_Spaces_AreApart(t *testing.T) {
+func TestStorage_SpacesAreIsolated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		a, _ := w.storage(contract.Config{Space: "a"})
@@ -377,7 +377,7 @@ func TestStorage_Spaces_AreApart(t *testing.T) {
 }
 
 // A Store that is interrupted at any point either completes or stores nothing.
-func TestStorage_StoreIsCutShort_DoneOrNothing(t *testing.T) {
+func TestStorage_InterruptedStoreIsAtomic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -441,7 +441,7 @@ func (w *world) part(s *contract.Storage, member string) placement.SpawnLock {
 
 // Removing a member keeps a session that has a claim to that member's lock but stored an activation
 // of another member.
-func TestStorage_PartInAnotherMember_IsNotRemoved(t *testing.T) {
+func TestStorage_RemoveMemberSparesOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
@@ -459,7 +459,7 @@ func TestStorage_PartInAnotherMember_IsNotRemoved(t *testing.T) {
 }
 
 // A Store fails if its member is removed while it is in flight.
-func TestStorage_MemberIsRemovedWithinAStore_NothingIsStored(t *testing.T) {
+func TestStorage_RemoveMemberDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
@@ -479,7 +479,7 @@ func TestStorage_MemberIsRemovedWithinAStore_NothingIsStored(t *testing.T) {
 }
 
 // Removing a member again restarts its bar. The bar of an old removal has expired.
-func TestStorage_RemovedAgain_IsBarredFromThenOn(t *testing.T) {
+func TestStorage_RemoveMemberRestartsBar(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, _ := w.storage(contract.Config{})
@@ -513,7 +513,7 @@ func (w *world) spawnName() string {
 }
 
 // A Release does not undo an in-flight Store that has already written its record.
-func TestStorage_ReleasedWithinAStore_StoreStands(t *testing.T) {
+func TestStorage_ReleaseDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
@@ -534,7 +534,7 @@ func TestStorage_ReleasedWithinAStore_StoreStands(t *testing.T) {
 }
 
 // Wait calls hold the spawn lock briefly. That must not make TryAcquire fail.
-func TestStorage_WaitersPass_LockIsGranted(t *testing.T) {
+func TestStorage_AcquireOutwaitsWaiters(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -582,7 +582,7 @@ func TestStorage_WaitersPass_LockIsGranted(t *testing.T) {
 
 // An abandoned Wait does not block TryAcquire, whenever it is canceled and with or without a
 // deadline.
-func TestStorage_WaiterGivesUp_LockIsGranted(t *testing.T) {
+func TestStorage_AcquireAfterCanceledWait(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -623,7 +623,7 @@ func TestStorage_WaiterGivesUp_LockIsGranted(t *testing.T) {
 }
 
 // A Wait whose Storage is closed does not block TryAcquire.
-func TestStorage_ClosedWhileItWaits_LockIsGranted(t *testing.T) {
+func TestStorage_AcquireAfterClosedWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, _ := w.storage(contract.Config{Stale: contract.StaleMax})
@@ -677,7 +677,7 @@ func TestStorage_ClosedWhileItWaits_LockIsGranted(t *testing.T) {
 }
 
 // Wait continues through an outage until its context is done.
-func TestStorage_Wait_NobodyLeadsForAWhile_GoesOn(t *testing.T) {
+func TestStorage_WaitSurvivesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, _ := w.storage(contract.Config{Stale: contract.StaleMax})
@@ -700,7 +700,7 @@ func TestStorage_Wait_NobodyLeadsForAWhile_GoesOn(t *testing.T) {
 }
 
 // Breaking one of a Storage's locks removes the activation and notifies its owner.
-func TestStorage_LockIsBroken_IsLost(t *testing.T) {
+func TestStorage_LostOnBreak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		lost := make(chan placement.Identity, 10)
@@ -721,7 +721,7 @@ func TestStorage_LockIsBroken_IsLost(t *testing.T) {
 }
 
 // A full Storage rejects another activation, which a different Storage can then store.
-func TestStorage_Full_Refuses(t *testing.T) {
+func TestStorage_RejectsWhenFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
@@ -766,7 +766,7 @@ func TestConfig_Validate(t *testing.T) {
 }
 
 // The limit also holds for concurrent Store calls.
-func TestStorage_StoredAtOnce_NoMoreThanTheLimit(t *testing.T) {
+func TestStorage_LimitUnderConcurrency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})

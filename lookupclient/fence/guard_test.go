@@ -53,7 +53,7 @@ func TestGuard_Check(t *testing.T) {
 }
 
 // An effect never runs after an effect with a larger token.
-func TestGuard_Do_ConcurrentWriters_NeverGoBack(t *testing.T) {
+func TestGuard_TokensNeverDecrease(t *testing.T) {
 	var g fence.Guard
 	var wrote []placement.Epoch // guarded by g
 	var all sync.WaitGroup
@@ -84,7 +84,7 @@ func TestGuard_Do_ConcurrentWriters_NeverGoBack(t *testing.T) {
 	}
 }
 
-func TestGuard_Do_EffectFails_TokenCounts(t *testing.T) {
+func TestGuard_FailedEffectRaisesToken(t *testing.T) {
 	var g fence.Guard
 	broken := errors.New("disk full")
 	if err := g.Do(5, func() error { return broken }); !errors.Is(err, broken) {

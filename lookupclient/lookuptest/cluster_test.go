@@ -45,7 +45,7 @@ func place(t testing.TB, c *lookuptest.Cluster, began <-chan *lookupclient.Activ
 }
 
 // In real time, a cluster survives the loss of its leader, and a restarted server rejoins.
-func TestCluster_PlainTime_LeaderKilled(t *testing.T) {
+func TestCluster_FailoverInRealTime(t *testing.T) {
 	began := make(chan *lookupclient.Activation, 10)
 	c := lookuptest.Start(t, lookuptest.Config{Members: []lookupclient.MemberConfig{carts("shop-1", began)}})
 	if len(c.Servers()) != 3 || c.Member("shop-1") == nil || c.Member("shop-2") != nil {
@@ -80,7 +80,7 @@ func bubble(t *testing.T, f func(t *testing.T)) {
 }
 
 // A partitioned member stops its activations by its own clock before another member gets them.
-func TestCluster_CutMember_FencesItself(t *testing.T) {
+func TestCluster_CutMember(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		began := make(chan *lookupclient.Activation, 10)
 		c := lookuptest.Start(t, lookuptest.Config{Members: []lookupclient.MemberConfig{carts("shop-1", began)}, MemberTTL: 2 * time.Second})
@@ -107,7 +107,7 @@ func TestCluster_CutMember_FencesItself(t *testing.T) {
 }
 
 // A paused leader is replaced and resumes as a follower.
-func TestCluster_PauseLeader_AnotherLeads(t *testing.T) {
+func TestCluster_PauseLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		began := make(chan *lookupclient.Activation, 10)
 		c := lookuptest.Start(t, lookuptest.Config{Servers: 5, Members: []lookupclient.MemberConfig{carts("shop-1", began)}})
@@ -127,7 +127,7 @@ func TestCluster_PauseLeader_AnotherLeads(t *testing.T) {
 
 // A partition between two followers has no effect while both reach the leader. With all three links
 // cut, there is no majority.
-func TestCluster_Cut_NoMajorityUntilHeal(t *testing.T) {
+func TestCluster_CutAndHeal(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := lookuptest.Start(t, lookuptest.Config{})
 		c.Cut("s1", "s2")
@@ -154,7 +154,7 @@ func TestCluster_Cut_NoMajorityUntilHeal(t *testing.T) {
 }
 
 // An expired member stops its activation and rejoins as a new incarnation.
-func TestCluster_ExpireMember_JoinsAgain(t *testing.T) {
+func TestCluster_ExpireMember(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		began := make(chan *lookupclient.Activation, 10)
 		c := lookuptest.Start(t, lookuptest.Config{Servers: 1, Members: []lookupclient.MemberConfig{carts("shop-1", began)}})
@@ -174,7 +174,7 @@ func TestCluster_ExpireMember_JoinsAgain(t *testing.T) {
 
 // Sessions use the cluster's clock: a partitioned client loses its lock before another client
 // acquires it.
-func TestCluster_ClientCutOff_LosesItsLock(t *testing.T) {
+func TestCluster_PausedClientLosesLock(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := lookuptest.Start(t, lookuptest.Config{})
 		a, err := c.NewClient("a").OpenSession(within(t), lookupclient.SessionConfig{Holder: "a", TTL: 2 * time.Second, Now: c.Now})

@@ -85,7 +85,7 @@ func (m *mover) rebalances(ctx context.Context, t *testing.T, r *rebalanceCmd, n
 }
 
 // The moves respect --at-once and --rate.
-func TestRebalance_SoManyAtOnceAndASecond(t *testing.T) {
+func TestRebalance_ConcurrencyAndRate(t *testing.T) {
 	m := &mover{takes: 20 * time.Millisecond}
 	r := &rebalanceCmd{parallel: 5}
 	if said, err := m.rebalances(t.Context(), t, r, 40); err != nil || r.result.Moved != 40 || m.most != 5 {
@@ -100,7 +100,7 @@ func TestRebalance_SoManyAtOnceAndASecond(t *testing.T) {
 }
 
 // Each outcome is reported and counted. Rejected and unfinished moves determine the exit status.
-func TestRebalance_WhatBecomesOfAMove_IsTold(t *testing.T) {
+func TestRebalance_ReportsOutcomes(t *testing.T) {
 	refuses := func(r apiv1.Reason) func() (*apiv1.MoveResponse, error) {
 		return func() (*apiv1.MoveResponse, error) { return nil, apiv1.Status(r, "so it is", nil, 0).Err() }
 	}
@@ -132,7 +132,7 @@ func TestRebalance_WhatBecomesOfAMove_IsTold(t *testing.T) {
 }
 
 // No further move starts once the cluster is unavailable.
-func TestRebalance_NoLeader_Stops(t *testing.T) {
+func TestRebalance_StopsWithoutLeader(t *testing.T) {
 	none := func() (*apiv1.MoveResponse, error) {
 		return nil, apiv1.Status(apiv1.ReasonNoLeader, "an election", nil, 0).Err()
 	}
@@ -148,7 +148,7 @@ func TestRebalance_NoLeader_Stops(t *testing.T) {
 }
 
 // After an interrupt, no further move starts and the moves in flight finish.
-func TestRebalance_Interrupted_EndsInOrder(t *testing.T) {
+func TestRebalance_InterruptFinishesMoves(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	m := &mover{takes: 300 * time.Millisecond, asked: cancel}
@@ -161,7 +161,7 @@ func TestRebalance_Interrupted_EndsInOrder(t *testing.T) {
 
 // A planned move names the epoch that the plan saw, so it cannot affect a later placement. A move
 // that was already in progress continues at any epoch.
-func TestRebalance_Plan_NamesEpochs(t *testing.T) {
+func TestRebalance_PlanPinsEpochs(t *testing.T) {
 	id, other := placement.Identity{Kind: "cart", Key: "1"}, placement.Identity{Kind: "cart", Key: "2"}
 	r := &rebalanceCmd{App: &cli.App{}}
 	moves := r.summarize(snapshot.Empty(), &fsm.Rebalanced{

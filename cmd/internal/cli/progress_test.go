@@ -10,7 +10,7 @@ import (
 )
 
 // A bar appears only on a terminal, only after one second, and is erased at the end.
-func TestProgress_AppearsAfterASecond_OnATerminal(t *testing.T) {
+func TestProgress_DelayedAndTerminalOnly(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		terminal bool
@@ -45,7 +45,7 @@ func TestProgress_AppearsAfterASecond_OnATerminal(t *testing.T) {
 
 // A stream logs one line per second to a file, and nothing if its results are printed to a
 // terminal.
-func TestProgress_OfAStream(t *testing.T) {
+func TestProgress_Stream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out, log bytes.Buffer
 		a := &App{Out: &out, Err: &log, terminal: func(io.Writer) bool { return false }}

@@ -8,7 +8,7 @@ import (
 	"testing/iotest"
 )
 
-func TestReadLines_InputFailsWithinALine_PartIsNoIdentity(t *testing.T) {
+func TestReadLines_DropsPartialLineOnError(t *testing.T) {
 	lines := make(chan inputLine, 8)
 	broken := errors.New("input/output error")
 	readLines(t.Context(), io.MultiReader(strings.NewReader("cart/41\ncart/4"), iotest.ErrReader(broken)), false, lines)

@@ -16,7 +16,7 @@ import (
 
 // Scenarios that cannot be run appear in the results and affect the exit status. The others are
 // run.
-func TestFaultRun_AllWithAnotherBinary_ClocksCannotBeRun(t *testing.T) {
+func TestFaultRun_CustomBinarySkipsClockScenarios(t *testing.T) {
 	var said bytes.Buffer
 	f := runCmd{App: &cli.App{Err: &said}, all: true}
 	all, err := f.selectScenarios(nil)
@@ -43,7 +43,7 @@ func TestFaultRun_AllWithAnotherBinary_ClocksCannotBeRun(t *testing.T) {
 }
 
 // If disk space is low, the directories of passed runs are removed and all others are kept.
-func TestFaultRun_LittleRoom_PassedRunsMakeRoom(t *testing.T) {
+func TestFaultRun_LowDiskRemovesPassedRuns(t *testing.T) {
 	root := t.TempDir()
 	f := runCmd{App: &cli.App{Err: io.Discard}}
 	f.config.Root = root
@@ -73,7 +73,7 @@ func TestFaultRun_LittleRoom_PassedRunsMakeRoom(t *testing.T) {
 }
 
 // A subprocess gets --binary only if the user set it, because clock scenarios reject the flag.
-func TestFaultRun_Apart_NamesABinaryThatWasNamed(t *testing.T) {
+func TestFaultRun_ForwardsBinaryFlagOnlyIfSet(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		f := runCmd{App: &cli.App{}, customBinary: other}
 		if got := slices.Contains(f.arguments(runner.Config{Binary: "./berth"}), "--binary"); got != other {

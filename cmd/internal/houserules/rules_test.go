@@ -323,7 +323,7 @@ func TestVerifyLeader(t *testing.T) {
 	}
 }
 
-func TestPackagesExplainThemselves(t *testing.T) {
+func TestPackageDocs(t *testing.T) {
 	generated := []string{"snapshot/snapshotpb", "fsm/commandpb", "lookupclient/apiv1", "raftnode/internal/peerv1", "raftnode/internal/gateway"}
 	for _, p := range packages(t) {
 		if slices.Contains(generated, p.name()) {

@@ -64,7 +64,7 @@ func TestList_EachFormat(t *testing.T) {
 	}
 }
 
-func TestFormat_Unknown_NamesThoseThatThereAre(t *testing.T) {
+func TestFormat_ErrorListsValidValues(t *testing.T) {
 	var f output.Format
 	if err := f.Set("yaml"); err == nil || !strings.Contains(err.Error(), "table, json, jsonl") {
 		t.Errorf("yaml: %v", err)

@@ -11,7 +11,7 @@ import (
 )
 
 // The handler does not clean paths, which could turn one key into another.
-func TestHost_KeysLikePaths_AreNotCleaned(t *testing.T) {
+func TestHost_DoesNotCleanPaths(t *testing.T) {
 	h := &hostCmd{}
 	h.member.Store(&lookupclient.Member{})
 	server := httptest.NewServer(h.handler())

@@ -68,7 +68,7 @@ func environment(t *testing.T, pairs ...string) {
 }
 
 // Without a collector, telemetry is a no-op.
-func TestStart_Nothing_IsNil(t *testing.T) {
+func TestStart_NilWithoutCollector(t *testing.T) {
 	environment(t)
 	s, err := Start(Config{})
 	if s != nil || err != nil {
@@ -83,7 +83,7 @@ func TestStart_Nothing_IsNil(t *testing.T) {
 
 // The environment sets the sampler and the service name. A parent span's sampling decision takes
 // precedence.
-func TestTelemetry_Environment_Counts(t *testing.T) {
+func TestStart_HonorsEnvironment(t *testing.T) {
 	environment(t, "METRICS_EXPORTER", "none", "TRACES_SAMPLER", "parentbased_traceidratio")
 	t.Setenv("OTEL_TRACES_SAMPLER_ARG", "0")
 	t.Setenv("OTEL_SERVICE_NAME", "shop")
@@ -111,7 +111,7 @@ func TestTelemetry_Environment_Counts(t *testing.T) {
 }
 
 // Creating spans never blocks on an unresponsive collector, and Close waits only until its timeout.
-func TestTelemetry_CollectorNeverAnswers_NobodyWaits(t *testing.T) {
+func TestTelemetry_UnresponsiveCollector(t *testing.T) {
 	environment(t)
 	t.Setenv("OTEL_METRIC_EXPORT_INTERVAL", "100")
 	var told said
@@ -145,7 +145,7 @@ func TestTelemetry_CollectorNeverAnswers_NobodyWaits(t *testing.T) {
 }
 
 // A failure is logged immediately and then at a limited rate, and so is the recovery.
-func TestTeller_SaysOnceInAWhile(t *testing.T) {
+func TestExportErrorLogger_Throttles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var told said
 		x := newExportErrorLogger("the collector does not answer", told.say)

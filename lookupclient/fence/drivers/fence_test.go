@@ -37,7 +37,7 @@ func TestFence_StaleAndEqualTokens(t *testing.T) {
 
 // With eight concurrent writers and increasing tokens, the written tokens never decrease. Without
 // the guard they do.
-func TestFence_ConcurrentWriters_NeverGoBack(t *testing.T) {
+func TestFence_TokensNeverDecrease(t *testing.T) {
 	each(t, func(t *testing.T, s store, _ string) {
 		for _, guarded := range []bool{true, false} {
 			if err := s.reset(t.Context()); err != nil {
@@ -79,7 +79,7 @@ func TestFence_ConcurrentWriters_NeverGoBack(t *testing.T) {
 // A process is stopped between checking its lock and writing, and another process acquires the lock
 // and writes. The first write is rejected when the process resumes. Without the guard it overwrites
 // the second.
-func TestFence_ProcessStoppedBeforeItsWrite_IsRefused(t *testing.T) {
+func TestFence_RejectsPausedWriter(t *testing.T) {
 	const rounds = 10
 	each(t, func(t *testing.T, s store, where string) {
 		for _, guarded := range []bool{true, false} {

@@ -10,7 +10,7 @@ import (
 
 // The discovered list is bounded, excludes configured and undialable addresses, and follows the
 // newest index.
-func TestFollowed_Take_NewestAndFew(t *testing.T) {
+func TestEndpointSet_Update(t *testing.T) {
 	told := 0
 	f := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420"}})
 	f.config.OnChange = func() { told++ }
@@ -55,7 +55,7 @@ func TestFollowed_Take_NewestAndFew(t *testing.T) {
 
 // Another cluster at a configured address is skipped only while the cluster reports its own server
 // there as replaced.
-func TestFollowed_Leave_GivenServerWasReplaced_IsPassedOver(t *testing.T) {
+func TestEndpointSet_SkipsReplacedServer(t *testing.T) {
 	told := 0
 	f := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420", "outside:7420"}})
 	f.config.OnChange = func() { told++ }

@@ -14,7 +14,7 @@ import (
 
 // A failed call counts as sent if any pick has sent bytes, or if gRPC has not yet reported a pick
 // as finished.
-func TestRoute_Failed_IsUnsentWhenNoConnectionHasTakenIt(t *testing.T) {
+func TestRoute_MaybeSent(t *testing.T) {
 	failed := status.Error(codes.Unavailable, "it broke")
 	for name, test := range map[string]struct {
 		ends []bool // for each finished pick, whether it sent bytes
@@ -74,7 +74,7 @@ func servers(n int) *picker {
 
 // With any number of servers, each gets an occasional lookup to measure its latency. The near ones
 // share the rest.
-func TestPicker_Choose_NearOnesAndNowAndThenEach(t *testing.T) {
+func TestPicker_PrefersNearAndExplores(t *testing.T) {
 	for n := 1; n <= 9; n++ {
 		p, d := servers(n), NewServerStats()
 		for i, s := range p.servers {
@@ -112,7 +112,7 @@ func TestPicker_Choose_NearOnesAndNowAndThenEach(t *testing.T) {
 
 // An unhealthy server is avoided until it reports ready, and is not near until it has served its
 // probation. If all servers are unhealthy, all are used.
-func TestPicker_Choose_LateOnesAreAvoided(t *testing.T) {
+func TestPicker_AvoidsUnhealthy(t *testing.T) {
 	p, d := servers(3), NewServerStats()
 	for _, s := range p.servers {
 		d.ObserveLookup(s.address, time.Millisecond)

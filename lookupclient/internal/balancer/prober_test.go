@@ -9,7 +9,7 @@ import (
 )
 
 // A waiting call is registered with its current server, and unregistered when it finishes.
-func TestProbes_Waits_AsLongAsTheCallLasts(t *testing.T) {
+func TestProber_TracksWaitingCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewProber(nil, NewServerStats(), NewConnTracker())
 		ctx, cancel := context.WithCancel(t.Context())

@@ -18,7 +18,7 @@ func cached(i int, epoch placement.Epoch, index uint64) Entry {
 	}
 }
 
-func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
+func TestCache_IgnoresOlderResults(t *testing.T) {
 	c := New(4)
 	want := func(what string, i int, epoch placement.Epoch) {
 		t.Helper()
@@ -70,7 +70,7 @@ func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
 }
 
 // A cache never exceeds its limit, and keeps entries that are in use.
-func TestCache_Full_KeepsWhatIsAskedFor(t *testing.T) {
+func TestCache_FullKeepsHotEntries(t *testing.T) {
 	for _, limit := range []int{1, 7, shardThreshold, 5000} {
 		c := New(limit)
 		c.Reset(1)

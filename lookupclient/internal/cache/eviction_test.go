@@ -69,7 +69,7 @@ func (f *firstGoes) Get(id placement.Identity) (Entry, bool) {
 
 // Replacing an entry evicts no other, and eviction is not FIFO. The check must detect caches that
 // get this wrong.
-func TestCache_Replaced_NobodyElseGoes(t *testing.T) {
+func TestCache_EvictionPolicy(t *testing.T) {
 	for _, limit := range []int{2, 7, 100} {
 		open := func() remembers {
 			c := New(limit)

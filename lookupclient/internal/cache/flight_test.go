@@ -52,7 +52,7 @@ func (a *asked) lookup(ctx context.Context, id placement.Identity) (result, erro
 	return r, err
 }
 
-func TestFlights_ManyAtOnce_AskOnce(t *testing.T) {
+func TestFlightGroup_SharesFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAsked(0)
 		var tasks sync.WaitGroup
@@ -78,7 +78,7 @@ func TestFlights_ManyAtOnce_AskOnce(t *testing.T) {
 	})
 }
 
-func TestFlights_Error_IsSharedByThoseBeforeIt(t *testing.T) {
+func TestFlightGroup_LateCallersRefetchOnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAsked(1)
 		id := cached(1, 0, 0).Identity
@@ -115,7 +115,7 @@ func TestFlights_Error_IsSharedByThoseBeforeIt(t *testing.T) {
 	})
 }
 
-func TestFlights_WhoAskedGivesUp_AnotherAsks(t *testing.T) {
+func TestFlightGroup_RefetchesAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAsked(0)
 		id := cached(1, 0, 0).Identity
@@ -145,7 +145,7 @@ func TestFlights_WhoAskedGivesUp_AnotherAsks(t *testing.T) {
 
 // A hook runs inside the fetch, and may exit the goroutine or panic, which an HTTP server survives.
 // Another caller then fetches.
-func TestFlights_WhoAskedDoesNotComeBack_AnotherAsks(t *testing.T) {
+func TestFlightGroup_RefetchesAfterPanic(t *testing.T) {
 	for name, end := range map[string]func(){"panic": func() { panic("a hook") }, "Goexit": runtime.Goexit} {
 		synctest.Test(t, func(t *testing.T) {
 			a := newAsked(0)
@@ -171,7 +171,7 @@ func TestFlights_WhoAskedDoesNotComeBack_AnotherAsks(t *testing.T) {
 }
 
 // After Forget, a caller does not get the result of a fetch that was already in flight.
-func TestFlights_Forgotten_AsksAnew(t *testing.T) {
+func TestFlightGroup_Forget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAsked(0)
 		id := cached(1, 0, 0).Identity
