@@ -34,12 +34,12 @@ func members(t *testing.T, c *lookupclient.Client) map[string]*apiv1.Member {
 }
 
 // until polls the condition until it holds, and returns how long that took.
-func until(t *testing.T, what string, so func() bool) time.Duration {
+func until(t *testing.T, what string, done func() bool) time.Duration {
 	t.Helper()
 	begin := time.Now()
-	for !so() {
+	for !done() {
 		if time.Since(begin) > time.Minute {
-			t.Fatalf("after a minute it is not so: %s", what)
+			t.Fatalf("timed out after a minute waiting until %s", what)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -68,45 +68,45 @@ func TestBlock_Identity(t *testing.T) {
 		}
 		resp := block(t, c, &apiv1.BlockRequest{Kind: "cart", Key: "1", Reason: "it crashes its host", By: "ops@desk", Lasts: durationpb.New(10 * time.Second)})
 		if resp.Placement.GetMember() != "a" || !resp.Placement.Draining || resp.Block.Until == nil {
-			t.Errorf("block: %v", resp)
+			t.Errorf("Block = %v, want an expiry and a placement that drains from a", resp)
 		}
 		until(t, "it is absent", func() bool { _, err := c.Lookup(ctx, cart(1)); return errors.Is(err, lookupclient.ErrNotPlaced) })
 		_, _, err := c.Place(ctx, cart(1))
 		var e *lookupclient.Error
 		if !errors.Is(err, lookupclient.ErrBlocked) || !errors.As(err, &e) || e.Metadata["because"] != "it crashes its host" || e.Metadata["by"] != "ops@desk" {
-			t.Errorf("place: %v, %+v", err, e)
+			t.Errorf("Place = %v, %+v; want ErrBlocked with the block's reason and author", err, e)
 		}
 		batch, err := c.PlaceAll(ctx, carts(3))
 		if err != nil || batch[0].Err != nil || !errors.Is(batch[1].Err, lookupclient.ErrBlocked) || batch[2].Err != nil {
-			t.Errorf("in a batch: %+v, %v", batch, err)
+			t.Errorf("PlaceAll = %+v, %v; want ErrBlocked for cart 1 only", batch, err)
 		}
 		if _, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "a"}); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("move: %v", err)
+			t.Errorf("move: %v, want ErrNotPlaced", err)
 		}
 		// The block expires by the servers' clock.
 		if took := until(t, "it can be placed", func() bool { _, _, err := c.Place(ctx, cart(1)); return err == nil }); took > 11*time.Second {
-			t.Errorf("the block ended after %v", took)
+			t.Errorf("the block ended after %v, want at most 11s", took)
 		}
 		// A retry is recognized as the same request, however much time has passed.
 		again := &apiv1.BlockRequest{Kind: "cart", Key: "9", Lasts: durationpb.New(time.Second), Retry: &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8G"}}
 		if resp := block(t, c, again); !resp.Changed {
-			t.Errorf("block: %v", resp)
+			t.Errorf("Block = %v, want a change", resp)
 		}
 		time.Sleep(5 * time.Second)
 		again.Retry.Again = true
 		if resp := block(t, c, again); !resp.Changed || resp.Block != nil {
-			t.Errorf("the same again, after it expired: %v", resp)
+			t.Errorf("retry after the expiry = %v, want the first result and no block", resp)
 		}
 		list, err := apiv1.NewBlocksClient(c.Conn()).ListBlocks(ctx, &apiv1.ListBlocksRequest{})
 		if err != nil || len(list.Blocks) != 0 {
-			t.Errorf("list: %v, %v", list, err)
+			t.Errorf("ListBlocks = %v, %v; want no blocks", list, err)
 		}
 		for _, bad := range []*apiv1.BlockRequest{
 			{}, {Member: "a", Kind: "cart", Key: "1"}, {Member: "a b"}, {Kind: "cart"}, {Member: "a", Reason: strings.Repeat("r", 256)}, {Member: "a", By: "\x00"},
 			{Member: "a", Lasts: durationpb.New(-time.Second)}, {Member: "a", Lasts: durationpb.New(1 << 62)},
 		} {
 			if _, err := apiv1.NewBlocksClient(c.Conn()).Block(ctx, bad); !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("block of %v: %v", bad, err)
+				t.Errorf("block of %v: %v, want ErrInvalid", bad, err)
 			}
 		}
 	})
@@ -142,7 +142,7 @@ func TestListBlocks_Pagination(t *testing.T) {
 		}
 		for _, bad := range []*apiv1.ListBlocksRequest{{PageToken: "%"}} {
 			if _, err := blocks.ListBlocks(context.Background(), bad); !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("%v: %v", bad, err)
+				t.Errorf("%v: %v, want ErrInvalid", bad, err)
 			}
 		}
 	})
@@ -162,21 +162,21 @@ func TestDrain_AcrossFailover(t *testing.T) {
 		api := apiv1.NewMembersClient(c.Conn())
 		resp, err := api.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a"})
 		if err != nil || !resp.Changed || resp.Member.State != apiv1.Member_DRAINING || resp.Member.Settled == 0 {
-			t.Fatalf("drain: %v, %v", resp, err)
+			t.Fatalf("DrainMember = %v, %v; want a draining member with placements", resp, err)
 		}
 		time.Sleep(250 * time.Millisecond)
 		if left := members(t, c)["a"].Settled; left == 0 || left == 1500 {
-			t.Errorf("in its middle %d are left", left)
+			t.Errorf("%d placements remain during the drain, want some but not all", left)
 		}
 		l := w.c.Leader(nil)
 		l.Kill()
 		w.c.Leader(l)
 		until(t, "a owns nothing", func() bool { m := members(t, c)["a"]; return m.Settled+m.Pending == 0 })
 		if s := a.State(); s.Incarnation != inc || s.Held != 0 || s.Lost != 0 {
-			t.Errorf("the member: %+v", s)
+			t.Errorf("member state = %+v, want incarnation %d with no activation and no lost lease", s, inc)
 		}
 		if p, _, err := c.Place(ctx, cart(5000)); err != nil || p.Member != "b" {
-			t.Errorf("place: %+v, %v", p, err)
+			t.Errorf("Place = %+v, %v; want member b", p, err)
 		}
 		for i, want := range []bool{false, true, false} {
 			resp, err := api.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a", Off: i > 0})
@@ -185,10 +185,10 @@ func TestDrain_AcrossFailover(t *testing.T) {
 			}
 		}
 		if _, err := api.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "nobody"}); !errors.Is(err, lookupclient.ErrMemberUnknown) {
-			t.Errorf("drain of nobody: %v", err)
+			t.Errorf("drain of an unknown member: %v, want ErrMemberUnknown", err)
 		}
 		if _, err := api.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a b"}); !errors.Is(err, lookupclient.ErrInvalid) {
-			t.Errorf("drain of no name: %v", err)
+			t.Errorf("drain of an invalid name: %v, want ErrInvalid", err)
 		}
 	})
 }
@@ -211,18 +211,18 @@ func TestExpire_WaitsForTheLease(t *testing.T) {
 		for {
 			resp, err := api.ExpireMember(ctx, req)
 			if err != nil || len(resp.Incarnations) != 1 || placement.Incarnation(resp.Incarnations[0]) != inc {
-				t.Fatalf("expire: %v, %v", resp, err)
+				t.Fatalf("ExpireMember = %v, %v; want incarnation %d", resp, err, inc)
 			}
 			if resp.Done {
 				break
 			}
 			if !strings.Contains(resp.WaitsFor, "the lease of a to expire") {
-				t.Fatalf("it waits for %q", resp.WaitsFor)
+				t.Fatalf("WaitsFor = %q, want the lease of a", resp.WaitsFor)
 			}
 			req.Incarnations = resp.Incarnations
 		}
 		if took := time.Since(begin); took < 4*time.Second || took > 6500*time.Millisecond {
-			t.Errorf("it was over after %v", took)
+			t.Errorf("the expiry took %v, want 4s to 6.5s", took)
 		}
 		until(t, "a has joined again", func() bool { s := a.State().Incarnation; return s != inc && s != 0 })
 		for i := range 20 {
@@ -231,14 +231,14 @@ func TestExpire_WaitsForTheLease(t *testing.T) {
 			}
 		}
 		if _, err := api.ExpireMember(ctx, &apiv1.ExpireMemberRequest{Name: "nobody"}); !errors.Is(err, lookupclient.ErrMemberUnknown) {
-			t.Errorf("expire of nobody: %v", err)
+			t.Errorf("expire of an unknown member: %v, want ErrMemberUnknown", err)
 		}
 		other := &apiv1.ExpireMemberRequest{Name: "b", Incarnations: []uint64{uint64(a.State().Incarnation)}}
 		if _, err := api.ExpireMember(ctx, other); !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), "belongs to a") {
-			t.Errorf("expire of an incarnation of another member: %v", err)
+			t.Errorf("expire of an incarnation of another member: %v, want ErrInvalid that names a", err)
 		}
 		if _, err := api.ExpireMember(ctx, &apiv1.ExpireMemberRequest{Name: "a", Wait: durationpb.New(time.Hour)}); !errors.Is(err, lookupclient.ErrInvalid) {
-			t.Errorf("expire with a long wait: %v", err)
+			t.Errorf("expire with a long wait: %v, want ErrInvalid", err)
 		}
 	})
 }
@@ -273,14 +273,14 @@ func TestMove_ToTarget(t *testing.T) {
 		}
 		p, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "b", Epoch: before.Epoch})
 		if err != nil || p.Member != "b" || p.Epoch <= before.Epoch || p.Phase != placement.Settled {
-			t.Errorf("move: %+v, %v", p, err)
+			t.Errorf("Move = %+v, %v; want it settled on b with a later epoch", p, err)
 		}
 		again, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "b"})
 		if err != nil || again.Epoch != p.Epoch {
-			t.Errorf("move to where it is: %+v, %v", again, err)
+			t.Errorf("Move to the current owner = %+v, %v; want epoch %d", again, err, p.Epoch)
 		}
 		if got, err := c.Lookup(ctx, cart(1)); err != nil || got.Member != "b" {
-			t.Errorf("lookup: %+v, %v", got, err)
+			t.Errorf("Lookup = %+v, %v; want member b", got, err)
 		}
 	})
 }
@@ -304,9 +304,9 @@ func TestExpire_RetrySparesNewIncarnation(t *testing.T) {
 			resp, err := apiv1.NewMembersClient(c.Conn()).ExpireMember(t.Context(), req)
 			switch {
 			case !named && !errors.Is(err, lookupclient.ErrUnknown):
-				t.Errorf("the outcome is unknown, but was reported as %v, %v", resp, err)
+				t.Errorf("ExpireMember = %v, %v; want ErrUnknown", resp, err)
 			case named && (err != nil || len(resp.Incarnations) != 1 || resp.Incarnations[0] != uint64(first)):
-				t.Errorf("the next leader was not asked to continue: %v, %v", resp, err)
+				t.Errorf("ExpireMember = %v, %v; want incarnation %d", resp, err, first)
 			}
 			lives := map[placement.Incarnation]bool{}
 			for range 200 {
@@ -317,7 +317,7 @@ func TestExpire_RetrySparesNewIncarnation(t *testing.T) {
 			}
 			delete(lives, first)
 			if len(lives) != 1 {
-				t.Errorf("named %t: after the incarnation %d there were %v, want one", named, first, lives)
+				t.Errorf("named %t: incarnation %d was followed by %v, want exactly one", named, first, lives)
 			}
 		})
 	}
@@ -345,30 +345,30 @@ func TestMove_RetryIsAppliedOnce(t *testing.T) {
 		}
 		const first, second = "01JD3VXK5N8Y2T3B4C5D6E7F8G", "01JD3VXK5N8Y2T3B4C5D6E7F8H"
 		if r, err := move(cart(1), first, false, 5*time.Second); err != nil || !r.Done {
-			t.Fatalf("move: %v, %v", r, err)
+			t.Fatalf("Move = %v, %v; want done", r, err)
 		}
 		if r, err := move(cart(1), first, true, 5*time.Second); err != nil || !r.Done || r.Placement.Member != "b" {
-			t.Errorf("it is there, and asked for again: %v, %v", r, err)
+			t.Errorf("retry of a finished move = %v, %v; want done on b", r, err)
 		}
 		if err := c.Remove(ctx, cart(1), 0, nil); err != nil {
 			t.Fatal(err)
 		}
 		if r, err := move(cart(1), first, true, 5*time.Second); !errors.Is(err, lookupclient.ErrFenced) {
-			t.Errorf("it was removed, and asked for again: %v, %v, want %v", r, err, lookupclient.ErrFenced)
+			t.Errorf("retry after a removal = %v, %v; want %v", r, err, lookupclient.ErrFenced)
 		}
 		if p, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("what was removed is placed again: %+v, %v", p, err)
+			t.Errorf("Lookup after the removal = %+v, %v; want ErrNotPlaced", p, err)
 		}
 
 		if r, err := move(cart(2), second, false, 0); err != nil || r.Done {
-			t.Fatalf("move without waiting: %v, %v", r, err)
+			t.Fatalf("Move without waiting = %v, %v; want not done", r, err)
 		}
 		until(t, "the owner released it", func() bool { // the call may have seen that and continued
 			p, err := c.Lookup(ctx, cart(2))
 			return errors.Is(err, lookupclient.ErrNotPlaced) || err == nil && p.Member == "b"
 		})
 		if r, err := move(cart(2), second, true, 5*time.Second); err != nil || !r.Done || r.Placement.Member != "b" {
-			t.Errorf("it was cut short, and asked for again: %v, %v", r, err)
+			t.Errorf("retry of an interrupted move = %v, %v; want done on b", r, err)
 		}
 	})
 }
@@ -390,7 +390,7 @@ func removedOnItsWay(ctx context.Context, t *testing.T, c, other *lookupclient.C
 		t.Errorf("move: %v, want %v", err, lookupclient.ErrFenced)
 	}
 	if p, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-		t.Errorf("what was removed is placed again: %+v, %v", p, err)
+		t.Errorf("Lookup after the removal = %+v, %v; want ErrNotPlaced", p, err)
 	}
 }
 
@@ -442,7 +442,7 @@ func TestMove_LaterMoveWins(t *testing.T) {
 	away := func(t *testing.T, c *lookupclient.Client, to string) {
 		r, err := apiv1.NewPlacementsClient(c.Conn()).Move(t.Context(), &apiv1.MoveRequest{Kind: "cart", Key: "1", To: to, Wait: durationpb.New(0)})
 		if err != nil || r.Done {
-			t.Errorf("a move that is not waited for: %v, %v", r, err)
+			t.Errorf("Move without waiting = %v, %v; want not done", r, err)
 		}
 	}
 	arrives := func(t *testing.T, c *lookupclient.Client) {
@@ -456,18 +456,18 @@ func TestMove_LaterMoveWins(t *testing.T) {
 		err     error
 		end     placement.MemberID
 	}{
-		{"when it was there", nil, func(t *testing.T, c *lookupclient.Client, release func()) {
+		{"after the first move", nil, func(t *testing.T, c *lookupclient.Client, release func()) {
 			release()
 			arrives(t, c)
 			if p, err := c.Move(t.Context(), lookupclient.MoveRequest{Identity: cart(1), To: "c"}); err != nil || p.Member != "c" {
-				t.Errorf("moved on: %+v, %v", p, err)
+				t.Errorf("second Move = %+v, %v; want member c", p, err)
 			}
 		}, nil, "c"},
-		{"while its owner is waited for", nil, func(t *testing.T, c *lookupclient.Client, release func()) {
+		{"while the owner stops", nil, func(t *testing.T, c *lookupclient.Client, release func()) {
 			away(t, c, "c")
 			time.AfterFunc(3*time.Second, release)
 		}, lookupclient.ErrFenced, "c"}, // it is reserved for c, until the next Place
-		{"not at all, and both want the same", func(t *testing.T, c *lookupclient.Client) { away(t, c, "b") }, func(t *testing.T, c *lookupclient.Client, release func()) {
+		{"to the same target", func(t *testing.T, c *lookupclient.Client) { away(t, c, "b") }, func(t *testing.T, c *lookupclient.Client, release func()) {
 			release()
 			arrives(t, c)
 		}, nil, "b"},
@@ -492,10 +492,10 @@ func TestMove_LaterMoveWins(t *testing.T) {
 				once.Do(func() { tt.between(t, other, func() { close(stop) }) })
 			}})
 			if !errors.Is(err, tt.err) || err == nil && p.Member != tt.end {
-				t.Errorf("moved on %s: the move ends with %+v, %v, want %s, %v", tt.name, p, err, tt.end, tt.err)
+				t.Errorf("second move %s: first Move = %+v, %v; want %s, %v", tt.name, p, err, tt.end, tt.err)
 			}
 			if p, _, err := other.Place(t.Context(), cart(1)); err != nil || p.Member != tt.end {
-				t.Errorf("moved on %s: the owner is %+v, %v, want %s", tt.name, p, err, tt.end)
+				t.Errorf("second move %s: Place = %+v, %v; want %s", tt.name, p, err, tt.end)
 			}
 		})
 	}
@@ -515,7 +515,7 @@ func TestRemoveAndMove_SurviveQuorumLoss(t *testing.T) {
 			"Move": func(ctx context.Context, c *lookupclient.Client, waiting func(string)) error {
 				p, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "b", OnWaiting: waiting})
 				if err == nil && p.Member != "b" {
-					t.Errorf("moved to %+v", p)
+					t.Errorf("moved to %+v, want member b", p)
 				}
 				return err
 			},
@@ -586,11 +586,11 @@ func TestMove_UnresponsiveOwner(t *testing.T) {
 			}
 		}})
 		if !errors.Is(err, context.DeadlineExceeded) || waited.Load() == 0 {
-			t.Errorf("while the owner does not answer: %v, told %d times", err, waited.Load())
+			t.Errorf("Move from an unresponsive owner = %v after %d calls of OnWaiting, want DeadlineExceeded after some", err, waited.Load())
 		}
-		until(t, "somebody placed it", func() bool { p, _, err := other.Place(ctx, cart(1)); return err == nil && p.Member != "a" })
+		until(t, "another member owns it", func() bool { p, _, err := other.Place(ctx, cart(1)); return err == nil && p.Member != "a" })
 		if p, err := other.Lookup(ctx, cart(1)); err != nil || p.Member != "b" {
-			t.Errorf("it went to %+v, %v, want b", p, err)
+			t.Errorf("Lookup = %+v, %v; want member b", p, err)
 		}
 	})
 }
@@ -619,22 +619,22 @@ func TestSettleOnPlace_ActivatesOnFirstUse(t *testing.T) {
 		}
 		p, created, err := c.Place(ctx, cart(1))
 		if err != nil || !created || p.Member != "a" {
-			t.Fatalf("place: %+v, %v", p, err)
+			t.Fatalf("Place = %+v, %v; want it created on a", p, err)
 		}
 		time.Sleep(10 * time.Second)
 		if began.Load() != 0 {
-			t.Errorf("%d were activated before they were used", began.Load())
+			t.Errorf("%d activations before the first use, want 0", began.Load())
 		}
 		x, err := a.Activate(ctx, cart(1))
 		if err != nil || x.Epoch != p.Epoch || x.Check() != nil {
-			t.Fatalf("activate: %+v, %v", x, err)
+			t.Fatalf("Activate = %+v, %v; want a valid activation with epoch %d", x, err, p.Epoch)
 		}
 		if y, err := a.Activate(ctx, cart(1)); err != nil || y != x || began.Load() != 1 {
-			t.Errorf("activate again: %v, %v; begun %d times", y, err, began.Load())
+			t.Errorf("second Activate = %v, %v after %d callbacks; want the same activation after 1", y, err, began.Load())
 		}
 		b := w.member("b", kind("b"))
 		if _, err := b.Activate(ctx, cart(1)); !errors.Is(err, lookupclient.ErrOwnedElsewhere) {
-			t.Errorf("activate at another member: %v", err)
+			t.Errorf("activate at another member: %v, want ErrOwnedElsewhere", err)
 		}
 		// An identity that fails to activate is released.
 		bad := placement.Identity{Kind: "cart", Key: "bad"}
@@ -644,7 +644,7 @@ func TestSettleOnPlace_ActivatesOnFirstUse(t *testing.T) {
 		}
 		owner := map[placement.MemberID]*lookupclient.Member{"a": a, "b": b}[q.Member]
 		if _, err := owner.Activate(ctx, bad); err == nil || err.Error() != "no disk" {
-			t.Errorf("activate what cannot be: %v", err)
+			t.Errorf("failing Activate = %v, want the callback's error", err)
 		}
 		until(t, "it is free", func() bool { _, err := c.Lookup(ctx, bad); return errors.Is(err, lookupclient.ErrNotPlaced) })
 		// An identity that was never activated can be released too.
@@ -656,7 +656,7 @@ func TestSettleOnPlace_ActivatesOnFirstUse(t *testing.T) {
 			t.Errorf("remove: %v", err)
 		}
 		if err := c.Remove(ctx, cart(1), 0, nil); err != nil || x.Check() == nil {
-			t.Errorf("remove: %v; the activation's check says %v", err, x.Check())
+			t.Errorf("Remove = %v, then Check = %v; want nil, then an error", err, x.Check())
 		}
 	})
 }
@@ -677,12 +677,12 @@ func TestDrain_RateLimit(t *testing.T) {
 		begin := time.Now()
 		resp, err := api.DrainMember(t.Context(), &apiv1.DrainMemberRequest{Name: "a", Rate: 10})
 		if err != nil || resp.Member.DrainRate != 10 || !resp.Changed {
-			t.Fatalf("drain: %v, %v", resp, err)
+			t.Fatalf("DrainMember = %v, %v; want a change to rate 10", resp, err)
 		}
 		for range 4 {
 			time.Sleep(time.Second)
 			if left, took := members(t, c)["a"].Settled, time.Since(begin); 100-int(left) > int(took*10/time.Second)+1 {
-				t.Errorf("after %v %d are left", took, left)
+				t.Errorf("after %v, %d of 100 placements remain, want at most 10 released per second", took, left)
 			}
 		}
 		w.c.Leader(nil).Kill()
@@ -691,10 +691,10 @@ func TestDrain_RateLimit(t *testing.T) {
 			t.Errorf("it took %v, want 10 s and an election", took)
 		}
 		if _, err := api.DrainMember(t.Context(), &apiv1.DrainMemberRequest{Name: "a", Off: true, Rate: 1}); !errors.Is(err, lookupclient.ErrInvalid) {
-			t.Errorf("a rate for one that is not to drain: %v", err)
+			t.Errorf("undrain with a rate: %v, want ErrInvalid", err)
 		}
 		if resp, err := api.DrainMember(t.Context(), &apiv1.DrainMemberRequest{Name: "a", Off: true}); err != nil || resp.Member.DrainRate != 0 {
-			t.Errorf("undrain: %v, %v", resp, err)
+			t.Errorf("undrain: %v, %v; want rate 0", resp, err)
 		}
 	})
 }
@@ -706,7 +706,7 @@ func TestLeave_RateLimit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	for name, superseded := range map[string]bool{"the member": false, "its former life": true} {
+	for name, superseded := range map[string]bool{"current": false, "superseded": true} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			change := func(c *lookupclient.MemberConfig) { c.LeaveRate = 10 }
 			a := w.member("a", change)
@@ -758,7 +758,7 @@ func TestLeave_RateLimit(t *testing.T) {
 		defer cancel()
 		var e *lookupclient.LeaveError
 		if err := a.Leave(ctx); !errors.As(err, &e) || !errors.Is(err, context.DeadlineExceeded) || len(e.Left) < 28 || len(e.Left) > 35 {
-			t.Errorf("leave within two seconds: %v", err)
+			t.Errorf("Leave with a 2s deadline = %v, want DeadlineExceeded and 28 to 35 identities left", err)
 		}
 	})
 }

@@ -56,42 +56,42 @@ func TestCache_HitsUntilInvalidated(t *testing.T) {
 		p := lookup(t, c, cart(1))
 		if asked.Cached || asked.Level == lookupclient.Stale || !p.Cached || p.Level != lookupclient.Stale || p.Age >= 0 || p.Epoch != asked.Epoch ||
 			p.Member != "m" || p.Address != "m:9000" || p.Index != asked.Index {
-			t.Errorf("asked for: %+v; remembered: %+v", asked, p)
+			t.Errorf("first Lookup = %+v, second = %+v; want the same placement on m from a server, then from the cache", asked, p)
 		}
 		if q, err := c.LookupAt(ctx, cart(1), lookupclient.Read{}); err != nil || q.Cached {
-			t.Errorf("LookupAt: %+v, %v", q, err)
+			t.Errorf("LookupAt: %+v, %v; want a cache miss", q, err)
 		}
 		if err := other.Remove(ctx, cart(1), 0, nil); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(100 * time.Millisecond) // wait for the invalidation
 		if q, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("what was removed: %+v, %v", q, err)
+			t.Errorf("Lookup after the removal = %+v, %v; want ErrNotPlaced", q, err)
 		}
 		placed, _, err := c.Place(ctx, cart(1))
 		if err != nil || placed.Cached {
-			t.Fatalf("placed: %+v, %v", placed, err)
+			t.Fatalf("Place = %+v, %v; want an uncached result", placed, err)
 		}
 		if q := lookup(t, c, cart(1)); !q.Cached || q.Epoch != placed.Epoch || q.Epoch <= p.Epoch {
-			t.Errorf("what was placed: %+v", q)
+			t.Errorf("Lookup after Place = %+v, want a cache hit with epoch %d", q, placed.Epoch)
 		}
 		if _, err := c.PlaceAll(ctx, carts(10)); err != nil {
 			t.Fatal(err)
 		}
 		if q := lookup(t, c, cart(9)); !q.Cached {
-			t.Errorf("what PlaceAll placed: %+v", q)
+			t.Errorf("Lookup after PlaceAll = %+v, want a cache hit", q)
 		}
 		c.Forget(cart(9), lookup(t, c, cart(9)).Epoch-1)
 		if q := lookup(t, c, cart(9)); !q.Cached {
-			t.Errorf("another epoch was met: %+v", q)
+			t.Errorf("Lookup after Forget of another epoch = %+v, want a cache hit", q)
 		}
 		c.Forget(cart(9), lookup(t, c, cart(9)).Epoch)
 		if q := lookup(t, c, cart(9)); q.Cached {
-			t.Errorf("forgotten: %+v", q)
+			t.Errorf("Lookup after Forget = %+v, want a cache miss", q)
 		}
 		_ = c.Close()
 		if _, err := c.Lookup(ctx, cart(9)); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("after Close: %v, want ErrClosed", err)
 		}
 	})
 }
@@ -121,14 +121,14 @@ func TestCache_SkipsPlacementEndedDuringPlaceAll(t *testing.T) {
 		c := w.caching("client", nil)
 		results, err := c.PlaceAll(t.Context(), []placement.Identity{short, slow})
 		if err != nil || results[0].Err != nil || results[1].Err != nil || results[0].Placement.Index >= results[1].Placement.Index {
-			t.Fatalf("%+v, %v", results, err)
+			t.Fatalf("PlaceAll = %+v, %v; want two placements with increasing indexes", results, err)
 		}
 		time.Sleep(100 * time.Millisecond)
 		if p, err := c.Lookup(t.Context(), short); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("what has ended: %+v, %v", p, err)
+			t.Errorf("Lookup of the ended placement = %+v, %v; want ErrNotPlaced", p, err)
 		}
 		if p := lookup(t, c, slow); !p.Cached {
-			t.Errorf("what lasts: %+v", p)
+			t.Errorf("Lookup of the live placement = %+v, want a cache hit", p)
 		}
 	})
 }
@@ -149,14 +149,14 @@ func TestCache_InvalidatesEndedMember(t *testing.T) {
 			}
 			for _, id := range carts(50) {
 				if p := lookup(t, c, id); !p.Cached {
-					t.Fatalf("it is not remembered: %+v", p)
+					t.Fatalf("Lookup = %+v, want a cache hit", p)
 				}
 			}
 			end(m)
 			time.Sleep(100 * time.Millisecond)
 			for _, id := range carts(50) {
 				if p, err := c.Lookup(ctx, id); !errors.Is(err, lookupclient.ErrNotPlaced) {
-					t.Fatalf("of a member that ended: %+v, %v", p, err)
+					t.Fatalf("Lookup after the member ended = %+v, %v; want ErrNotPlaced", p, err)
 				}
 			}
 		}
@@ -179,19 +179,19 @@ func TestCache_BypassedWhilePartitioned(t *testing.T) {
 			t.Fatal(err)
 		}
 		if p := lookup(t, c, cart(0)); p.Epoch != removed.Epoch {
-			t.Errorf("a client that is cut off: %+v", p)
+			t.Errorf("Lookup right after the partition = %+v, want the cached epoch %d", p, removed.Epoch)
 		}
 		time.Sleep(9 * time.Second)
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		if p, err := c.Lookup(short, cart(1)); !errors.Is(err, lookupclient.ErrUnavailable) {
-			t.Errorf("a client that is cut off for 9s: %+v, %v", p, err)
+			t.Errorf("Lookup 9s after the partition = %+v, %v; want ErrUnavailable", p, err)
 		}
 		w.isolate("client", false)
-		until(t, "the cache is asked again", func() bool {
+		until(t, "the cache is used again", func() bool {
 			p, err := c.Lookup(ctx, cart(0))
 			if err == nil {
-				t.Fatalf("it answers what was removed: %+v", p)
+				t.Fatalf("Lookup of a removed identity = %+v, want an error", p)
 			}
 			p, err = c.Lookup(ctx, cart(1))
 			return err == nil && p.Cached && p.Epoch == kept.Epoch
@@ -230,9 +230,9 @@ func TestCache_BypassedUntilCaughtUp(t *testing.T) {
 		all.Wait()
 		time.Sleep(10 * time.Second)
 		w.isolate("client", false)
-		until(t, "the cache is asked again", func() bool {
+		until(t, "the cache is used again", func() bool {
 			if p, err := c.Lookup(ctx, cart(many-1)); err == nil {
-				t.Fatalf("it answers what was removed: %+v", p)
+				t.Fatalf("Lookup of a removed identity = %+v, want an error", p)
 			}
 			p, err := c.Lookup(ctx, cart(many))
 			return err == nil && p.Cached && p.Epoch == kept.Epoch
@@ -261,7 +261,7 @@ func TestCache_WatchFailsOver(t *testing.T) {
 			}
 			time.Sleep(9 * time.Second)
 			if q, err := c.Lookup(ctx, cart(1)); err == nil {
-				t.Errorf("without %s: %+v, %v; it was placed as %+v", s.Name, q, err, p)
+				t.Errorf("without %s: Lookup = %+v, %v; want an error for the removed %+v", s.Name, q, err, p)
 			}
 			w.c.Network.Isolate("client", false, s.Host)
 			time.Sleep(20 * time.Second)
@@ -297,7 +297,7 @@ func TestCache_BypassedInMinorityPartition(t *testing.T) {
 		for range 60 {
 			short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			if p, err := c.Lookup(short, cart(1)); !errors.Is(err, lookupclient.ErrUnavailable) {
-				t.Fatalf("removed: %+v, %v", p, err)
+				t.Fatalf("Lookup of a removed identity = %+v, %v; want ErrUnavailable", p, err)
 			}
 			cancel()
 			time.Sleep(time.Second)
@@ -325,13 +325,13 @@ func TestCache_ReadsOwnWrites(t *testing.T) {
 				t.Fatal(err)
 			}
 			if p := lookup(t, c, cart(1)); p.Member != to {
-				t.Errorf("without %s: moved to %s: %+v", s.Name, to, p)
+				t.Errorf("without %s: Lookup after a move to %s = %+v, want the new owner", s.Name, to, p)
 			}
 			if err := c.Remove(ctx, cart(1), 0, nil); err != nil {
 				t.Fatal(err)
 			}
 			if p, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-				t.Errorf("without %s: removed: %+v, %v", s.Name, p, err)
+				t.Errorf("without %s: Lookup after the removal = %+v, %v; want ErrNotPlaced", s.Name, p, err)
 			}
 			w.c.Network.Isolate("client", false, s.Host)
 			time.Sleep(20 * time.Second)

@@ -63,12 +63,12 @@ func TestCache_CatchesUpOnSlowLink(t *testing.T) {
 			_, _ = c.Lookup(ctx, ids[1])
 			if p, err := c.Lookup(ctx, ids[1]); err == nil && p.Cached {
 				if n := sent.Load(); n > many*keyBytes*5/4 {
-					t.Errorf("the client was sent %d bytes, so it got some events twice", n)
+					t.Errorf("the client received %d bytes, want each event once", n)
 				}
 				return
 			}
 		}
-		t.Errorf("after three minutes the cache is not used, and the client was sent %d bytes", sent.Load())
+		t.Errorf("the cache is still bypassed after three minutes and %d bytes", sent.Load())
 	})
 }
 
@@ -97,10 +97,10 @@ func TestCache_OneEventPerExpiredMember(t *testing.T) {
 		m.Close()
 		time.Sleep(20 * time.Second) // until the member has expired
 		if p, err := c.Lookup(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("of a member that ended: %+v, %v", p, err)
+			t.Errorf("Lookup after the member ended = %+v, %v; want ErrNotPlaced", p, err)
 		}
 		if n := sent.Load() - before; n > 10*many {
-			t.Errorf("a member with %d placements ended, and a cache was sent %d bytes", many, n)
+			t.Errorf("the expiry of a member with %d placements sent %d bytes to a cache, want at most 10 for each", many, n)
 		}
 	})
 }
@@ -123,7 +123,7 @@ func TestCache_ResetsAfterLostEvents(t *testing.T) {
 		servers[0].tell = func(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
 			first := streams.Add(1) == 1
 			if req.Since != nil || req.Snapshot {
-				t.Errorf("it asks for %v", req)
+				t.Errorf("Watch request = %v, want no position and no snapshot", req)
 			}
 			err := stream.Send(&apiv1.WatchResponse{Mark: &apiv1.WatchMark{Index: 10, Newest: 10}})
 			if first && err == nil {
@@ -144,10 +144,10 @@ func TestCache_ResetsAfterLostEvents(t *testing.T) {
 		close(lose)
 		synctest.Wait()
 		if used() {
-			t.Error("what may have ended is answered")
+			t.Error("got a cache hit after lost events, want a miss")
 		}
 		if took := until(t, "the cache is used again", used); took > 2*time.Second || streams.Load() != 2 || sent.Load() > pages/10 {
-			t.Errorf("the cache is used after %v and %d streams, and was sent %d pages of %d", took, streams.Load(), sent.Load(), pages)
+			t.Errorf("the cache recovered after %v, %d streams and %d of %d pages; want at most 2s, 2 streams and a tenth of the pages", took, streams.Load(), sent.Load(), pages)
 		}
 	})
 }

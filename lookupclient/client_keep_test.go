@@ -77,7 +77,7 @@ func TestKeep_PlacedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if list := w.listKept(c); len(list) != 1 || list[0].Placement.Phase != placement.Absent || list[0].WaitsFor != "an eligible member" {
-			t.Errorf("without members, kept is %+v", list)
+			t.Errorf("without members, kept is %+v; want one identity that waits for an eligible member", list)
 		}
 		old := w.c.Leader(nil)
 		old.Kill()
@@ -85,7 +85,7 @@ func TestKeep_PlacedAgain(t *testing.T) {
 		w.member("d", nil)
 		w.awaitRunner(cart(1), "d")
 		if _, err := c.Lookup(ctx, cart(2)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("the identity that is not kept: %v", err)
+			t.Errorf("the identity that is not kept: %v, want ErrNotPlaced", err)
 		}
 	})
 }
@@ -109,10 +109,10 @@ func TestKeep_RemoveIsFinal(t *testing.T) {
 		a := w.member("a", nil)
 		results, err := c.PlaceAllWith(ctx, carts(2), keepOption)
 		if err != nil || results[0].Err != nil || results[1].Err != nil {
-			t.Fatal(results, err)
+			t.Fatalf("PlaceAllWith = %+v, %v; want two placements", results, err)
 		}
 		if err := c.Remove(ctx, cart(0), results[0].Placement.Epoch-1, nil); !errors.Is(err, lookupclient.ErrFenced) || len(w.listKept(c)) != 2 {
-			t.Errorf("remove with another epoch: %v", err)
+			t.Errorf("remove with another epoch: %v, want ErrFenced and both still kept", err)
 		}
 		// One has an owner when it is removed, and the other has none.
 		if err := errors.Join(c.Remove(ctx, cart(0), 0, nil), a.Leave(ctx), c.Remove(ctx, cart(1), 0, nil)); err != nil {
@@ -121,7 +121,7 @@ func TestKeep_RemoveIsFinal(t *testing.T) {
 		w.member("b", nil)
 		time.Sleep(5 * time.Second)
 		if settled, pending := w.c.Save().Count(); settled+pending != 0 || len(w.listKept(c)) != 0 {
-			t.Errorf("%d placements, kept %+v", settled+pending, w.listKept(c))
+			t.Errorf("%d placements, kept %+v; want none", settled+pending, w.listKept(c))
 		}
 	})
 }
@@ -150,7 +150,7 @@ func TestKeep_RemovedWhilePending(t *testing.T) {
 			t.Error(err)
 		}
 		if err := <-placed; !errors.Is(err, lookupclient.ErrFenced) || len(w.listKept(c)) != 0 {
-			t.Errorf("place: %v, kept %+v", err, w.listKept(c))
+			t.Errorf("place: %v, kept %+v; want ErrFenced and none", err, w.listKept(c))
 		}
 	})
 }
@@ -160,7 +160,7 @@ func TestKeep_FailingActivation(t *testing.T) {
 		ctx, c := t.Context(), w.client("client")
 		var e *lookupclient.Error
 		if _, _, err := c.PlaceWith(ctx, cart(1), keepOption); !errors.Is(err, lookupclient.ErrNoMember) || len(w.listKept(c)) != 0 {
-			t.Errorf("without a member: %v, kept %+v", err, w.listKept(c))
+			t.Errorf("without a member: %v, kept %+v; want ErrNoMember and none", err, w.listKept(c))
 		}
 		var calls atomic.Int32
 		repaired := time.Now().Add(20 * time.Second)
@@ -171,11 +171,11 @@ func TestKeep_FailingActivation(t *testing.T) {
 			return nil
 		}}))
 		if _, _, err := c.PlaceWith(ctx, cart(1), keepOption); !errors.As(err, &e) || e.Metadata["kept"] != "true" {
-			t.Errorf("with a failing member: %v", err)
+			t.Errorf("with a failing member: %v, want an error with kept=true", err)
 		}
 		w.awaitRunner(cart(1), "a")
 		if n := calls.Load(); n < 4 || n > 10 {
-			t.Errorf("%d activations", n)
+			t.Errorf("%d activations, want 4 to 10", n)
 		}
 	})
 }
@@ -217,7 +217,7 @@ func TestPlaceWith_Near(t *testing.T) {
 		near := lookupclient.PlaceOptions{Near: placement.Near{Member: "b"}}
 		for i := range 8 {
 			if p, _, err := c.PlaceWith(ctx, cart(-1-i), near); err != nil || p.Member != "b" {
-				t.Fatal(p, err)
+				t.Fatalf("PlaceWith = %+v, %v; want member b", p, err)
 			}
 		}
 		near.Keep = true
@@ -226,11 +226,11 @@ func TestPlaceWith_Near(t *testing.T) {
 		}
 		list := w.listKept(c) // two pages
 		if len(list) != lookupclient.BatchMax+1 {
-			t.Errorf("%d are kept", len(list))
+			t.Errorf("%d are kept, want BatchMax+1", len(list))
 		}
 		for _, k := range list {
 			if k.Near != near.Near || k.Placement.Member != "b" || k.Since.After(time.Now()) {
-				t.Fatalf("%+v", k)
+				t.Fatalf("kept identity = %+v, want it near and on b, with a past start time", k)
 			}
 		}
 	})
@@ -257,7 +257,7 @@ func TestKeep_OlderServer(t *testing.T) {
 			t.Errorf("removing a minimum that cannot exist: %v", err)
 		}
 		if v := w.c.Save(); v.RecordCount() != 0 || v.Cluster.FeatureLevel > fsm.CallerLevel {
-			t.Errorf("%d placements at level %d", v.RecordCount(), v.Cluster.FeatureLevel)
+			t.Errorf("%d placements at level %d, want none at level %d", v.RecordCount(), v.Cluster.FeatureLevel, fsm.CallerLevel)
 		}
 	})
 }
@@ -284,7 +284,7 @@ func TestKeep_ExemptFromPassivation(t *testing.T) {
 			}
 		}
 		if _, err := c.Lookup(ctx, cart(3)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("the idle identity that is not kept: %v", err)
+			t.Errorf("the idle identity that is not kept: %v, want ErrNotPlaced", err)
 		}
 	})
 }

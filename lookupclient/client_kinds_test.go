@@ -40,11 +40,11 @@ func TestSetKind(t *testing.T) {
 			{MinMembers: new(-1)}, {MinMembers: new(placement.MinMembersMax + 1)},
 		} {
 			if _, err := c.SetKind(ctx, "room", u); !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("%+v: %v", u, err)
+				t.Errorf("%+v: %v, want ErrInvalid", u, err)
 			}
 		}
 		if _, found, err := c.Kind(ctx, "room"); found || err != nil {
-			t.Errorf("a kind that was never set: %t, %v", found, err)
+			t.Errorf("a kind that was never set: %t, %v; want not found", found, err)
 		}
 	})
 }
@@ -60,7 +60,7 @@ func TestMinMembers(t *testing.T) {
 		_, _, err := c.Place(ctx, cart(1))
 		if !errors.Is(err, lookupclient.ErrTooFewMembers) || !errors.Is(err, lookupclient.ErrNoMember) || !errors.As(err, &e) ||
 			e.RetryAfter == 0 || e.Metadata["members"] != "1" || e.Metadata["minMembers"] != "2" {
-			t.Fatalf("with one member: %v", err)
+			t.Fatalf("with one member: %v, want ErrTooFewMembers with a retry delay and the counts 1 and 2", err)
 		}
 		b := w.member("b", nil)
 		if err := a.Leave(ctx); err != nil {
@@ -73,7 +73,7 @@ func TestMinMembers(t *testing.T) {
 		w.member("c", nil)
 		time.Sleep(2 * time.Second)
 		if list := w.listKept(c); len(list) != 1 || list[0].WaitsFor != "2 eligible members; there are 1" {
-			t.Errorf("after all members have left, kept is %+v", list)
+			t.Errorf("after all members have left, kept is %+v; want one identity that waits for 2 members", list)
 		}
 		w.member("d", func(c *lookupclient.MemberConfig) { c.Kinds["cart"] = lookupclient.Kind{Run: w.run("c")} })
 		w.awaitRunner(cart(1), "c") // both members run it under that name

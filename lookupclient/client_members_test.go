@@ -48,11 +48,11 @@ func TestMembers_Filter(t *testing.T) {
 				t.Fatalf("%+v: %s, %v, want %s", tt.filter, namesAndStates(got), err, tt.want)
 			}
 			if len(got) > 0 && (got[0].Address != "a:9000" || got[0].Incarnation != a.State().Incarnation || got[0].Labels["zone"] != "west") {
-				t.Errorf("%+v", got[0])
+				t.Errorf("first member = %+v, want the address, incarnation and zone of a", got[0])
 			}
 		}
 		if _, err := c.Members(t.Context(), lookupclient.MemberFilter{Kind: "my/kind"}); !errors.Is(err, lookupclient.ErrInvalid) {
-			t.Errorf("an invalid kind: %v", err)
+			t.Errorf("an invalid kind: %v, want ErrInvalid", err)
 		}
 	})
 }
@@ -71,7 +71,7 @@ func TestWatchMembers(t *testing.T) {
 				t.Fatalf("got %q, %v, want %q", got, err, want)
 			}
 			if listed, err := c.Members(ctx, filter); err != nil || !reflect.DeepEqual(listed, u.Members) {
-				t.Fatalf("watched %+v, listed %+v, %v", u.Members, listed, err)
+				t.Fatalf("watched %+v, listed %+v, %v; want equal lists", u.Members, listed, err)
 			}
 		}
 		expect("+ ~ -")
@@ -89,7 +89,7 @@ func TestWatchMembers(t *testing.T) {
 		expect("+ ~a:draining -")
 		cancel()
 		if _, err, _ := next(); !errors.Is(err, context.Canceled) {
-			t.Errorf("after cancel: %v", err)
+			t.Errorf("after cancel: %v, want Canceled", err)
 		}
 	})
 }

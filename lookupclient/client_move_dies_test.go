@@ -15,7 +15,7 @@ import (
 // If the target of a move dies before it confirms, the move fails, even if the caller has polled
 // again in the meantime, as Client.Move does every second. The next Place assigns a new owner.
 func TestMove_TargetDiesBeforeConfirming(t *testing.T) {
-	for _, asked := range []bool{false, true} { // whether the caller polls again before the member expires
+	for _, polled := range []bool{false, true} { // whether the caller polls again before the member expires
 		bubbleWith(t, 3, func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }, func(t *testing.T, w *world) {
 			w.member("a", nil)
 			c := w.client("client")
@@ -33,7 +33,7 @@ func TestMove_TargetDiesBeforeConfirming(t *testing.T) {
 			})
 			go func() {
 				<-began
-				if asked {
+				if polled {
 					time.Sleep(2500 * time.Millisecond)
 				}
 				b.Close()
@@ -42,10 +42,10 @@ func TestMove_TargetDiesBeforeConfirming(t *testing.T) {
 			defer cancel()
 			p, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "b", OnWaiting: func(what string) { t.Log(what) }})
 			if !errors.Is(err, lookupclient.ErrFenced) || !strings.Contains(err.Error(), "no longer placed") {
-				t.Errorf("asked again: %t: moved: %+v, %v", asked, p, err)
+				t.Errorf("polled %t: Move = %+v, %v; want ErrFenced because it is no longer placed", polled, p, err)
 			}
 			if p, created, err := c.Place(ctx, cart(1)); err != nil || !created || p.Member != "a" {
-				t.Errorf("asked again: %t: placed afterwards: %+v, created: %t, %v", asked, p, created, err)
+				t.Errorf("polled %t: Place = %+v, %t, %v; want it created on a", polled, p, created, err)
 			}
 		})
 	}
@@ -76,7 +76,7 @@ func TestMove_ReportsLateActivationFailure(t *testing.T) {
 		})
 		_, err := c.Move(t.Context(), lookupclient.MoveRequest{Identity: cart(1), To: "b"})
 		if !errors.Is(err, lookupclient.ErrNoMember) || !strings.Contains(err.Error(), "no database") {
-			t.Errorf("moved: %v", err)
+			t.Errorf("Move = %v, want ErrNoMember with the callback's error", err)
 		}
 	})
 }

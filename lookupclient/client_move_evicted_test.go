@@ -41,7 +41,7 @@ func TestMove_LaterMoveWinsAfterResultEviction(t *testing.T) {
 			once.Do(func() {
 				r, err := apiv1.NewPlacementsClient(other.Conn()).Move(t.Context(), &apiv1.MoveRequest{Kind: "cart", Key: "1", To: "c", Wait: durationpb.New(0)})
 				if err != nil || r.Done {
-					t.Errorf("moved on: %v, %v", r, err)
+					t.Errorf("second Move = %v, %v; want not done", r, err)
 				}
 				var files []placement.Identity
 				for n := range snapshot.ResultsMax + 1000 {
@@ -54,10 +54,10 @@ func TestMove_LaterMoveWinsAfterResultEviction(t *testing.T) {
 			})
 		}})
 		if err == nil && p.Member != "c" || err != nil && !errors.Is(err, lookupclient.ErrFenced) && !errors.Is(err, lookupclient.ErrUnknown) {
-			t.Errorf("the move ends with %+v, %v", p, err)
+			t.Errorf("first Move = %+v, %v; want member c, ErrFenced or ErrUnknown", p, err)
 		}
 		if p, _, err := other.Place(t.Context(), cart(1)); err != nil || p.Member != "c" {
-			t.Errorf("it was moved on to c, and the owner is %+v, %v", p, err)
+			t.Errorf("Place = %+v, %v; want member c", p, err)
 		}
 	})
 }

@@ -24,7 +24,7 @@ func TestReach_FindsNextOwner(t *testing.T) {
 				c.Hooks.Gone = func(lookupclient.Placement) { gone++ }
 			})
 			alive := map[placement.MemberID]bool{"a": true, "b": true}
-			ask := func(_ context.Context, p lookupclient.Placement) error {
+			call := func(_ context.Context, p lookupclient.Placement) error {
 				if !alive[p.Member] {
 					return fmt.Errorf("%w: connection refused", lookupclient.ErrGone)
 				}
@@ -34,14 +34,14 @@ func TestReach_FindsNextOwner(t *testing.T) {
 			reach := func() {
 				ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 				defer cancel()
-				forgotten := false
+				invalidated := false
 				err := c.Reach(ctx, cart(1), func(ctx context.Context, p lookupclient.Placement) error {
 					owners = append(owners, p.Member)
-					if p.Cached && forgotten {
-						t.Errorf("what was forgotten is remembered: %+v", p)
+					if p.Cached && invalidated {
+						t.Errorf("the retry got the cached %+v, want a cache miss", p)
 					}
-					forgotten = true
-					return ask(ctx, p)
+					invalidated = true
+					return call(ctx, p)
 				})
 				if err != nil {
 					t.Fatal(err)
@@ -50,7 +50,7 @@ func TestReach_FindsNextOwner(t *testing.T) {
 			reach() // places the identity
 			reach()
 			if len(owners) != 2 || owners[0] != "a" || gone != 0 {
-				t.Fatalf("reached %v", owners)
+				t.Fatalf("reached %v; want a twice, and no call of Gone", owners)
 			}
 			w.member("b", nil)
 			alive["a"] = false
@@ -58,7 +58,7 @@ func TestReach_FindsNextOwner(t *testing.T) {
 			begin := time.Now()
 			reach()
 			if took := time.Since(begin); owners[len(owners)-1] != "b" || gone != len(owners)-3 || gone < 5 || gone > 100 || took > 9*time.Second {
-				t.Errorf("reached %v after %v, gone %d times", owners, took, gone)
+				t.Errorf("reached %v after %v with %d calls of Gone, want b within 9s and one call for each of 5 to 100 retries", owners, took, gone)
 			}
 		})
 	}
@@ -76,25 +76,25 @@ func TestReach_GivesUp(t *testing.T) {
 		c := w.clientWith("client", func(c *lookupclient.Config) { c.Attempts = 3 })
 		err := c.Reach(context.Background(), cart(1), gone)
 		if !errors.As(err, &e) || e.Attempts != 3 || e.Placement.Member != "m" || !errors.Is(err, lookupclient.ErrGone) || !strings.Contains(err.Error(), "3 attempts") {
-			t.Errorf("three attempts: %v", err)
+			t.Errorf("Reach = %v, want ErrGone from m after 3 attempts", err)
 		}
 		other := errors.New("no apples")
 		if err := c.Reach(context.Background(), cart(1), func(context.Context, lookupclient.Placement) error { return other }); err != other {
-			t.Errorf("another error: %v", err)
+			t.Errorf("Reach = %v, want the callback's error", err)
 		}
 		if err := c.Reach(context.Background(), placement.Identity{Kind: "room", Key: "1"}, gone); !errors.Is(err, lookupclient.ErrNoMember) {
-			t.Errorf("a kind that no member hosts: %v", err)
+			t.Errorf("a kind that no member hosts: %v, want ErrNoMember", err)
 		}
-		c = w.client("patient")
+		c = w.client("unlimited")
 		begin := time.Now()
 		err = c.Reach(context.Background(), cart(1), gone)
 		if took := time.Since(begin); !errors.As(err, &e) || e.Attempts < 10 || !errors.Is(err, lookupclient.ErrGone) || !errors.Is(err, context.DeadlineExceeded) || took != 15*time.Second {
-			t.Errorf("longer than an owner that died has: %v after %v", err, took)
+			t.Errorf("Reach = %v after %v, want ErrGone and DeadlineExceeded after 15s and at least 10 attempts", err, took)
 		}
 		begin = time.Now()
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
 		if err := c.Reach(context.Background(), cart(1), gone); !errors.Is(err, lookupclient.ErrClosed) || time.Since(begin) != time.Second {
-			t.Errorf("closed: %v after %v", err, time.Since(begin))
+			t.Errorf("Reach = %v after %v, want ErrClosed after 1s", err, time.Since(begin))
 		}
 	})
 }

@@ -30,7 +30,7 @@ func TestReach_WaitsForMember(t *testing.T) {
 		w.member("m", nil)
 		joined := time.Now()
 		if err := <-done; err != nil || time.Since(joined) > time.Second {
-			t.Errorf("%v after %v", err, time.Since(joined))
+			t.Errorf("Reach = %v, %v after the join; want nil within 1s", err, time.Since(joined))
 		}
 	})
 }
@@ -49,7 +49,7 @@ func TestReach_NoMember_Limits(t *testing.T) {
 			err := reachOwner(ctx, c, 1)
 			if took := time.Since(begin); !errors.Is(err, lookupclient.ErrNoMember) || took < tt.takes || took > tt.takes+time.Second ||
 				errors.Is(err, context.DeadlineExceeded) != (tt.timeout == tt.takes) {
-				t.Errorf("%s: %v after %v", tt.name, err, took)
+				t.Errorf("%s: Reach = %v after %v, want ErrNoMember after %v", tt.name, err, took, tt.takes)
 			}
 			cancel()
 		}
@@ -73,7 +73,7 @@ func TestReach_FailedOrFullMember(t *testing.T) {
 		c, begin := w.client("client"), time.Now()
 		failed, placed, full := reachOwner(t.Context(), c, 1), reachOwner(t.Context(), c, 2), reachOwner(t.Context(), c, 3)
 		if !errors.Is(failed, lookupclient.ErrNoMember) || placed != nil || !errors.Is(full, lookupclient.ErrNoMember) || failures.Load() != 1 || time.Since(begin) > time.Second {
-			t.Errorf("%v; %v; %v; %d activations failed in %v", failed, placed, full, failures.Load(), time.Since(begin))
+			t.Errorf("Reach = %v; %v; %v, with %d failed activations in %v; want ErrNoMember; nil; ErrNoMember, with 1 in at most 1s", failed, placed, full, failures.Load(), time.Since(begin))
 		}
 	})
 }
@@ -85,15 +85,15 @@ func TestResolveAfter(t *testing.T) {
 			c, other := w.caching("client", func(c *lookupclient.Config) { c.Cache = cache }), w.client("other")
 			old, err := c.Resolve(t.Context(), cart(1))
 			if err != nil || old.Member != "m" || old.Cached {
-				t.Fatalf("new: %+v, %v", old, err)
+				t.Fatalf("Resolve = %+v, %v; want an uncached placement on m", old, err)
 			}
 			if p, err := c.ResolveAfter(t.Context(), cart(1), old.Epoch-1); err != nil || p.Epoch != old.Epoch || p.Cached != (cache > 0) {
-				t.Errorf("after an earlier epoch: %+v, %v", p, err)
+				t.Errorf("after an earlier epoch: %+v, %v; want epoch %d, cached if there is a cache", p, err, old.Epoch)
 			}
 			begin := time.Now()
 			if _, err := c.ResolveAfter(t.Context(), cart(1), old.Epoch); !errors.Is(err, context.DeadlineExceeded) ||
 				!strings.Contains(err.Error(), "still placed on m") || time.Since(begin) != 15*time.Second {
-				t.Errorf("the placement stays: %v after %v", err, time.Since(begin))
+				t.Errorf("ResolveAfter of the current epoch = %v after %v, want DeadlineExceeded that names m after 15s", err, time.Since(begin))
 			}
 			for range 5 { // by chance, one poll may directly follow the removal
 				var waiter sync.WaitGroup
@@ -105,7 +105,7 @@ func TestResolveAfter(t *testing.T) {
 					t.Error(err)
 				}
 				if waiter.Wait(); err != nil || p.Epoch <= old.Epoch || time.Since(begin) > delayMax {
-					t.Fatalf("cache %d: %+v, %v after %v", cache, p, err, time.Since(begin))
+					t.Fatalf("cache %d: %+v, %v after %v; want a later epoch within %v", cache, p, err, time.Since(begin), delayMax)
 				}
 				old = p
 			}

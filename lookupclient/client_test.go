@@ -103,7 +103,7 @@ func (w *world) run(name string) func(a *lookupclient.Activation) {
 	return func(a *lookupclient.Activation) {
 		w.mu.Lock()
 		if other := w.owner[a.Identity]; other != "" {
-			w.twice = append(w.twice, fmt.Sprintf("%v is acted on by %s and by %s at once", a.Identity, other, name))
+			w.twice = append(w.twice, fmt.Sprintf("%v runs on %s and %s concurrently", a.Identity, other, name))
 		}
 		w.owner[a.Identity] = name
 		w.mu.Unlock()
@@ -171,16 +171,16 @@ func TestClient_PlaceAndLookup(t *testing.T) {
 		spread := map[placement.MemberID]int{}
 		for i, r := range results {
 			if r.Err != nil || !r.Created || r.Placement.Phase != placement.Settled || r.Placement.Identity != cart(i) {
-				t.Fatalf("place %d: %+v", i, r)
+				t.Fatalf("PlaceAll result %d = %+v, want it created and settled", i, r)
 			}
 			spread[r.Placement.Member]++
 		}
 		if len(spread) != 3 {
-			t.Errorf("spread %v", spread)
+			t.Errorf("placements by member = %v, want 3 members", spread)
 		}
 		p, created, err := c.Place(ctx, cart(7))
 		if err != nil || created || p.Epoch != results[7].Placement.Epoch {
-			t.Errorf("placed again: %+v, %t, %v", p, created, err)
+			t.Errorf("second Place = %+v, %t, %v; want the existing placement", p, created, err)
 		}
 		// A client's lookups go to one random server for 250 ms at a time.
 		served := map[string]bool{}
@@ -188,12 +188,12 @@ func TestClient_PlaceAndLookup(t *testing.T) {
 			time.Sleep(250 * time.Millisecond)
 			got, err := c.Lookup(ctx, cart(7))
 			if err != nil || got.Epoch != p.Epoch || got.Member != p.Member || got.Address != string(p.Member)+":9000" {
-				t.Fatalf("lookup: %+v, %v", got, err)
+				t.Fatalf("Lookup = %+v, %v; want %+v", got, err, p)
 			}
 			served[got.ServedBy] = true
 		}
 		if len(served) != 3 {
-			t.Errorf("lookups were served by %v", served)
+			t.Errorf("lookups were served by %v, want all 3 servers", served)
 		}
 		found, err := c.LookupAll(ctx, append(carts(2500), placement.Identity{Kind: "cart", Key: "none"}, placement.Identity{Kind: "c/t"}))
 		if err != nil {
@@ -201,11 +201,11 @@ func TestClient_PlaceAndLookup(t *testing.T) {
 		}
 		for i, r := range found[:2500] {
 			if r.Err != nil || r.Placement.Epoch != results[i].Placement.Epoch {
-				t.Fatalf("lookup %d: %+v", i, r)
+				t.Fatalf("LookupAll result %d = %+v, want the placed epoch", i, r)
 			}
 		}
 		if !errors.Is(found[2500].Err, lookupclient.ErrNotPlaced) || !errors.Is(found[2501].Err, lookupclient.ErrInvalid) {
-			t.Errorf("errors of items: %v, %v", found[2500].Err, found[2501].Err)
+			t.Errorf("errors of items: %v, %v; want ErrNotPlaced and ErrInvalid", found[2500].Err, found[2501].Err)
 		}
 	})
 }
@@ -217,26 +217,26 @@ func TestClient_Errors(t *testing.T) {
 		ctx := context.Background()
 		_, err := c.Lookup(ctx, cart(1))
 		if !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("lookup: %v", err)
+			t.Errorf("lookup: %v, want ErrNotPlaced", err)
 		}
 		_, _, err = c.Place(ctx, placement.Identity{Kind: "room", Key: "1"})
 		if !errors.Is(err, lookupclient.ErrNoMember) || !strings.Contains(err.Error(), "none of the 1 members hosts the kind room") {
-			t.Errorf("place of a kind that no member hosts: %v", err)
+			t.Errorf("place of a kind that no member hosts: %v, want ErrNoMember that names the kind", err)
 		}
 		_, _, err = c.Place(ctx, placement.Identity{Kind: "room", Key: strings.Repeat("x", 600)})
 		var e *lookupclient.Error
 		if !errors.Is(err, lookupclient.ErrInvalid) || !errors.As(err, &e) || !strings.Contains(e.Metadata["rule"], "600 bytes") {
-			t.Errorf("place of a long key: %v", err)
+			t.Errorf("place of a long key: %v, want ErrInvalid that names the length", err)
 		}
 		if err := c.Remove(ctx, cart(1), 0, nil); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("remove of what is not there: %v", err)
+			t.Errorf("remove of an unplaced identity: %v, want ErrNotPlaced", err)
 		}
 		p, _, err := c.Place(ctx, cart(1))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := c.Remove(ctx, cart(1), p.Epoch+1, nil); !errors.Is(err, lookupclient.ErrFenced) {
-			t.Errorf("remove at another epoch: %v", err)
+			t.Errorf("remove at another epoch: %v, want ErrFenced", err)
 		}
 		for r := range 3 {
 			w.c.Servers[r].Stop()
@@ -246,10 +246,10 @@ func TestClient_Errors(t *testing.T) {
 		defer cancel()
 		_, err = c.Lookup(short, cart(1))
 		if !errors.Is(err, lookupclient.ErrUnavailable) || !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable || time.Since(begin) > 3*time.Second {
-			t.Errorf("lookup without servers: %v after %v", err, time.Since(begin))
+			t.Errorf("lookup without servers: %v after %v, want UNREACHABLE within 3s", err, time.Since(begin))
 		}
 		if !strings.Contains(err.Error(), "s1:7420: connection refused") {
-			t.Errorf("the error does not say what happened where: %v", err)
+			t.Errorf("error = %v, want the server's address and the dial error", err)
 		}
 	})
 }
@@ -266,7 +266,7 @@ func TestPlace_PlacementLimit(t *testing.T) {
 		_, _, err := c.Place(ctx, cart(3))
 		var e *lookupclient.Error
 		if !errors.Is(err, lookupclient.ErrLimit) || !errors.As(err, &e) || e.Attempts != 1 || e.Metadata["key"] != "3" {
-			t.Errorf("one more: %v", err)
+			t.Errorf("Place at the limit = %v, want ErrLimit for key 3 after one attempt", err)
 		}
 		results, err := c.PlaceAll(ctx, carts(5))
 		if err != nil {
@@ -274,14 +274,14 @@ func TestPlace_PlacementLimit(t *testing.T) {
 		}
 		for i, r := range results {
 			if i < 3 && (r.Err != nil || r.Created) || i >= 3 && !errors.Is(r.Err, lookupclient.ErrLimit) {
-				t.Errorf("in a batch, %v: %+v", cart(i), r)
+				t.Errorf("PlaceAll result for %v = %+v, want ErrLimit only for new identities", cart(i), r)
 			}
 		}
 		if err := c.Remove(ctx, cart(0), 0, nil); err != nil {
 			t.Fatal(err)
 		}
 		if _, created, err := c.Place(ctx, cart(3)); err != nil || !created {
-			t.Errorf("in the place of another one: %v, created %v", err, created)
+			t.Errorf("Place after a removal = %v, created %v; want it created", err, created)
 		}
 	})
 }
@@ -315,7 +315,7 @@ func TestClient_InvalidUTF8(t *testing.T) {
 			},
 		} {
 			if err := call(); !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want ErrInvalid", name, err)
 			}
 		}
 	})
@@ -335,16 +335,16 @@ func TestClose_CancelsCalls(t *testing.T) {
 		begin := time.Now()
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
 		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrUnknown) { // it was already sent
-			t.Errorf("a placement in flight: %v", err)
+			t.Errorf("a placement in flight: %v, want ErrUnknown", err)
 		}
 		if _, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("a lookup after Close: %v", err)
+			t.Errorf("a lookup after Close: %v, want ErrClosed", err)
 		}
 		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("a placement after Close: %v", err)
+			t.Errorf("a placement after Close: %v, want ErrClosed", err)
 		}
 		if took := time.Since(begin); took > 1100*time.Millisecond {
-			t.Errorf("it took %v", took)
+			t.Errorf("the calls took %v, want at most 1.1s", took)
 		}
 	})
 }
@@ -358,7 +358,7 @@ func TestMember_KeepsLeaseWithMinimumTTL(t *testing.T) {
 		m := w.member("m", nil)
 		time.Sleep(time.Minute)
 		if s := m.State(); s.Lost != 0 {
-			t.Errorf("it lost its lease %d times in a minute", s.Lost)
+			t.Errorf("the member lost its lease %d times in a minute, want 0", s.Lost)
 		}
 	})
 }
@@ -378,10 +378,10 @@ func TestClient_GiveUpAfter(t *testing.T) {
 			begin := time.Now()
 			var e *lookupclient.Error
 			if err := call(); !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable || !strings.Contains(e.Message, "a:1: connection refused") {
-				t.Errorf("nobody there: %v", err)
+				t.Errorf("got %v, want UNREACHABLE with the dial error", err)
 			}
 			if took := time.Since(begin); took < time.Second || took > 2*time.Second {
-				t.Errorf("it gave up after %v", took)
+				t.Errorf("the call gave up after %v, want 1s to 2s", took)
 			}
 		}
 	})
@@ -398,12 +398,12 @@ func TestClient_ReportsNoQuorum(t *testing.T) {
 		_, err := c.Lookup(context.Background(), cart(1))
 		var e *lookupclient.Error
 		if !errors.As(err, &e) || e.Reason != apiv1.ReasonNoQuorum {
-			t.Errorf("lookup without a majority: %v", err)
+			t.Errorf("lookup without a majority: %v, want NO_QUORUM", err)
 		}
 		// The remaining server is not ready, but no other one is either. The call therefore waits
 		// for its response, which shows that nothing was changed.
 		if _, _, err := c.Place(context.Background(), cart(1)); !errors.As(err, &e) || e.Reason != apiv1.ReasonNoQuorum {
-			t.Errorf("placement without a majority: %v", err)
+			t.Errorf("placement without a majority: %v, want NO_QUORUM", err)
 		}
 	})
 }
@@ -456,7 +456,7 @@ func TestClient_LeaderFailover(t *testing.T) {
 			tasks.Wait()
 			t.Logf("longest gap: lookups %v, placements %v", gaps[0], gaps[1])
 			if gaps[0] > 2500*time.Millisecond || gaps[1] > 2500*time.Millisecond {
-				t.Errorf("round %d: gaps of %v", round, gaps)
+				t.Errorf("round %d: gaps of %v, want at most 2.5s", round, gaps)
 			}
 		}
 		for _, m := range w.members {
@@ -496,7 +496,7 @@ func TestPlaceAll_DuringLeadershipTransfer(t *testing.T) {
 				}
 				for i, r := range results {
 					if r.Err != nil || !r.Created {
-						t.Fatalf("round %d, batch %d, %v: created %t, %v", round, n, ids[i], r.Created, r.Err)
+						t.Fatalf("round %d, batch %d, %v: created %t, %v; want it created", round, n, ids[i], r.Created, r.Err)
 					}
 				}
 			}
@@ -505,7 +505,7 @@ func TestPlaceAll_DuringLeadershipTransfer(t *testing.T) {
 }
 
 func TestRemove_TimeoutNamesOwner(t *testing.T) {
-	for _, patience := range []time.Duration{300 * time.Millisecond, time.Second, 2500 * time.Millisecond} {
+	for _, timeout := range []time.Duration{300 * time.Millisecond, time.Second, 2500 * time.Millisecond} {
 		bubble(t, 1, func(t *testing.T, w *world) {
 			release := make(chan struct{})
 			w.member("m", func(c *lookupclient.MemberConfig) {
@@ -515,11 +515,11 @@ func TestRemove_TimeoutNamesOwner(t *testing.T) {
 			if _, _, err := c.Place(context.Background(), cart(1)); err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
+			ctx, cancel := context.WithTimeout(context.Background(), timeout)
 			defer cancel()
 			err := c.Remove(ctx, cart(1), 0, nil)
 			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "waiting for m to stop it") {
-				t.Errorf("after %v: %v", patience, err)
+				t.Errorf("timeout %v: Remove = %v, want DeadlineExceeded that names the owner", timeout, err)
 			}
 			close(release)
 		})
@@ -544,15 +544,15 @@ func TestRemove_SparesNewPlacement(t *testing.T) {
 			if next.Epoch == 0 && strings.Contains(what, "previous leaders") {
 				var err error
 				if next, _, err = other.Place(ctx, cart(1)); err != nil {
-					t.Errorf("placed anew: %v", err)
+					t.Errorf("Place during the removal: %v", err)
 				}
 			}
 		})
 		if err != nil || next.Epoch == 0 {
-			t.Fatalf("removed: %v; placed anew: %+v", err, next)
+			t.Fatalf("Remove = %v, new placement %+v; want nil and a placement", err, next)
 		}
 		if p, err := other.Lookup(ctx, cart(1)); err != nil || p.Epoch != next.Epoch || p.Draining {
-			t.Errorf("behind the removal: %+v, %v; placed anew was %+v", p, err, next)
+			t.Errorf("Lookup after the removal = %+v, %v; want %+v", p, err, next)
 		}
 	})
 }
@@ -581,20 +581,20 @@ func TestRemove_WaitsForOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(begin); took < 3500*time.Millisecond || took > 4*time.Second {
-			t.Errorf("removed after %v, the owner took 3.5s", took)
+			t.Errorf("Remove took %v, want 3.5s to 4s", took)
 		}
 		if cause := <-causes; !errors.Is(cause, lookupclient.ErrStopRequested) {
-			t.Errorf("it ended for %v", cause)
+			t.Errorf("stop cause = %v, want ErrStopRequested", cause)
 		}
 		if len(waits) != 3 || waits[0] != "m to stop it and to release it" {
-			t.Errorf("was told to wait for %q", waits)
+			t.Errorf("OnWaiting got %q, want 3 waits for m", waits)
 		}
 		if _, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("after the removal: %v", err)
+			t.Errorf("after the removal: %v, want ErrNotPlaced", err)
 		}
 		q, created, err := c.Place(ctx, cart(1))
 		if err != nil || !created || q.Epoch <= p.Epoch {
-			t.Errorf("placed again: %+v, %t, %v", q, created, err)
+			t.Errorf("Place after the removal = %+v, %t, %v; want it created with a later epoch", q, created, err)
 		}
 	})
 }
@@ -608,11 +608,11 @@ func TestClient_InvalidUTF8InBatch(t *testing.T) {
 		for name, all := range map[string]func(context.Context, []placement.Identity) ([]lookupclient.Result, error){"PlaceAll": c.PlaceAll, "LookupAll": c.LookupAll} {
 			results, err := all(t.Context(), ids)
 			if err != nil || len(results) != len(ids) {
-				t.Errorf("%s: %d results, %v", name, len(results), err)
+				t.Errorf("%s: %d results, %v; want 3 results", name, len(results), err)
 				continue
 			}
 			if err := results[2].Err; !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), `cart/4\xff`) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want ErrInvalid that names the key", name, err)
 			}
 		}
 		if _, err := c.Lookup(t.Context(), ids[1]); err != nil {

@@ -30,7 +30,7 @@ func TestAuthority(t *testing.T) {
 			serveAll(t, network, address, func(s grpc.ServerStream) error {
 				method, _ := grpc.MethodFromServerStream(s)
 				if got := metadata.ValueFromIncomingContext(s.Context(), ":authority"); !slices.Equal(got, []string{address}) {
-					t.Errorf("%s at %s has the authority %q", method, address, got)
+					t.Errorf("%s at %s has the authority %q, want the address", method, address, got)
 				}
 				mu.Lock()
 				calls[address]++
@@ -116,11 +116,11 @@ func TestConfig_ServerForms(t *testing.T) {
 			}
 			defer c.Close()
 			if _, err := c.Lookup(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrUnavailable) {
-				t.Errorf("%q: %v", tt.servers, err)
+				t.Errorf("%q: %v, want ErrUnavailable", tt.servers, err)
 			}
 			const tlsHandshake = 0x16
 			if encrypted := <-firstByte == tlsHandshake; dialed != tt.dials || encrypted != tt.tls {
-				t.Errorf("%q: dialed %q, encrypted: %t", tt.servers, dialed, encrypted)
+				t.Errorf("%q: dialed %q, encrypted: %t; want %q and %t", tt.servers, dialed, encrypted, tt.dials, tt.tls)
 			}
 			if !slices.Equal(config.Servers, tt.servers) {
 				t.Errorf("Open changed the caller's slice to %q", config.Servers)

@@ -130,7 +130,7 @@ func TestDelayedAttempt_Place(t *testing.T) {
 		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error {
 			_, created, err := c.Place(ctx, cart(1))
 			if created {
-				err = errors.New("the call made the placement")
+				err = errors.New("got created, want the existing placement")
 			}
 			return err
 		})
@@ -144,7 +144,7 @@ func TestDelayedAttempt_Place(t *testing.T) {
 		heal()
 		time.Sleep(time.Minute)
 		if p, err := b.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("removed, and not requested since: %+v, %v", p, err)
+			t.Errorf("Lookup after the delayed attempt = %+v, %v; want ErrNotPlaced", p, err)
 		}
 	})
 }
@@ -162,13 +162,13 @@ func TestDelayedAttempt_Remove(t *testing.T) {
 		}
 		p, created, err := b.Place(ctx, cart(1))
 		if err != nil || !created {
-			t.Fatal(created, err)
+			t.Fatalf("Place: created %t, %v; want it created", created, err)
 		}
 		s.meanwhile()
 		heal()
 		time.Sleep(time.Minute)
 		if x, err := b.Lookup(ctx, cart(1)); err != nil || x.Epoch != p.Epoch {
-			t.Errorf("placed under epoch %d, and not removed since: %+v, %v", p.Epoch, x, err)
+			t.Errorf("Lookup of epoch %d after the delayed attempt = %+v, %v; want it unchanged", p.Epoch, x, err)
 		}
 	})
 }
@@ -193,7 +193,7 @@ func TestDelayedAttempt_ReleaseLock(t *testing.T) {
 		heal()
 		time.Sleep(30 * time.Second)
 		if other, err := b.TryAcquire(t.Context(), "lock", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockHeld) {
-			t.Errorf("the lock is held under token %d (%v), and was given to another: %+v, %v", held.Token, held.Check(), other, err)
+			t.Errorf("while token %d is held (%v), TryAcquire = %+v, %v; want ErrLockHeld", held.Token, held.Check(), other, err)
 		}
 	})
 }
@@ -212,7 +212,7 @@ func TestPlace_FailsOverAfterIdle(t *testing.T) {
 			return err
 		})
 		if err != nil {
-			t.Errorf("two servers of three are healthy: %v", err)
+			t.Errorf("Place with two healthy servers: %v", err)
 		}
 		heal()
 	})
@@ -240,7 +240,7 @@ func TestDelayedAttempt_ForwardedPlace(t *testing.T) {
 				}
 				time.Sleep(200 * time.Millisecond)
 			}
-			t.Fatal("no transfer")
+			t.Fatal("the leadership transfer failed 20 times")
 		}
 		w.c.Network.Cut(follower.Host, first.Host, true)
 		done := make(chan error, 1)
@@ -264,7 +264,7 @@ func TestDelayedAttempt_ForwardedPlace(t *testing.T) {
 		w.c.Network.Cut(follower.Host, first.Host, false)
 		time.Sleep(time.Minute)
 		if p, err := b.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("removed, and not requested since: %+v, %v", p, err)
+			t.Errorf("Lookup after the delayed attempt = %+v, %v; want ErrNotPlaced", p, err)
 		}
 	})
 }
@@ -370,7 +370,7 @@ func TestPlaceAll_OutlastsResultEviction(t *testing.T) {
 		}
 		w.changeMuch()
 		if s := <-placed; s != "<nil> <nil>" {
-			t.Errorf("members are there, and can take both: %s", s)
+			t.Errorf("PlaceAll errors = %s, want none", s)
 		}
 	})
 }

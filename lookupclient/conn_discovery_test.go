@@ -44,7 +44,7 @@ func (w *world) replaceWith(old *raftnodetest.Server, name string, users ...stri
 			break
 		}
 		if time.Sleep(10 * time.Millisecond); ctx.Err() != nil {
-			w.t.Fatalf("%s has no vote: %v, %v", name, status, err)
+			w.t.Fatalf("%s did not become a voter: %v, %v", name, status, err)
 		}
 	}
 	if _, err := api.RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: old.Name}); err != nil {
@@ -56,7 +56,7 @@ func (w *world) replaceWith(old *raftnodetest.Server, name string, users ...stri
 	select {
 	case <-old.Node.Done(): // it learns that it was removed
 	case <-ctx.Done():
-		w.t.Fatalf("%s goes on", old.Name)
+		w.t.Fatalf("%s did not stop after its removal", old.Name)
 	}
 	old.Stop()
 	if len(users) == 0 {
@@ -84,9 +84,9 @@ func TestDiscovery_AllServersReplaced(t *testing.T) {
 		last  bool // the leader is replaced last
 		after time.Duration
 	}{
-		{"the leader first", false, 3 * time.Second},
-		{"the leader last, and in haste", true, 0},
-		{"over a long time", false, 40 * time.Second},
+		{"leader first", false, 3 * time.Second},
+		{"leader last, without delay", true, 0},
+		{"slowly", false, 40 * time.Second},
 	}[:longtest.Rounds(3, 1)] {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, w *world) {
@@ -102,7 +102,7 @@ func TestDiscovery_AllServersReplaced(t *testing.T) {
 				}
 				incarnation := m.State().Incarnation
 				var tasks sync.WaitGroup
-				var told atomic.Uint64 // the newest index that the watch delivered
+				var watched atomic.Uint64 // the newest index that the watch delivered
 				order := w.order(w.c.Leader(nil), tt.last)
 				given := order[0]
 				if tt.after > 30*time.Second {
@@ -114,7 +114,7 @@ func TestDiscovery_AllServersReplaced(t *testing.T) {
 						if err != nil && ctx.Err() == nil {
 							t.Errorf("watch: %v", err)
 						}
-						told.Store(max(told.Load(), u.Position.Index))
+						watched.Store(max(watched.Load(), u.Position.Index))
 					}
 				})
 				for n, client := range []*lookupclient.Client{c, cached} {
@@ -122,7 +122,7 @@ func TestDiscovery_AllServersReplaced(t *testing.T) {
 						for i := 1; ctx.Err() == nil; i++ {
 							got, err := client.Lookup(context.Background(), cart(0))
 							if err != nil || got.Epoch != p.Epoch {
-								t.Errorf("lookup: %+v, %v", got, err)
+								t.Errorf("lookup: %+v, %v; want epoch %d", got, err, p.Epoch)
 							}
 							if i%20 == 0 {
 								if _, _, err := client.Place(context.Background(), cart(10000*n+i)); err != nil {
@@ -144,17 +144,17 @@ func TestDiscovery_AllServersReplaced(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				got, _, err := c.Place(context.Background(), cart(1))
 				if err != nil {
-					t.Errorf("placed at last: %v", err)
+					t.Errorf("final Place: %v", err)
 				}
 				time.Sleep(2 * time.Second)
-				if told.Load() < got.Index {
-					t.Errorf("the watch tells what was until %d, and there is %d", told.Load(), got.Index)
+				if watched.Load() < got.Index {
+					t.Errorf("the watch is at index %d, want at least %d", watched.Load(), got.Index)
 				}
 				if s := m.State(); s.Incarnation != incarnation || s.Lost != 0 || s.LeaseLeft <= 0 || s.Held == 0 {
-					t.Errorf("the member: %+v, it was %d", s, incarnation)
+					t.Errorf("member state = %+v, want incarnation %d with its lease", s, incarnation)
 				}
 				if err := lock.Check(); err != nil {
-					t.Errorf("the lock: %v", err)
+					t.Errorf("the lock was lost: %v", err)
 				}
 				cancel()
 				tasks.Wait()
@@ -182,7 +182,7 @@ func TestDiscovery_MemberSurvivesVanishedServers(t *testing.T) {
 			w.replaceWith(w.c.Leader(nil), "s7", "m") // a server that no client was configured with
 			time.Sleep(40 * time.Second)
 			if s := m.State(); s.Incarnation != incarnation || s.LeaseLeft <= 0 || s.Server == "" {
-				t.Errorf("the member: %+v, it was %d", s, incarnation)
+				t.Errorf("member state = %+v, want incarnation %d with its lease", s, incarnation)
 			}
 		})
 	}
@@ -210,7 +210,7 @@ func TestDiscovery_LookupsSurviveVanishedServers(t *testing.T) {
 						t.Errorf("lookup: %v", err)
 					}
 					if took := time.Since(begin); took > 100*time.Millisecond {
-						t.Errorf("a lookup took %v", took)
+						t.Errorf("a lookup took %v, want at most 100ms", took)
 					}
 					time.Sleep(200 * time.Millisecond)
 				}
@@ -278,7 +278,7 @@ func unreachable(t *testing.T, c *lookupclient.Client) *lookupclient.Error {
 	_, err := c.Lookup(ctx, cart(1))
 	var e *lookupclient.Error
 	if !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable {
-		t.Fatalf("no server is reachable: %v", err)
+		t.Fatalf("Lookup = %v, want UNREACHABLE", err)
 	}
 	return e
 }
@@ -297,13 +297,13 @@ func TestDiscovery_DialsOnlyAsFallback(t *testing.T) {
 		w.c.Network.Isolate("client", true, "s2", "s3")
 		askOften(t, c, seconds(40, 10))
 		if n := d.to("s2", "s3"); n != 0 {
-			t.Errorf("%d dials to servers that were not given", n)
+			t.Errorf("%d dials to discovered servers, want 0", n)
 		}
 		w.c.Servers[0].Kill()
 		e := unreachable(t, c)
 		for _, s := range []string{"s1:7420: connection refused", "s2:7420: connection timed out", "s3:7420: connection timed out"} {
 			if !strings.Contains(e.Error(), s) {
-				t.Errorf("%v does not say %q", e, s)
+				t.Errorf("error = %v, want it to contain %q", e, s)
 			}
 		}
 		w.c.Servers[0].Start()
@@ -311,7 +311,7 @@ func TestDiscovery_DialsOnlyAsFallback(t *testing.T) {
 		d.to("s2", "s3")
 		askOften(t, c, seconds(40, 10))
 		if n := d.to("s2", "s3"); n != 0 {
-			t.Errorf("%d dials to servers that were not given, after the given one had come back", n)
+			t.Errorf("%d dials to discovered servers after the configured one recovered, want 0", n)
 		}
 	})
 }
@@ -342,18 +342,18 @@ func TestDiscovery_ReturnsToConfiguredServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s := by(5 * time.Second); len(s) != 1 || !s["s1"] {
-			t.Errorf("served by %v, with s1 there", s)
+			t.Errorf("served by %v while s1 is up, want only s1", s)
 		}
 		w.c.Servers[0].Kill()
 		// Both are used in that time, because one in 64 lookups ignores latency.
 		if s := by(15 * time.Second); !s["s2"] || !s["s3"] {
-			t.Errorf("served by %v, with s1 away", s)
+			t.Errorf("served by %v while s1 is down, want s2 and s3", s)
 		}
 		w.c.Servers[0].Start()
 		by(5 * time.Second)
 		d.to("s1", "s2", "s3")
 		if s := by(seconds(60, 10)); len(s) != 1 || !s["s1"] || d.to("s2", "s3") != 0 {
-			t.Errorf("served by %v, with s1 back", s)
+			t.Errorf("served by %v after s1 recovered, want only s1 and no other dials", s)
 		}
 	})
 }
@@ -368,10 +368,10 @@ func TestDiscovery_ServersOnly(t *testing.T) {
 		askOften(t, c, seconds(60, 10))
 		w.c.Servers[0].Kill()
 		if e := unreachable(t, c); strings.Contains(e.Error(), "s2") {
-			t.Errorf("%v names servers that are not asked", e)
+			t.Errorf("error = %v, want it to name only s1", e)
 		}
 		if n := d.to("s2", "s3"); n != 0 {
-			t.Errorf("%d dials to other servers", n)
+			t.Errorf("%d dials to discovered servers, want 0", n)
 		}
 	})
 }
@@ -480,16 +480,16 @@ func TestDiscovery_SkipsForeignCluster(t *testing.T) {
 		_, _, err = c.Place(ctx, cart(1))
 		var e *lookupclient.Error
 		if !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable || !strings.Contains(err.Error(), "s2:7420: the server belongs to another cluster") || !strings.Contains(err.Error(), "s3:7420: the server belongs to another cluster") {
-			t.Errorf("only another cluster's servers are there: %v", err)
+			t.Errorf("Place = %v, want UNREACHABLE because s2 and s3 belong to another cluster", err)
 		}
 		home.Store(true)
 		ctx, cancel = context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if _, err := c.Lookup(ctx, cart(2)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("the addresses lead to the cluster again: %v", err)
+			t.Errorf("Lookup after the addresses were fixed: %v, want ErrNotPlaced", err)
 		}
 		if member.Err() != nil {
-			t.Errorf("the member has ended: %v", member.Err())
+			t.Errorf("the member stopped: %v", member.Err())
 		}
 	})
 }
@@ -525,7 +525,7 @@ func TestDiscovery_MemberSkipsForeignCluster(t *testing.T) {
 		s3.Start()
 		time.Sleep(10 * time.Second)
 		if m.Err() != nil {
-			t.Errorf("the member has ended: %v", m.Err())
+			t.Errorf("the member stopped: %v", m.Err())
 		}
 	})
 }
@@ -578,10 +578,10 @@ func TestDiscovery_ConfiguredAddressesReused(t *testing.T) {
 			w.c.Leader(leader)
 			time.Sleep(10 * time.Second)
 			if s := m.State(); m.Err() != nil || s.Incarnation != incarnation || s.LeaseLeft <= 0 {
-				t.Errorf("the member: %+v, it was %d; %v", s, incarnation, m.Err())
+				t.Errorf("member state = %+v, want incarnation %d with its lease; error: %v", s, incarnation, m.Err())
 			}
 			if err := lock.Check(); err != nil {
-				t.Errorf("the lock: %v", err)
+				t.Errorf("the lock was lost: %v", err)
 			}
 		})
 	}
@@ -615,24 +615,24 @@ func TestDiscovery_InfrequentAndUntraced(t *testing.T) {
 		}
 		look(time.Second)
 		if n := asked.Load(); n != 1 {
-			t.Errorf("asked %d times in the beginning, want once", n)
+			t.Errorf("%d Discover calls at the start, want 1", n)
 		}
 		minutes := int64(longtest.Rounds(10, 2))
 		look(time.Duration(minutes) * time.Minute)
 		if n := asked.Load() - 1; n < 19*minutes/10 || n > 31*minutes/10+1 {
-			t.Errorf("asked %d times in %d minutes", n, minutes)
+			t.Errorf("%d Discover calls in %d minutes, want 2 to 3 per minute", n, minutes)
 		}
 		before := asked.Load()
 		time.Sleep(time.Duration(2*minutes) * time.Minute)
 		if n := asked.Load(); n != before {
-			t.Errorf("asked %d times while idle", n-before)
+			t.Errorf("%d Discover calls while idle, want none", n-before)
 		}
 		if _, ok := methods.Load(apiv1.Cluster_Discover_FullMethodName); ok {
-			t.Error("a hook was called")
+			t.Error("Hooks.Call reported Discover")
 		}
 		for _, s := range recorder.Ended() {
 			if strings.Contains(s.Name(), "Discover") || s.Status().Code == codes.Error {
-				t.Errorf("there is a span %q", s.Name())
+				t.Errorf("got span %q, want no span for Discover and none with an error", s.Name())
 			}
 		}
 	})

@@ -130,16 +130,16 @@ func TestHedge_LinearizableUnderFaults(t *testing.T) {
 				switch {
 				case x.epoch != 0 && p.epoch == x.epoch:
 					if x.end.Before(p.placing) || !p.no.IsZero() && x.begin.After(p.no) {
-						t.Errorf("%s answered epoch %d at %v to %v, which was there from %v to %v", x.by, x.epoch, x.begin, x.end, p.placing, p.no)
+						t.Errorf("%s returned epoch %d between %v and %v, but it existed only from %v to %v", x.by, x.epoch, x.begin, x.end, p.placing, p.no)
 					}
 				case !p.is.IsZero() && p.is.Before(x.begin) && (p.removing.IsZero() || p.removing.After(x.end)):
-					t.Errorf("%s answered epoch %d at %v to %v, and placement %d, of epoch %d, was there all the time", x.by, x.epoch, x.begin, x.end, i, p.epoch)
+					t.Errorf("%s returned epoch %d between %v and %v, want placement %d with epoch %d", x.by, x.epoch, x.begin, x.end, i, p.epoch)
 				}
 			}
 		}
-		t.Logf("%d placements, %d lookups, %d of them found no owner, %d calls were made twice, %d were unary", len(history), len(answers), absent, hedges.Load(), sent.rpcs.Load())
+		t.Logf("%d placements, %d lookups, %d of them found no owner, %d were hedged, %d were unary", len(history), len(answers), absent, hedges.Load(), sent.rpcs.Load())
 		if least := longtest.Rounds(50, 5); len(history) < least || absent < least || len(answers)-absent < least || min(hedges.Load(), int64(len(answers))-sent.rpcs.Load()) < int64(least)/3 {
-			t.Error("too little happened")
+			t.Errorf("want at least %d placements, hits and misses, and a third as many hedged and pipelined lookups", least)
 		}
 	})
 }

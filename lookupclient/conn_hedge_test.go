@@ -93,7 +93,7 @@ func TestHedge_Rate(t *testing.T) {
 			extra := 100 * float64(hedges) / float64(lookups)
 			t.Logf("%s: %d of %d lookups were hedged, %.1f %%", x.name, hedges, calls, extra)
 			if extra > x.most || calls != lookups {
-				t.Errorf("%s: %d calls, %.1f %% asked for twice, want at most %.0f %%", x.name, calls, extra, x.most)
+				t.Errorf("%s: %d calls, %.1f %% hedged; want at most %.0f %% of %d", x.name, calls, extra, x.most, lookups)
 			}
 		})
 	}
@@ -121,14 +121,14 @@ func TestHedge_FirstResponseWins(t *testing.T) {
 		most        time.Duration
 	}{
 		"found by the second":              {found("s1", never), found("s2", 0), "s2", nil, 60 * time.Millisecond},
-		"not placed, says the second":      {found("s1", never), refused(apiv1.ReasonNotPlaced, 0), "", lookupclient.ErrNotPlaced, 60 * time.Millisecond},
-		"invalid, says the second":         {found("s1", never), refused(apiv1.ReasonInvalidArgument, 0), "", lookupclient.ErrInvalid, 60 * time.Millisecond},
+		"not placed at the second":         {found("s1", never), refused(apiv1.ReasonNotPlaced, 0), "", lookupclient.ErrNotPlaced, 60 * time.Millisecond},
+		"invalid at the second":            {found("s1", never), refused(apiv1.ReasonInvalidArgument, 0), "", lookupclient.ErrInvalid, 60 * time.Millisecond},
 		"the first is late":                {found("s1", 300*time.Millisecond), found("s2", never), "s1", nil, 310 * time.Millisecond},
 		"the second is unavailable":        {found("s1", 300*time.Millisecond), refused(apiv1.ReasonNoLeader, 0), "s1", nil, 310 * time.Millisecond},
 		"the second is broken":             {found("s1", 300*time.Millisecond), refused(apiv1.ReasonInternal, 0), "s1", nil, 310 * time.Millisecond},
 		"the second is in another cluster": {found("s1", 300*time.Millisecond), refused(apiv1.ReasonClusterMismatch, 0), "s1", nil, 310 * time.Millisecond},
 		"the first becomes unavailable":    {refused(apiv1.ReasonNoLeader, 100*time.Millisecond), found("s2", 200*time.Millisecond), "s2", nil, 260 * time.Millisecond},
-		"the first says it is not placed":  {refused(apiv1.ReasonNotPlaced, 100*time.Millisecond), found("s2", 200*time.Millisecond), "", lookupclient.ErrNotPlaced, 110 * time.Millisecond},
+		"not placed at the first":          {refused(apiv1.ReasonNotPlaced, 100*time.Millisecond), found("s2", 200*time.Millisecond), "", lookupclient.ErrNotPlaced, 110 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			near := []answer{found("s1", time.Millisecond), found("s2", 20*time.Millisecond)}
@@ -145,11 +145,11 @@ func TestHedge_FirstResponseWins(t *testing.T) {
 						return
 					}
 					if p.ServedBy != x.want || !errors.Is(err, x.err) || took > x.most || x.err == nil && (p.Epoch != 7 || p.Identity != cart(1)) {
-						t.Errorf("%+v, %v, after %v", p, err, took)
+						t.Errorf("LookupAt = %+v, %v after %v; want server %q, %v within %v", p, err, took, x.want, x.err, x.most)
 					}
 					if len(servers[0].asked) != 1 || len(servers[1].asked) != 1 || !proto.Equal(servers[0].asked[0], servers[1].asked[0]) ||
 						servers[1].asked[0].Level != apiv1.Level_LEADER || servers[1].asked[0].MinIndex != 42 {
-						t.Errorf("they were asked %v and %v", servers[0].asked, servers[1].asked)
+						t.Errorf("requests = %v and %v, want one each, equal, with level LEADER and index 42", servers[0].asked, servers[1].asked)
 					}
 				})
 			}
@@ -170,7 +170,7 @@ func TestHedge_OnlyLookups(t *testing.T) {
 			servers[0].takes, servers[1].takes = 500*time.Millisecond, 500*time.Millisecond
 			_, _, err := c.Place(context.Background(), cart(1))
 			if _, placed := times(servers); err != nil || placed != 1 {
-				t.Errorf("placed %d times, %v", placed, err)
+				t.Errorf("%d Place calls, %v; want 1", placed, err)
 			}
 			for _, s := range servers {
 				s.forget(found("", 300*time.Millisecond))
@@ -179,7 +179,7 @@ func TestHedge_OnlyLookups(t *testing.T) {
 				t.Error(err)
 			}
 			if n, _ := times(servers); (after == 0) != (n == 2) || (after < 0) != (n == 1) {
-				t.Errorf("HedgeAfter %v: asked %d times", after, n)
+				t.Errorf("HedgeAfter %v: %d Lookup calls, want 2 with hedging and 1 without", after, n)
 			}
 			for _, s := range servers {
 				s.forget(found("", 300*time.Millisecond))
@@ -189,11 +189,11 @@ func TestHedge_OnlyLookups(t *testing.T) {
 				t.Error(err)
 			}
 			if n, _ := times(servers); n != 1 {
-				t.Errorf("with an option: asked %d times", n)
+				t.Errorf("with a header option: %d Lookup calls, want 1", n)
 			}
 		})
 	}
 	if hedges != 1 {
-		t.Errorf("%d lookups were hedged", hedges)
+		t.Errorf("%d lookups were hedged, want 1", hedges)
 	}
 }

@@ -31,18 +31,18 @@ func TestClient_SendsWritesToLeader(t *testing.T) {
 			return n
 		}
 		if n := passedOn(); n > 10 {
-			t.Errorf("%d of 50 placements were passed on", n)
+			t.Errorf("%d of 50 placements were forwarded, want at most 10", n)
 		}
 		was := w.c.Leader(nil)
 		if _, err := apiv1.NewClusterClient(conn).TransferLeadership(t.Context(), &apiv1.TransferLeadershipRequest{}); err != nil {
 			t.Fatal(err)
 		}
 		if n := passedOn(); n > 10 || w.c.Leader(nil) == was {
-			t.Errorf("behind a transfer %d of 50 were passed on", n)
+			t.Errorf("after a transfer, %d of 50 placements were forwarded, want at most 10 and a new leader", n)
 		}
 		w.c.Leader(nil).Kill()
 		if n := passedOn(); n > 10 {
-			t.Errorf("behind the end of a leader %d of 50 were passed on", n)
+			t.Errorf("after a failover, %d of 50 placements were forwarded, want at most 10", n)
 		}
 	})
 }

@@ -108,7 +108,7 @@ func mustPlace(t *testing.T, c *lookupclient.Client, id placement.Identity) (loo
 	t.Helper()
 	p, created, err := c.Place(t.Context(), id)
 	if err != nil || p.Identity != id {
-		t.Errorf("Place(%v) = %+v, %v", id, p, err)
+		t.Errorf("Place(%v) = %+v, %v; want a placement of that identity", id, p, err)
 	}
 	return p, created
 }
@@ -120,16 +120,16 @@ func TestPipeline_BatchesConcurrentLookups(t *testing.T) {
 		for n := range 5000 {
 			tasks.Go(func() {
 				if p, err := c.Lookup(t.Context(), cart(n%100)); err != nil || p.Identity != cart(n%100) || p.Member != "m" || p.Level != lookupclient.Leased || p.Epoch == 0 {
-					t.Errorf("%v: %+v, %v", cart(n%100), p, err)
+					t.Errorf("Lookup(%v) = %+v, %v; want a leased read of its placement on m", cart(n%100), p, err)
 				}
 			})
 		}
 		tasks.Wait()
 		if took := time.Since(begin); took > 10*time.Millisecond {
-			t.Errorf("5,000 lookups took %v", took)
+			t.Errorf("5,000 lookups took %v, want at most 10ms", took)
 		}
 		if rpcs, frames := sent.rpcs.Load(), sent.data.Load(); rpcs > 2 || frames > 2500 {
-			t.Errorf("5,000 lookups took %d RPCs and %d frames", rpcs, frames)
+			t.Errorf("5,000 lookups took %d RPCs and %d frames; want at most 2 and 2,500", rpcs, frames)
 		}
 	})
 }
@@ -161,7 +161,7 @@ func TestPipeline_NoHeadOfLineBlocking(t *testing.T) {
 			}
 		}
 		if close(ready); slower > 10 {
-			t.Errorf("%d of 50 lookups took longer than a server is away", slower)
+			t.Errorf("%d of 50 lookups took longer than a round trip, want at most 10", slower)
 		}
 		tasks.Wait()
 	})
@@ -180,7 +180,7 @@ func TestPipeline_HonorsTimeout(t *testing.T) {
 			tasks.Go(func() {
 				_, err := c.Lookup(context.Background(), cart(n))
 				if took := time.Since(begin); !errors.Is(err, lookupclient.ErrUnavailable) || took > 5100*time.Millisecond {
-					t.Errorf("%v after %v", err, took)
+					t.Errorf("Lookup = %v after %v, want ErrUnavailable within 5.1s", err, took)
 				}
 			})
 		}
@@ -213,7 +213,7 @@ func TestPipeline_SlowResponses(t *testing.T) {
 		}
 		tasks.Wait()
 		if rpcs := sent.rpcs.Load(); rpcs > 1000 { // some are hedged, or wait for a pipeline to open
-			t.Errorf("2,000 lookups took %d RPCs", rpcs)
+			t.Errorf("2,000 lookups took %d RPCs, want at most 1000", rpcs)
 		}
 	})
 }
@@ -234,7 +234,7 @@ func TestPipeline_OversizedKey(t *testing.T) {
 		}
 		tasks.Wait()
 		if alone := sent.rpcs.Load(); alone > 10 {
-			t.Errorf("%d lookups went alone", alone)
+			t.Errorf("%d lookups went alone, want at most 10", alone)
 		}
 	})
 }
@@ -275,7 +275,7 @@ func TestPipeline_UnsampledCalls(t *testing.T) {
 			}
 		}
 		if traced > 0 || sent.rpcs.Load() > 10 {
-			t.Errorf("%d spans and %d RPCs", traced, sent.rpcs.Load())
+			t.Errorf("%d spans and %d RPCs, want none and at most 10", traced, sent.rpcs.Load())
 		}
 	})
 }
@@ -295,7 +295,7 @@ func TestPipeline_UntracedClient(t *testing.T) {
 		}
 		tasks.Wait()
 		if alone := sent.rpcs.Load(); alone > 10 {
-			t.Errorf("%d of 1,000 lookups went alone", alone)
+			t.Errorf("1,000 lookups took %d RPCs, want at most 10", alone)
 		}
 	})
 }
@@ -330,7 +330,7 @@ func TestPipeline_LookupsAreIndependent(t *testing.T) {
 				}
 				p, err := c.Lookup(t.Context(), id)
 				if took := time.Since(begin); !errors.Is(err, want) || err == nil && p.Identity != id || took < least || took > most {
-					t.Errorf("%v: %+v, %v, after %v", id, p, err, took)
+					t.Errorf("Lookup(%v) = %+v, %v after %v; want %v after %v to %v", id, p, err, took, want, least, most)
 				}
 			})
 		}
@@ -357,7 +357,7 @@ func TestPipeline_CancelAffectsOneCall(t *testing.T) {
 				}
 				_, err := c.Lookup(ctx, cart(n))
 				if took := time.Since(begin); !errors.Is(err, context.Canceled) || !errors.Is(err, lookupclient.ErrUnavailable) || took > 10*time.Millisecond {
-					t.Errorf("%v after %v", err, took)
+					t.Errorf("Lookup = %v after %v, want Canceled and ErrUnavailable within 10ms", err, took)
 				}
 			})
 		}
@@ -378,7 +378,7 @@ func TestPipeline_CloseCancelsAll(t *testing.T) {
 			tasks.Go(func() {
 				_, err := c.Lookup(t.Context(), cart(n))
 				if took := time.Since(begin); !errors.Is(err, lookupclient.ErrClosed) || took > 10*time.Millisecond {
-					t.Errorf("%v after %v", err, took)
+					t.Errorf("Lookup = %v after %v, want ErrClosed within 10ms", err, took)
 				}
 			})
 		}
@@ -405,7 +405,7 @@ func TestPipeline_HedgesAllOnUnresponsiveServer(t *testing.T) {
 		for n := range 100 {
 			tasks.Go(func() {
 				if _, err := c.Lookup(t.Context(), cart(n)); err != nil || time.Since(begin) > 150*time.Millisecond {
-					t.Errorf("%v: %v after %v", cart(n), err, time.Since(begin))
+					t.Errorf("%v: %v after %v, want success within 150ms", cart(n), err, time.Since(begin))
 				}
 			})
 		}
@@ -444,7 +444,7 @@ func TestPipeline_LeaderPartitioned(t *testing.T) {
 		w.c.Leader(nil).Isolate(true)
 		tasks.Wait()
 		if t.Logf("%d lookups, the longest took %v", count, longest); longest > 300*time.Millisecond || count < 10_000 {
-			t.Error("a lookup was held up, or too few were made")
+			t.Error("want at least 10,000 lookups of at most 300ms each")
 		}
 	})
 }
@@ -459,7 +459,7 @@ func TestPipeline_NoHookAfterReturn(t *testing.T) {
 			c = w.clientWith("other", func(config *lookupclient.Config) {
 				config.Hooks.Call = func(x lookupclient.Call) {
 					if over.Load() {
-						t.Errorf("told of %+v", x)
+						t.Errorf("Hooks.Call got %+v after all calls had returned", x)
 					}
 					if byHook && armed.Load() {
 						_ = c.Close()

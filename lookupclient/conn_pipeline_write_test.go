@@ -28,18 +28,18 @@ func TestPipeline_Place(t *testing.T) {
 					created[n%len(created)].Add(1)
 				}
 				if found := lookup(t, c, id); found.Epoch != p.Epoch {
-					t.Errorf("%v was placed under epoch %d, and has epoch %d", id, p.Epoch, found.Epoch)
+					t.Errorf("Place(%v) returned epoch %d and Lookup %d, want the same", id, p.Epoch, found.Epoch)
 				}
 			})
 		}
 		tasks.Wait()
 		for n := range created {
 			if got := created[n].Load(); got != 1 {
-				t.Errorf("%d callers created %v", got, cart(1000+n))
+				t.Errorf("%d callers created %v, want 1", got, cart(1000+n))
 			}
 		}
 		if rpcs := sent.rpcs.Load(); rpcs > 200 {
-			t.Errorf("4,000 calls took %d RPCs", rpcs)
+			t.Errorf("4,000 calls took %d RPCs, want at most 200", rpcs)
 		}
 	})
 }
@@ -78,7 +78,7 @@ func TestPipeline_Locks(t *testing.T) {
 		}
 		tasks.Wait()
 		if rpcs := sent.rpcs.Load(); rpcs > 20 {
-			t.Errorf("600 lock calls took %d RPCs", rpcs)
+			t.Errorf("600 lock calls took %d RPCs, want at most 20", rpcs)
 		}
 	})
 }
@@ -142,13 +142,13 @@ func TestPipeline_BrokenStream_AppliesOnce(t *testing.T) {
 		})
 		time.Sleep(50 * time.Millisecond)
 		if err := other.Remove(t.Context(), removed, 0, nil); err != nil || sent.rpcs.Load() != before {
-			t.Errorf("Remove: %v; the calls took %d RPCs", err, sent.rpcs.Load()-before)
+			t.Errorf("Remove: %v; the calls took %d RPCs, want nil and no new RPC", err, sent.rpcs.Load()-before)
 		}
 		w.c.Network.Break("client")
 		w.c.Network.Cut(leader.Host, "client", false)
 		tasks.Wait()
 		if p, err := other.Lookup(t.Context(), removed); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("the removed identity is back: %+v, %v", p, err)
+			t.Errorf("Lookup after the removal = %+v, %v; want ErrNotPlaced", p, err)
 		}
 	})
 }
@@ -209,13 +209,13 @@ func TestReach_RoundTrips(t *testing.T) {
 			begin := time.Now()
 			err := c.Reach(t.Context(), tt.id, func(_ context.Context, p lookupclient.Placement) error {
 				if p.Identity != tt.id || p.Level != tt.level {
-					t.Errorf("%s: %+v", tt.name, p)
+					t.Errorf("%s: got %+v, want %v at level %v", tt.name, p, tt.id, tt.level)
 				}
 				return nil
 			})
 			// The links within the cluster take no time.
 			if took := time.Since(begin); err != nil || calls.Load() != tt.calls || int64(took/roundTrip) != tt.calls {
-				t.Errorf("%s: %v after %d calls and %v", tt.name, err, calls.Load(), took)
+				t.Errorf("%s: %v after %d calls and %v, want %d calls of one round trip each", tt.name, err, calls.Load(), took, tt.calls)
 			}
 		}
 	})
@@ -233,7 +233,7 @@ func TestReach_IsHedged(t *testing.T) {
 		w.c.Network.Cut(w.c.Leader(nil).Host, "client", true)
 		begin := time.Now()
 		if reach(cart(1)); time.Since(begin) > 100*time.Millisecond {
-			t.Errorf("took %v", time.Since(begin))
+			t.Errorf("Reach took %v, want at most 100ms", time.Since(begin))
 		}
 	})
 }

@@ -35,19 +35,19 @@ func TestAttempts_LimitWrites(t *testing.T) {
 			_, _, err := c.Place(context.Background(), cart(1))
 			var e *lookupclient.Error
 			if !errors.Is(err, x.want) || !errors.As(err, &e) || e.Attempts != int(s.calls.Load()) || e.LastReason != x.last {
-				t.Fatalf("%+v: %v, %+v after %d calls", x, err, e, s.calls.Load())
+				t.Fatalf("%+v: got %v, %+v after %d calls; want the case's error, last reason and that many attempts", x, err, e, s.calls.Load())
 			}
 			if x.made > 0 && e.Attempts != x.made || x.made == 0 && (e.Attempts < 5 || time.Since(begin) != 3*time.Second) {
-				t.Errorf("%+v: %d attempts in %v", x, e.Attempts, time.Since(begin))
+				t.Errorf("%+v: %d attempts in %v; want the case's number, or at least 5 in 3s", x, e.Attempts, time.Since(begin))
 			}
 			if said := strings.Contains(err.Error(), "attempts, the last: "+string(x.last)); said != (e.Attempts > 1) {
-				t.Errorf("%+v: %v", x, err)
+				t.Errorf("%+v: got %v, want the last reason in the text only after a retry", x, err)
 			}
 		})
 	}
 	for _, attempts := range []int{-1, lookupclient.AttemptsMax + 1} {
 		if _, err := lookupclient.Open(lookupclient.Config{Attempts: attempts}); err == nil || !strings.Contains(err.Error(), "Attempts") {
-			t.Errorf("Attempts %d: %v", attempts, err)
+			t.Errorf("Attempts %d: %v, want an error that names Attempts", attempts, err)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestAttempts_LimitLookups(t *testing.T) {
 				_, err := c.Lookup(context.Background(), cart(1))
 				var e *lookupclient.Error
 				if asked, _ := times(servers); !errors.As(err, &e) || e.Reason != why || e.Attempts != 2 || asked != 2 {
-					t.Errorf("cache %d: %v after %d calls", cache, err, asked)
+					t.Errorf("cache %d: %v after %d calls, want %s after 2", cache, err, asked, why)
 				}
 			})
 		}
@@ -97,13 +97,13 @@ func TestAttempts_TimeoutReportsPreviousError(t *testing.T) {
 			_, err := c.Lookup(context.Background(), cart(1))
 			var e *lookupclient.Error
 			if !errors.As(err, &e) || e.Reason != x.want || e.LastReason != apiv1.ReasonUnreachable || time.Since(begin) != time.Second {
-				t.Fatalf("%+v: %v after %v", x, err, time.Since(begin))
+				t.Fatalf("%+v: %v after %v; want the case's reason after 1s, with UNREACHABLE as the last", x, err, time.Since(begin))
 			}
 			if x.made == 1 && !strings.Contains(e.Message, "s1:7420 did not respond") {
-				t.Errorf("%+v: it does not say who did not: %v", x, err)
+				t.Errorf("%+v: got %v, want it to name the unresponsive server", x, err)
 			}
 			if x.made > 0 && e.Attempts != x.made {
-				t.Errorf("%+v: %d attempts", x, e.Attempts)
+				t.Errorf("%+v: %d attempts, want %d", x, e.Attempts, x.made)
 			}
 		})
 	}
@@ -119,13 +119,13 @@ func TestConn_ReusedRequestIsNewWrite(t *testing.T) {
 		block, unblock := &apiv1.BlockRequest{Kind: "cart", Key: "1", Reason: "x"}, &apiv1.UnblockRequest{Kind: "cart", Key: "1"}
 		for n := range 2 {
 			if resp, err := api.Block(t.Context(), block); err != nil || !resp.Changed {
-				t.Fatalf("block %d: %v, %v", n, resp, err)
+				t.Fatalf("block %d: %v, %v; want a change", n, resp, err)
 			}
 			if _, _, err := c.Place(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrBlocked) {
-				t.Errorf("after block %d it is placed: %v", n, err)
+				t.Errorf("Place after block %d: %v, want ErrBlocked", n, err)
 			}
 			if resp, err := api.Unblock(t.Context(), unblock); err != nil || !resp.Changed {
-				t.Fatalf("unblock %d: %v, %v", n, resp, err)
+				t.Fatalf("unblock %d: %v, %v; want a change", n, resp, err)
 			}
 			if _, _, err := c.Place(t.Context(), cart(1)); err != nil {
 				t.Errorf("after unblock %d: %v", n, err)
@@ -135,7 +135,7 @@ func TestConn_ReusedRequestIsNewWrite(t *testing.T) {
 			}
 		}
 		if block.Retry != nil || unblock.Retry != nil {
-			t.Errorf("the calls left %v and %v in the requests", block.Retry, unblock.Retry)
+			t.Errorf("the calls left %v and %v in the requests, want them unmodified", block.Retry, unblock.Retry)
 		}
 	})
 }
@@ -148,7 +148,7 @@ func TestClose_DuringBackoff(t *testing.T) {
 			time.AfterFunc(5*time.Millisecond, func() { _ = c.Close() })
 			_, _, err := c.Place(context.Background(), cart(1))
 			if took := time.Since(begin); !errors.Is(err, want) || s.calls.Load() != 1 || took != 5*time.Millisecond {
-				t.Errorf("%v: %v after %d calls and %v", why, err, s.calls.Load(), took)
+				t.Errorf("%v: %v after %d calls and %v, want %v after 1 call and 5ms", why, err, s.calls.Load(), took, want)
 			}
 		})
 	}
@@ -232,7 +232,7 @@ func TestClose_RejectsLaterCalls(t *testing.T) {
 			},
 		} {
 			if err := call(); !errors.Is(err, lookupclient.ErrClosed) || errors.Is(err, lookupclient.ErrUnknown) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want ErrClosed and a known outcome", name, err)
 			}
 		}
 		if err := c.Close(); err != nil {
@@ -241,13 +241,13 @@ func TestClose_RejectsLaterCalls(t *testing.T) {
 		m.Close()
 		other := w.client("other")
 		if _, err := m.Activate(ctx, cart(7)); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("Activate of a member that has ended: %v", err)
+			t.Errorf("Activate of a closed member: %v, want ErrClosed", err)
 		}
 		if err := m.Leave(ctx); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("Leave of a member that has ended: %v", err)
+			t.Errorf("Leave of a closed member: %v, want ErrClosed", err)
 		}
 		if p, err := other.Lookup(ctx, cart(7)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("it was placed: %+v, %v", p, err)
+			t.Errorf("Lookup after the rejected Activate = %+v, %v; want ErrNotPlaced", p, err)
 		}
 	})
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-var errFound = errors.New("it was found")
+var errFound = errors.New("got a placement, want ErrNotPlaced")
 
 // pause is the delay between the calls of a client that calls continuously.
 var pause = time.Duration(longtest.Rounds(20, 50)) * time.Millisecond
@@ -56,12 +56,12 @@ func TestFailover_VanishedServer(t *testing.T) {
 		call   func(c *lookupclient.Client, n int) error
 	}{
 		{"lookup", 100 * time.Millisecond, nil, lookupPlaced},
-		{"lookup that is asked for once", 2200 * time.Millisecond, func(c *lookupclient.Config) { c.HedgeAfter = -1 }, lookupPlaced},
-		{"lookup of many", 100 * time.Millisecond, nil, func(c *lookupclient.Client, _ int) error {
+		{"unhedged lookup", 2200 * time.Millisecond, func(c *lookupclient.Config) { c.HedgeAfter = -1 }, lookupPlaced},
+		{"batch lookup", 100 * time.Millisecond, nil, func(c *lookupclient.Client, _ int) error {
 			_, err := c.LookupAll(context.Background(), carts(10))
 			return err
 		}},
-		{"lookup of what is not there", 100 * time.Millisecond, nil, func(c *lookupclient.Client, _ int) error {
+		{"lookup of an unplaced identity", 100 * time.Millisecond, nil, func(c *lookupclient.Client, _ int) error {
 			if _, err := c.Lookup(context.Background(), placement.Identity{Kind: "cart", Key: "nobody"}); err == nil {
 				return errFound
 			} else if !errors.Is(err, lookupclient.ErrNotPlaced) {
@@ -140,9 +140,9 @@ func TestFailover_DuringLongCall(t *testing.T) {
 			w.c.Network.Isolate(host, false, w.c.Servers[n%3].Host)
 		}
 		slices.Sort(noticed)
-		t.Logf("%d times: the call went on %v to %v after the server vanished, %v in the middle", len(noticed), noticed[0], noticed[len(noticed)-1], noticed[len(noticed)/2])
+		t.Logf("%d calls resumed %v to %v after the server vanished, median %v", len(noticed), noticed[0], noticed[len(noticed)-1], noticed[len(noticed)/2])
 		if most := noticed[len(noticed)-1]; most > 3500*time.Millisecond {
-			t.Errorf("it took %v", most)
+			t.Errorf("the slowest failover took %v, want at most 3.5s", most)
 		}
 	})
 }
@@ -180,7 +180,7 @@ func TestFailover_PartitionedServer(t *testing.T) {
 			then := longestGap(t, 10*time.Second, func(n int) error { return x.call(c, 2000+n) })
 			t.Logf("%s: longest %v while its lease ends, then %v", x.name, first, then)
 			if first > x.most || then > 100*time.Millisecond {
-				t.Errorf("%s: %s is cut off: calls took %v and then %v", x.name, follower.Name, first, then)
+				t.Errorf("%s: with %s partitioned, calls took %v and then %v; want at most %v and 100ms", x.name, follower.Name, first, then, x.most)
 			}
 			served := func() (by map[string]int) {
 				by = map[string]int{}
@@ -195,7 +195,7 @@ func TestFailover_PartitionedServer(t *testing.T) {
 				return by
 			}
 			if by := served(); by[follower.Name] > 0 || len(by) != 2 {
-				t.Errorf("%s: %s is cut off: lookups were served by %v", x.name, follower.Name, by)
+				t.Errorf("%s: with %s partitioned, lookups were served by %v, want the other two", x.name, follower.Name, by)
 			}
 			follower.Isolate(false)
 			time.Sleep(2 * time.Second)
@@ -203,7 +203,7 @@ func TestFailover_PartitionedServer(t *testing.T) {
 				served() // it serves its probation
 			}
 			if by := served(); by[follower.Name] < 40 {
-				t.Errorf("%s: %s has recovered: lookups were served by %v", x.name, follower.Name, by)
+				t.Errorf("%s: %s has recovered: lookups were served by %v, want at least 40 by it", x.name, follower.Name, by)
 			}
 		})
 	}
@@ -224,7 +224,7 @@ func TestWatch_SkipsPartitionedServer(t *testing.T) {
 			begin := time.Now()
 			for u, err := range c.Watch(t.Context(), lookupclient.WatchConfig{}) {
 				if took := time.Since(begin); err != nil || took > 100*time.Millisecond {
-					t.Errorf("%s has answered after %v: %v", u.ServedBy, took, err)
+					t.Errorf("first update from %s after %v: %v; want it within 100ms", u.ServedBy, took, err)
 				}
 				break
 			}
@@ -265,14 +265,14 @@ func TestLookup_PrefersNearestServer(t *testing.T) {
 			for range 1000 {
 				q := lookup(t, c, cart(1))
 				if q.Epoch != p.Epoch || q.Cached {
-					t.Fatalf("%+v", q)
+					t.Fatalf("Lookup = %+v, want epoch %d from a server", q, p.Epoch)
 				}
 				served[q.ServedBy]++
 				time.Sleep(time.Millisecond)
 			}
 			t.Logf("%s is near: %v", near.Name, served)
 			if served[near.Name] < 950 || len(served) != 3 {
-				t.Errorf("%s is near, and lookups were served by %v", near.Name, served)
+				t.Errorf("%s is near, and lookups were served by %v; want at least 950 by it, and some by each other", near.Name, served)
 			}
 		}
 	})
@@ -311,7 +311,7 @@ func TestFailover_KeepsBusyServer(t *testing.T) {
 			}
 			err := <-done
 			if _, placed := times(servers); (placed > 1) != silent || err != nil && !silent {
-				t.Errorf("silent: %t: %v, it was asked %d times", silent, err, placed)
+				t.Errorf("silent %t: %v after %d Place calls, want a retry only if the server is silent", silent, err, placed)
 			}
 			time.Sleep(9 * time.Second) // let its calls finish
 		})
@@ -341,7 +341,7 @@ func TestFailover_NotOnLastAttempt(t *testing.T) {
 			}
 			_, _, err := c.Place(context.Background(), cart(1))
 			if _, placed := times(servers); err != nil || placed != want {
-				t.Errorf("%d attempts: %v, servers were asked %d times, want %d", attempts, err, placed, want)
+				t.Errorf("%d attempts: %v after %d Place calls, want nil after %d", attempts, err, placed, want)
 			}
 			time.Sleep(3 * time.Second) // let their calls finish
 		})
@@ -377,7 +377,7 @@ func TestFailover_NotOnSlowLinks(t *testing.T) {
 		}
 		for _, x := range calls {
 			if x.Attempts != 1 || x.Took < 1400*time.Millisecond {
-				t.Errorf("%+v", x)
+				t.Errorf("call = %+v, want one attempt of at least 1.4s", x)
 			}
 		}
 	})
@@ -396,7 +396,7 @@ func TestClose_WhilePartitioned(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		begin := time.Now()
 		if m.Close(); time.Since(begin) > 10*time.Millisecond {
-			t.Errorf("Close of a member took %v", time.Since(begin))
+			t.Errorf("Close of a member took %v, want at most 10ms", time.Since(begin))
 		}
 		for _, wait := range []time.Duration{10, 100, 1500} {
 			c := w.client(fmt.Sprint("client-", int(wait)))
@@ -417,7 +417,7 @@ func TestClose_WhilePartitioned(t *testing.T) {
 			} {
 				tasks.Go(func() {
 					if err := x.call(); !errors.Is(err, x.want) || time.Since(closed) > 10*time.Millisecond {
-						t.Errorf("after %v ms: %v, %v after Close", int(wait), err, time.Since(closed))
+						t.Errorf("after %v ms: %v, %v after Close; want %v within 10ms", int(wait), err, time.Since(closed), x.want)
 					}
 				})
 			}
@@ -427,7 +427,7 @@ func TestClose_WhilePartitioned(t *testing.T) {
 				t.Error(err)
 			}
 			if took := time.Since(closed); took > 10*time.Millisecond {
-				t.Errorf("after %v ms: Close took %v", int(wait), took)
+				t.Errorf("after %v ms: Close took %v, want at most 10ms", int(wait), took)
 			}
 			tasks.Wait()
 		}
@@ -484,7 +484,7 @@ func TestFailover_AfterTransparentRetry(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(begin); took > 11*time.Second {
-			t.Errorf("it took %v: five seconds are for each of two servers", took)
+			t.Errorf("Lookup took %v, want at most 5s for each of two servers", took)
 		}
 	})
 }

@@ -46,14 +46,14 @@ func TestError_WrapsContextError(t *testing.T) {
 		want   error
 		ended  bool
 	}{
-		{"a server has not answered a lookup", long, 0, lookup, lookupclient.ErrUnavailable, true},
-		{"nor another one that this one waits for", long, 10, shared, lookupclient.ErrUnavailable, true},
-		{"nor a change", long, 0, place, lookupclient.ErrUnknown, true},
-		{"a stream is idle", long, 0, stream, lookupclient.ErrUnavailable, true},
+		{"lookup in flight", long, 0, lookup, lookupclient.ErrUnavailable, true},
+		{"shared lookup in flight", long, 10, shared, lookupclient.ErrUnavailable, true},
+		{"write in flight", long, 0, place, lookupclient.ErrUnknown, true},
+		{"idle stream", long, 0, stream, lookupclient.ErrUnavailable, true},
 		{"between two attempts", refused(apiv1.ReasonNoLeader, 0), 0, lookup, lookupclient.ErrUnavailable, true},
-		{"it is not settled", refused(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
-		{"it is not placed", refused(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
-		{"the server does not know the call", long, 0, acquire, nil, false},
+		{"unsettled", refused(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
+		{"not placed", refused(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
+		{"unimplemented method", long, 0, acquire, nil, false},
 	} {
 		for _, cancelled := range []bool{true, false} {
 			change := func(c *lookupclient.Config) { c.Cache, c.HedgeAfter = tt.cache, -1 }
@@ -70,7 +70,7 @@ func TestError_WrapsContextError(t *testing.T) {
 				defer cancel()
 				err := tt.do(ctx, c)
 				if tt.want != nil && !errors.Is(err, tt.want) || errors.Is(err, want) != tt.ended {
-					t.Errorf("%s: %v, which is %v: %t, want %v, and %t", tt.name, err, want, errors.Is(err, want), tt.want, tt.ended)
+					t.Errorf("%s: got %v, matching %v: %t; want %v and %t", tt.name, err, want, errors.Is(err, want), tt.want, tt.ended)
 				}
 			})
 		}

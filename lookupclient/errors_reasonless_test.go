@@ -73,7 +73,7 @@ func TestReasonlessError_Write(t *testing.T) {
 				t.Errorf("RemoveServer, %v: %v, want %s after one attempt", code, err, want)
 			}
 			if _, err := c.Lookup(t.Context(), cart(1)); err == nil || errors.Is(err, lookupclient.ErrUnknown) {
-				t.Errorf("Lookup, %v: %v", code, err)
+				t.Errorf("Lookup, %v: %v; want an error other than ErrUnknown", code, err)
 			}
 		})
 	}
@@ -88,7 +88,7 @@ func TestReasonlessError_InvalidRequest(t *testing.T) {
 		for name, key := range map[string]string{"not UTF-8": "\xff", "too large": strings.Repeat("k", 5<<20)} {
 			_, err := api.Place(context.Background(), &apiv1.PlaceRequest{Kind: "cart", Key: key})
 			if !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want ErrInvalid", name, err)
 			}
 		}
 	})

@@ -44,7 +44,7 @@ type teller struct {
 // Discover returns the server list as a server of cluster "c".
 func (s *teller) Discover(ctx context.Context, _ *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
 	if s.servers == nil {
-		return nil, status.Error(codes.Unimplemented, "it does not say")
+		return nil, status.Error(codes.Unimplemented, "no discovery")
 	}
 	_ = grpc.SetHeader(ctx, metadata.Pairs(apiv1.ClusterHeader, "c"))
 	return &apiv1.DiscoverResponse{Servers: s.servers()}, nil
@@ -169,7 +169,7 @@ func connectAll(t *testing.T, c *lookupclient.Client, servers []*teller) {
 		}
 		time.Sleep(time.Millisecond) // a connection may still be being established
 	}
-	t.Fatal("a server was never asked")
+	t.Fatal("a server received none of 100 lookups")
 }
 
 // Watch runs the test's handler, if there is one.

@@ -79,7 +79,7 @@ func TestHealth_SkipsAndProbes(t *testing.T) {
 					round++
 					failed := w.placeRound(c, round)
 					if n, got := calls.Load(), w.unhealthy(c); failed > 0 || n < least || n > most || !slices.Equal(got, unhealthy) {
-						t.Fatalf("%s: %d calls failed, %d went to the sick member, unhealthy: %v", when, failed, n, got)
+						t.Fatalf("%s: %d calls failed, %d went to the sick member, unhealthy: %v; want 0, %d to %d, and %v", when, failed, n, got, least, most, unhealthy)
 					}
 				}
 				expect("at first", 3, 30, "sick")
@@ -90,10 +90,10 @@ func TestHealth_SkipsAndProbes(t *testing.T) {
 					t.Fatal(err)
 				}
 				if x := resp.Explanation.Candidates[2]; x.Member != "sick" || !strings.Contains(x.Excluded, "unhealthy") {
-					t.Errorf("explanation: %v", x)
+					t.Errorf("explanation: %v, want sick excluded as unhealthy", x)
 				}
 				if n := w.gauge("berth_members_unhealthy"); n != 1 {
-					t.Errorf("the metric is %v", n)
+					t.Errorf("berth_members_unhealthy = %v, want 1", n)
 				}
 
 				time.Sleep(10 * time.Second)
@@ -153,7 +153,7 @@ func TestHealth_BlamesOnlyTheMember(t *testing.T) {
 				for round := range 3 {
 					ids += 30 - w.placeRound(c, round)
 					if got := w.unhealthy(c); len(got) > 0 {
-						t.Fatalf("unhealthy: %v", got)
+						t.Fatalf("unhealthy: %v, want none", got)
 					}
 				}
 				if want := map[string]int{"bad identities": 81, "busy": 90}[name]; ids != want {
@@ -170,7 +170,7 @@ func TestHealth_OffInMixedVersions(t *testing.T) {
 		w.memberThat("sick", fails)
 		c := w.client("client")
 		if failed, got := w.placeRound(c, 0), w.unhealthy(c); failed > 0 || len(got) > 0 {
-			t.Errorf("%d calls failed, unhealthy: %v", failed, got)
+			t.Errorf("%d calls failed, unhealthy: %v; want none of either", failed, got)
 		}
 	})
 }

@@ -138,11 +138,11 @@ func TestPoison_OneCallKillsOneMember(t *testing.T) {
 				defer cancel()
 				err := tc.call(ctx, f, w.client("client"))
 				if e, _ := errors.AsType[*lookupclient.Error](err); !errors.Is(err, lookupclient.ErrUnsettled) || e.Metadata["suspected"] == "" {
-					t.Errorf("the call returned %v", err)
+					t.Errorf("the call returned %v, want ErrUnsettled with a suspected identity", err)
 				}
 				time.Sleep(15 * time.Second)
 				if n := f.deaths.Load(); n != 1 {
-					t.Errorf("%d members died", n)
+					t.Errorf("%d members died, want 1", n)
 				}
 			})
 		})
@@ -205,14 +205,14 @@ func TestPoison_OrdinaryDeathsBlockNothing(t *testing.T) {
 						limit = 4 * time.Second
 					}
 					if took := time.Since(begin); took > limit {
-						t.Errorf("after %d deaths, the recovery took %v", round, took)
+						t.Errorf("after %d deaths, the recovery took %v, want at most %v", round, took, limit)
 					}
 					time.Sleep(uptime)
 					f.kill("m0")
 					f.restart()
 				}
 				if blocks := w.blocks(c); len(blocks) > 0 {
-					t.Errorf("blocks: %v", blocks)
+					t.Errorf("blocks: %v, want none", blocks)
 				}
 			})
 		})

@@ -34,7 +34,7 @@ func TestHooks_EventsAndThrottledWarnings(t *testing.T) {
 				defer mu.Unlock()
 				switch {
 				case took < 0 || took > time.Minute:
-					t.Errorf("a lookup took %v", took)
+					t.Errorf("a lookup took %v, want 0 to 1m", took)
 				case err != nil:
 					paths["failed"]++
 				case p.Cached:
@@ -53,7 +53,7 @@ func TestHooks_EventsAndThrottledWarnings(t *testing.T) {
 		}
 		lookup(t, c, cart(1))
 		time.Sleep(2 * time.Second) // until every server has applied it
-		until(t, "a server answers under its lease", func() bool {
+		until(t, "a server serves a leased read", func() bool {
 			p, err := c.LookupAt(ctx, cart(1), lookupclient.Read{})
 			return err == nil && p.Level == lookupclient.Leased
 		})
@@ -64,14 +64,14 @@ func TestHooks_EventsAndThrottledWarnings(t *testing.T) {
 		}
 		for _, path := range []string{"failed", "cache", "lease", "leader", "stale"} {
 			if paths[path] == 0 {
-				t.Errorf("lookups that were told of: %v", paths)
+				t.Errorf("Hooks.Lookup counts = %v, want some for %q", paths, path)
 			}
 		}
 		if paths["failed"] != 1 || paths["cache"] != 1 || paths["stale"] != 1 {
-			t.Errorf("lookups that were told of: %v", paths)
+			t.Errorf("Hooks.Lookup counts = %v, want one each for failed, cache and stale", paths)
 		}
 		if log.String() != "" || retries[apiv1.ReasonUnreachable] > 0 || hedges > 0 {
-			t.Errorf("nothing is wrong: %s, %v, %d", log.String(), retries, hedges)
+			t.Errorf("healthy cluster: log %q, retries %v, %d hedges; want no warning, UNREACHABLE retry or hedge", log.String(), retries, hedges)
 		}
 		w.isolate("client", true)
 		short, cancel := context.WithTimeout(ctx, 35*time.Second)
@@ -81,7 +81,7 @@ func TestHooks_EventsAndThrottledWarnings(t *testing.T) {
 		defer mu.Unlock()
 		lines := strings.Count(log.String(), "\n")
 		if err == nil || hedges == 0 || retries[apiv1.ReasonUnreachable] < 10 || lines < 2 || lines > 4 || !strings.Contains(log.String(), "more=0") {
-			t.Errorf("cut off: %v; asked twice %d times, made again %v, warned %d times:\n%s", err, hedges, retries, lines, log.String())
+			t.Errorf("partitioned: %v, %d hedges, retries %v, %d warnings; want an error, some, at least 10, and 2 to 4:\n%s", err, hedges, retries, lines, log.String())
 		}
 	})
 }
@@ -120,17 +120,17 @@ func TestHooks_ReportEachIdentityAndCall(t *testing.T) {
 			"lookup 1 ": 2, "lookup 2 ": 2, "lookup  NOT_PLACED": 2,
 		}
 		if !maps.Equal(counts, want) {
-			t.Errorf("told of %v, want %v", counts, want)
+			t.Errorf("hook counts = %v, want %v", counts, want)
 		}
 		methods := map[string]int{}
 		for _, x := range calls {
 			methods[x.Method]++
 			if x.Attempts != 1 || x.Took < 0 || x.Took > time.Second {
-				t.Errorf("%+v", x)
+				t.Errorf("call = %+v, want one attempt within 1s", x)
 			}
 		}
 		if methods[apiv1.Placements_Place_FullMethodName] != 3 || methods[apiv1.Placements_Lookup_FullMethodName] != 3 || methods[apiv1.Placements_BatchPlace_FullMethodName] != 1 || methods[apiv1.Placements_BatchLookup_FullMethodName] != 1 {
-			t.Errorf("calls: %v", methods)
+			t.Errorf("calls: %v; want 3 each of Place and Lookup, and 1 of each batch method", methods)
 		}
 		clear(counts)
 		calls = nil
@@ -138,10 +138,10 @@ func TestHooks_ReportEachIdentityAndCall(t *testing.T) {
 		_, _ = c.LookupAll(ctx, carts(3))
 		_, _ = c.PlaceAll(ctx, carts(2))
 		if counts["lookup  UNREACHABLE"] != 3 || counts["place  false OUTCOME_UNKNOWN"]+counts["place  false UNREACHABLE"] != 2 || len(counts) != 2 {
-			t.Errorf("cut off: told of %v", counts)
+			t.Errorf("partitioned: hook counts = %v, want 3 unreachable lookups and 2 failed placements", counts)
 		}
 		if len(calls) != 2 || calls[0].Err == nil || calls[0].Took < 2*time.Second || calls[0].Attempts < 1 {
-			t.Errorf("cut off: %+v", calls)
+			t.Errorf("partitioned: calls = %+v, want 2, the first failing after 2s", calls)
 		}
 	})
 }
@@ -171,13 +171,13 @@ func TestMember_ThrottlesConnectionWarnings(t *testing.T) {
 		}
 		w.members = append(w.members, m)
 		if s := log.String(); s != "" {
-			t.Errorf("nothing is wrong: %s", s)
+			t.Errorf("healthy cluster: log = %q, want it empty", s)
 		}
 		w.isolate("m", true)
 		time.Sleep(95 * time.Second)
 		lines := strings.Count(log.String(), "member cannot connect to the leader")
 		if lines < 5 || lines > 10 || !strings.Contains(log.String(), "more=0") {
-			t.Errorf("cut off for 95s: %d warnings:\n%s", lines, log.String())
+			t.Errorf("%d warnings in a partition of 95s, want 5 to 10:\n%s", lines, log.String())
 		}
 		w.isolate("m", false)
 	})

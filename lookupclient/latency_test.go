@@ -28,7 +28,7 @@ func addLatency(c *lookupclient.Config, d time.Duration) {
 type delayedConn struct {
 	net.Conn
 	delay    time.Duration
-	previous chan struct{} // closed when the previous write has been passed on
+	previous chan struct{} // closed when the previous write has been forwarded
 }
 
 func (c *delayedConn) Write(b []byte) (int, error) {

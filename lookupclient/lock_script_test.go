@@ -131,10 +131,10 @@ func TestAcquire_NoBurstNearDeadline(t *testing.T) {
 		defer cancel()
 		begin := time.Now()
 		if _, err := s.Acquire(ctx, "nightly", lookupclient.LockOptions{}); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("acquire: %v", err)
+			t.Errorf("acquire: %v, want DeadlineExceeded", err)
 		}
 		if took := time.Since(begin); took < time.Second || l.asked.Load() != 1 || l.released.Load() != 1 {
-			t.Errorf("it asked %d times in %v, and gave up %d times", l.asked.Load(), took, l.released.Load())
+			t.Errorf("%d AcquireLock calls in %v and %d releases, want 1 in at least 1s and 1", l.asked.Load(), took, l.released.Load())
 		}
 	})
 }
@@ -152,7 +152,7 @@ func TestAcquire_RetriesOutdatedGrant(t *testing.T) {
 	rehearseLocks(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
 		lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{})
 		if err != nil || lock.Token != 9 || l.asked.Load() != 2 {
-			t.Errorf("%+v, %v, asked %d times", lock, err, l.asked.Load())
+			t.Errorf("Acquire = %+v, %v after %d calls; want token 9 after 2", lock, err, l.asked.Load())
 		}
 	})
 }
@@ -170,7 +170,7 @@ func TestAcquire_LossBeforeGrant(t *testing.T) {
 	}
 	rehearseLocks(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
 		if lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockLost) || l.released.Load() != 1 {
-			t.Errorf("%+v, %v, released %d times", lock, err, l.released.Load())
+			t.Errorf("Acquire = %+v, %v with %d releases; want ErrLockLost with 1", lock, err, l.released.Load())
 		}
 	})
 }
@@ -197,12 +197,12 @@ func TestSession_IgnoresKeepaliveAfterExpiry(t *testing.T) {
 		for l.kept.Load() < 3 {
 			time.Sleep(10 * time.Millisecond)
 			if l.kept.Load() < 3 && lock.Check() != nil {
-				t.Fatalf("it ended after %d keepalives", l.kept.Load())
+				t.Fatalf("the lock was lost after %d keepalives, want 3", l.kept.Load())
 			}
 		}
 		synctest.Wait()
 		if !errors.Is(lock.Check(), lookupclient.ErrLeaseLost) || lock.Context().Err() == nil || s.LeaseLeft() != 0 {
-			t.Errorf("after the end: %v, %v left", lock.Check(), s.LeaseLeft())
+			t.Errorf("after the expiry: Check = %v, %v left; want ErrLeaseLost and 0", lock.Check(), s.LeaseLeft())
 		}
 	})
 }
@@ -220,10 +220,10 @@ func TestAcquire_RejectedAfterUnknownCancel(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
 		if lock, err := s.Acquire(ctx, "nightly", lookupclient.LockOptions{}); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("%+v, %v", lock, err)
+			t.Fatalf("Acquire = %+v, %v; want DeadlineExceeded", lock, err)
 		}
 		if lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockHeld) || l.asked.Load() != 1 || !strings.Contains(err.Error(), "close it") {
-			t.Errorf("asked for again: %+v, %v, asked %d times", lock, err, l.asked.Load())
+			t.Errorf("second Acquire = %+v, %v after %d calls; want ErrLockHeld with advice to close, after 1", lock, err, l.asked.Load())
 		}
 		if lock, err := s.Acquire(t.Context(), "other", lookupclient.LockOptions{}); err != nil {
 			t.Errorf("another lock: %+v, %v", lock, err)
@@ -238,10 +238,10 @@ func TestAcquire_AllowedAfterUnsentCall(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if lock, err := s.Acquire(ctx, "nightly", lookupclient.LockOptions{}); !errors.Is(err, context.Canceled) || l.asked.Load() != 0 {
-			t.Fatalf("%+v, %v, asked %d times", lock, err, l.asked.Load())
+			t.Fatalf("Acquire = %+v, %v after %d calls; want Canceled after none", lock, err, l.asked.Load())
 		}
 		if lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{}); err != nil {
-			t.Errorf("%+v, %v", lock, err)
+			t.Errorf("second Acquire = %+v, %v; want the lock", lock, err)
 		}
 	})
 }
@@ -270,10 +270,10 @@ func TestSession_CancelsAllAcquireRequests(t *testing.T) {
 		want    error
 	}{
 		"held and released":      {answers: []func() (*apiv1.AcquireLockResponse, error){waits, waits, unknown, has}, within: time.Minute},
-		"given up":               {answers: []func() (*apiv1.AcquireLockResponse, error){waits, unknown, waits}, within: 7 * time.Second, want: context.DeadlineExceeded},
-		"refused":                {answers: []func() (*apiv1.AcquireLockResponse, error){unknown, held}, within: time.Minute, want: lookupclient.ErrLockHeld},
-		"refused when it waits":  {answers: []func() (*apiv1.AcquireLockResponse, error){waits, overloaded}, within: 2 * time.Minute, want: lookupclient.ErrOverloaded},
-		"the outcome is unknown": {answers: []func() (*apiv1.AcquireLockResponse, error){unknown}, within: 2 * time.Minute, want: lookupclient.ErrUnknown},
+		"timed out":              {answers: []func() (*apiv1.AcquireLockResponse, error){waits, unknown, waits}, within: 7 * time.Second, want: context.DeadlineExceeded},
+		"rejected":               {answers: []func() (*apiv1.AcquireLockResponse, error){unknown, held}, within: time.Minute, want: lookupclient.ErrLockHeld},
+		"rejected while waiting": {answers: []func() (*apiv1.AcquireLockResponse, error){waits, overloaded}, within: 2 * time.Minute, want: lookupclient.ErrOverloaded},
+		"unknown outcome":        {answers: []func() (*apiv1.AcquireLockResponse, error){unknown}, within: 2 * time.Minute, want: lookupclient.ErrUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := &scriptLocks{acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
@@ -289,7 +289,7 @@ func TestSession_CancelsAllAcquireRequests(t *testing.T) {
 				if err == nil {
 					err = lock.Release(t.Context())
 				}
-				t.Logf("asked %d times: %v", l.asked.Load(), err)
+				t.Logf("%d AcquireLock calls: %v", l.asked.Load(), err)
 				time.Sleep(lockTTL) // the server finishes abandoned calls
 				l.open.Range(func(request, _ any) bool {
 					t.Errorf("request %v may still be applied", request)
@@ -305,7 +305,7 @@ func TestOpenSession_ResponseAfterTTL(t *testing.T) {
 	l := &scriptLocks{opens: lockTTL}
 	rehearseClient(t, l, func(t *testing.T, c *lookupclient.Client) {
 		if s, err := c.OpenSession(t.Context(), lookupclient.SessionConfig{Holder: "m", TTL: lockTTL, Now: memberNow}); !errors.Is(err, lookupclient.ErrLeaseLost) {
-			t.Errorf("%v, %v", s, err)
+			t.Errorf("OpenSession = %v, %v; want ErrLeaseLost", s, err)
 		}
 	})
 }

@@ -65,12 +65,12 @@ func TestAcquire_ExclusiveAndFIFO(t *testing.T) {
 				mu.Lock()
 				order, tokens = append(order, i), append(tokens, l.Token)
 				if holding++; holding != 1 {
-					t.Errorf("%d hold it at once", holding)
+					t.Errorf("%d concurrent holders, want 1", holding)
 				}
 				mu.Unlock()
 				time.Sleep(3 * time.Second) // longer than one AcquireLock call waits
 				if err := l.Check(); err != nil {
-					t.Errorf("while it is held: %v", err)
+					t.Errorf("Check while held: %v", err)
 				}
 				mu.Lock()
 				holding--
@@ -79,7 +79,7 @@ func TestAcquire_ExclusiveAndFIFO(t *testing.T) {
 					t.Errorf("release: %v", err)
 				}
 				if !errors.Is(context.Cause(l.Context()), lookupclient.ErrReleased) {
-					t.Errorf("its context ended for %v", context.Cause(l.Context()))
+					t.Errorf("context cause = %v, want ErrReleased", context.Cause(l.Context()))
 				}
 			})
 			time.Sleep(100 * time.Millisecond)
@@ -89,7 +89,7 @@ func TestAcquire_ExclusiveAndFIFO(t *testing.T) {
 		}
 		all.Wait()
 		if !slices.IsSorted(order) || len(order) != 10 || !slices.IsSorted(tokens) || tokens[0] <= first.Token {
-			t.Errorf("the order was %v, the tokens %v after %d", order, tokens, first.Token)
+			t.Errorf("order %v, tokens %v after %d; want both increasing", order, tokens, first.Token)
 		}
 	})
 }
@@ -150,7 +150,7 @@ func outageWhileItWaits(t *testing.T, outage func(w *world)) {
 			t.Error(err)
 		}
 		if first, second := <-given, <-given; first != "waits" || second != "later" {
-			t.Errorf("the lock was given to %s and then to %s", first, second)
+			t.Errorf("the lock was given to %s and then to %s, want waits and then later", first, second)
 		}
 	})
 }
@@ -170,26 +170,26 @@ func TestSession_Modes(t *testing.T) {
 			_, err := c.TryAcquire(ctx, name, o)
 			var e *lookupclient.Error
 			if !errors.Is(err, lookupclient.ErrLockHeld) || !errors.As(err, &e) || e.Metadata["holder"] != "a" || !strings.Contains(err.Error(), "1 more") {
-				t.Errorf("%s: %v, %v", name, err, e)
+				t.Errorf("%s: %v, %v; want ErrLockHeld by a and 1 more", name, err, e)
 			}
 		}
 		if _, err := c.TryAcquire(ctx, "pool", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockHeld) {
-			t.Errorf("a semaphore as an exclusive lock: %v", err)
+			t.Errorf("a semaphore as an exclusive lock: %v, want ErrLockHeld", err)
 		}
 		if _, err := a.Acquire(ctx, "rw", shared); !errors.Is(err, lookupclient.ErrLockHeld) {
-			t.Errorf("twice by one session: %v", err)
+			t.Errorf("twice by one session: %v, want ErrLockHeld", err)
 		}
 		if _, err := a.Acquire(ctx, "a\nb", shared); !errors.Is(err, lookupclient.ErrInvalid) {
-			t.Errorf("a name that is none: %v", err)
+			t.Errorf("invalid name: %v, want ErrInvalid", err)
 		}
 		if _, err := w.client("d").OpenSession(ctx, lookupclient.SessionConfig{Holder: "d", TTL: 365 * 24 * time.Hour}); !errors.Is(err, lookupclient.ErrInvalid) {
-			t.Errorf("a session of a year: %v", err)
+			t.Errorf("a session of a year: %v, want ErrInvalid", err)
 		}
 		if err := la.Release(ctx); err != nil {
 			t.Error(err)
 		}
 		if err := la.Release(ctx); !errors.Is(err, lookupclient.ErrLockLost) {
-			t.Errorf("released twice: %v", err)
+			t.Errorf("released twice: %v, want ErrLockLost", err)
 		}
 		if err := b.Close(ctx); err != nil {
 			t.Error(err)
@@ -199,7 +199,7 @@ func TestSession_Modes(t *testing.T) {
 			t.Errorf("closed twice: %v", err)
 		}
 		if _, err := b.Acquire(ctx, "rw", shared); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("by a session that is closed: %v", err)
+			t.Errorf("Acquire on a closed session: %v, want ErrClosed", err)
 		}
 	})
 }
@@ -220,18 +220,18 @@ func TestAcquire_CancelLeavesQueue(t *testing.T) {
 		go func() { behind <- acquire(t, c, "rw", lookupclient.LockOptions{Mode: placement.LockShared}).Check() }()
 		select {
 		case err := <-behind:
-			t.Fatalf("somebody overtook: %v", err)
+			t.Fatalf("a later waiter overtook the queue: %v", err)
 		case <-time.After(10 * time.Second):
 		}
 		if err := <-cancelled; !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("cancelled: %v", err)
+			t.Errorf("canceled: %v, want DeadlineExceeded", err)
 		}
 		if err := <-behind; err != nil {
-			t.Errorf("behind it: %v", err)
+			t.Errorf("the next waiter: %v", err)
 		}
 		v := w.c.Save()
 		if l, _ := v.Lock("rw"); l.Use.Held != 2 || l.Use.Waiting != 0 {
-			t.Errorf("%+v", l.Use)
+			t.Errorf("lock use = %+v, want 2 holders and no waiter", l.Use)
 		}
 	})
 }
@@ -245,7 +245,7 @@ func TestAcquire_CancelInFlight(t *testing.T) {
 		w.c.Network.Delay("a", far, 50*time.Millisecond)
 		w.c.Network.Delay(far, "a", 50*time.Millisecond)
 		time.Sleep(10 * time.Second)
-		var given []string
+		var abandoned []string
 		for i := range 20 {
 			name := fmt.Sprint("lock-", i)
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
@@ -254,18 +254,18 @@ func TestAcquire_CancelInFlight(t *testing.T) {
 			if err == nil {
 				continue
 			}
-			if given = append(given, name); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("%s: %v", name, err)
+			if abandoned = append(abandoned, name); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s: %v, want DeadlineExceeded", name, err)
 			}
 		}
-		if len(given) == 0 {
+		if len(abandoned) == 0 {
 			t.Fatal("every lock was acquired in time")
 		}
 		time.Sleep(time.Second)
-		for _, name := range given {
+		for _, name := range abandoned {
 			l, err := b.TryAcquire(t.Context(), name, lookupclient.LockOptions{})
 			if err != nil {
-				t.Errorf("%s was given up: %v", name, err)
+				t.Errorf("TryAcquire of the abandoned %s: %v", name, err)
 				continue
 			}
 			if err := l.Release(t.Context()); err != nil {
@@ -285,18 +285,18 @@ func TestSession_RetryFailedClose(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		if err := a.Close(ctx); err == nil {
-			t.Error("cut off, it is closed")
+			t.Error("Close succeeded during a partition, want an error")
 		}
 		w.isolate("a", false)
 		if err := a.Close(t.Context()); err != nil {
 			t.Errorf("closed again: %v", err)
 		}
 		if _, err := b.TryAcquire(t.Context(), "nightly", lookupclient.LockOptions{}); err != nil {
-			t.Errorf("when it is closed: %v", err)
+			t.Errorf("TryAcquire after Close: %v", err)
 		}
 		w.isolate("a", true)
 		if err := a.Close(t.Context()); err != nil {
-			t.Errorf("cut off, when it is closed already: %v", err)
+			t.Errorf("Close of a closed session during a partition: %v", err)
 		}
 	})
 }
@@ -306,20 +306,20 @@ func TestSession_RetryFailedClose(t *testing.T) {
 func TestRelease_RetryAfterUnknownOutcome(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.session("a", 0)
-		for name, cut := range map[string][2]string{"the answer": {"s1", "a"}, "the call": {"a", "s1"}} {
+		for name, cut := range map[string][2]string{"the response": {"s1", "a"}, "the request": {"a", "s1"}} {
 			l := acquire(t, a, "nightly", lookupclient.LockOptions{})
 			w.c.Network.Cut(cut[0], cut[1], true)
 			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 			defer cancel()
 			if err := l.Release(ctx); !errors.Is(err, lookupclient.ErrUnknown) {
-				t.Errorf("%s is lost: %v", name, err)
+				t.Errorf("%s is lost: %v, want ErrUnknown", name, err)
 			}
 			w.c.Network.Cut(cut[0], cut[1], false)
 			if err := l.Release(t.Context()); err != nil {
-				t.Errorf("%s was lost, again: %v", name, err)
+				t.Errorf("%s was lost: second Release: %v", name, err)
 			}
 			if err := l.Release(t.Context()); !errors.Is(err, lookupclient.ErrLockLost) {
-				t.Errorf("what was released is released: %v", err)
+				t.Errorf("Release of a released lock: %v, want ErrLockLost", err)
 			}
 		}
 	})
@@ -338,7 +338,7 @@ func TestRelease_CompletesAfterPartition(t *testing.T) {
 			t.Errorf("released after the caller's deadline: %v", err)
 		}
 		if _, err := b.TryAcquire(t.Context(), "deferred", lookupclient.LockOptions{}); err != nil {
-			t.Errorf("then: %v", err)
+			t.Errorf("TryAcquire after the release: %v", err)
 		}
 
 		released, again := acquire(t, a, "released", lookupclient.LockOptions{}), acquire(t, a, "again", lookupclient.LockOptions{})
@@ -353,19 +353,19 @@ func TestRelease_CompletesAfterPartition(t *testing.T) {
 		w.isolate("a", true)
 		for _, l := range []*lookupclient.Lock{released, again} {
 			if err := l.Release(soon); !errors.Is(err, lookupclient.ErrUnknown) || !errors.Is(l.Check(), lookupclient.ErrReleased) {
-				t.Errorf("%s by who is cut off: %v, then %v", l.Name, err, l.Check())
+				t.Errorf("Release of %s during a partition = %v, then Check = %v; want ErrUnknown and ErrReleased", l.Name, err, l.Check())
 			}
 		}
 		stop()
 		if err := <-stopped; !errors.Is(err, lookupclient.ErrUnknown) {
-			t.Errorf("given up by who is cut off: %v", err)
+			t.Errorf("Acquire canceled during a partition: %v, want ErrUnknown", err)
 		}
 		if _, err := a.TryAcquire(soon, "again", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockHeld) {
-			t.Errorf("requested before the release was acknowledged: %v", err)
+			t.Errorf("requested before the release was acknowledged: %v, want ErrLockHeld", err)
 		}
 		w.isolate("a", false)
 		if next := acquire(t, a, "again", lookupclient.LockOptions{}); next.Token <= again.Token {
-			t.Errorf("asked for again, its token is %d after %d", next.Token, again.Token)
+			t.Errorf("new token = %d, want more than %d", next.Token, again.Token)
 		}
 		if err := held.Release(t.Context()); err != nil {
 			t.Error(err)
@@ -376,7 +376,7 @@ func TestRelease_CompletesAfterPartition(t *testing.T) {
 			t.Errorf("released again: %v", err)
 		}
 		if l, _ := w.c.Save().Lock("again"); l.Use.Held != 1 || a.Context().Err() != nil {
-			t.Errorf("what was asked for again: %+v, %v", l.Use, a.Context().Err())
+			t.Errorf("reacquired lock: use %+v, session error %v; want one holder and nil", l.Use, a.Context().Err())
 		}
 	})
 }
@@ -405,17 +405,17 @@ func TestSession_ExpiresBeforeNextGrant(t *testing.T) {
 			next := acquire(t, b, "nightly", lookupclient.LockOptions{})
 			took := time.Since(begin)
 			if held.Context().Err() == nil || !errors.Is(context.Cause(held.Context()), lookupclient.ErrLeaseLost) || held.Check() == nil {
-				t.Errorf("%s: granted to another after %v, and the first one holds it still", name, took)
+				t.Errorf("%s: granted to another session after %v, while the first still holds it", name, took)
 			}
 			if took > 2*ttl || next.Token <= held.Token {
-				t.Errorf("%s: granted after %v, token %d after %d", name, took, next.Token, held.Token)
+				t.Errorf("%s: granted after %v, token %d after %d; want at most two TTLs and a larger token", name, took, next.Token, held.Token)
 			}
 			w.isolate("a", false)
 			if err := held.Release(context.Background()); !errors.Is(err, lookupclient.ErrLockLost) {
-				t.Errorf("%s: released by the former holder: %v", name, err)
+				t.Errorf("%s: Release by the previous holder: %v, want ErrLockLost", name, err)
 			}
 			if next.Check() != nil {
-				t.Errorf("%s: that took it from the next one", name)
+				t.Errorf("%s: the previous holder's Release freed the new grant", name)
 			}
 			if err := a.Close(context.Background()); err != nil {
 				t.Errorf("%s: close: %v", name, err)
@@ -434,7 +434,7 @@ func TestLockDelay_AfterExpiry(t *testing.T) {
 		begin := time.Now()
 		acquire(t, b, "nightly", lookupclient.LockOptions{Delay: delay})
 		if took := time.Since(begin); took < delay || took > lease.Stretch(ttl)+lease.Stretch(delay)+2*time.Second {
-			t.Errorf("granted after %v", took)
+			t.Errorf("granted after %v; want the lock-delay, plus at most one TTL and the margins", took)
 		}
 		begin = time.Now()
 		if err := b.Close(context.Background()); err != nil {
@@ -442,7 +442,7 @@ func TestLockDelay_AfterExpiry(t *testing.T) {
 		}
 		acquire(t, w.session("c", ttl), "nightly", lookupclient.LockOptions{})
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("after a clean end, granted after %v", took)
+			t.Errorf("after Close, granted after %v, want at most 1s", took)
 		}
 	})
 }
@@ -462,7 +462,7 @@ func TestLockDelay_AfterBreak(t *testing.T) {
 		context.AfterFunc(held.Context(), func() { over <- time.Now() })
 		acquire(t, b, "nightly", lookupclient.LockOptions{})
 		if left := delay - time.Since(<-over); left > 0 {
-			t.Errorf("granted to another one %v before the lock-delay was over", left)
+			t.Errorf("granted to another session %v before the lock-delay expired, want no earlier", left)
 		}
 	})
 }
@@ -480,34 +480,34 @@ func TestBreakLock_HolderStopsFirst(t *testing.T) {
 			api := apiv1.NewLocksClient(w.client("operator").Conn())
 			broken, err := api.BreakLock(context.Background(), &apiv1.BreakLockRequest{Name: "nightly"})
 			if err != nil || !broken.Changed || broken.FreeIn.AsDuration() < ttl || broken.FreeIn.AsDuration() > lease.Stretch(ttl) {
-				t.Fatalf("break: %v, %v", broken, err)
+				t.Fatalf("break: %v, %v; want a change that frees the lock after one TTL and its margin", broken, err)
 			}
 			begin := time.Now()
-			var told sync.WaitGroup
-			told.Go(func() {
+			var notified sync.WaitGroup
+			notified.Go(func() {
 				<-held.Context().Done()
 				if took := time.Since(begin); !cut && (took > ttl/4+time.Second || !errors.Is(context.Cause(held.Context()), lookupclient.ErrLockLost)) {
-					t.Errorf("the holder was told after %v: %v", took, context.Cause(held.Context()))
+					t.Errorf("the holder was notified after %v with %v, want ErrLockLost within a keepalive interval", took, context.Cause(held.Context()))
 				}
 				if !cut {
 					if err := other.Check(); err != nil {
 						t.Errorf("the other lock is lost, too: %v", err)
 					}
 					if err := held.Release(context.Background()); !errors.Is(err, lookupclient.ErrLockLost) {
-						t.Errorf("release of what was broken: %v", err)
+						t.Errorf("Release of a broken lock: %v, want ErrLockLost", err)
 					}
 				}
 			})
 			next := acquire(t, b, "nightly", lookupclient.LockOptions{})
 			took := time.Since(begin)
 			if held.Context().Err() == nil {
-				t.Errorf("granted after %v, while the former holder believes in it", took)
+				t.Errorf("granted after %v, while the previous holder's context is live", took)
 			}
 			if cut && (took < ttl || took > lease.Stretch(ttl)+2*time.Second) || !cut && took > ttl/4+time.Second {
-				t.Errorf("cut off: %t: granted after %v", cut, took)
+				t.Errorf("partitioned %t: granted after %v, want about one TTL if partitioned, otherwise a quarter", cut, took)
 			}
-			if told.Wait(); next.Check() != nil || next.Token <= held.Token {
-				t.Errorf("the next one has token %d after %d, %v", next.Token, held.Token, next.Check())
+			if notified.Wait(); next.Check() != nil || next.Token <= held.Token {
+				t.Errorf("the next holder has token %d after %d, %v; want a valid larger token", next.Token, held.Token, next.Check())
 			}
 		})
 	}
@@ -564,18 +564,18 @@ func TestSession_SurvivesRepeatedElections(t *testing.T) {
 			time.Sleep(time.Until(begin.Add(time.Duration(n+1) * 3 * time.Second)))
 		}
 		if took := time.Since(begin); took > 65*time.Second {
-			t.Errorf("twenty elections took %v", took)
+			t.Errorf("twenty elections took %v, want at most 65s", took)
 		}
 		if n := w.c.Save().Term - term; n < 20 {
-			t.Errorf("there were %d elections", n)
+			t.Errorf("there were %d elections, want at least 20", n)
 		}
 		acquire(t, w.session("heir", ttl), "orphan", lookupclient.LockOptions{})
 		if took := time.Since(last); took > lease.Stretch(ttl)+time.Second {
-			t.Errorf("the dead session ended %v after the last election", took)
+			t.Errorf("the dead session ended %v after the last election, want at most one TTL and its margin", took)
 		}
 		until(t, "the dead member has ended", func() bool { return members(t, client)["gone"] == nil })
 		if took := time.Since(last); took > lease.Stretch(ttl)+time.Second {
-			t.Errorf("the dead member ended %v after the last election", took)
+			t.Errorf("the dead member ended %v after the last election, want at most one TTL and its margin", took)
 		}
 		for i, l := range locks {
 			if err := l.Check(); err != nil {
@@ -583,7 +583,7 @@ func TestSession_SurvivesRepeatedElections(t *testing.T) {
 			}
 		}
 		if s := live.State(); s.Lost != 0 || s.Held != held || s.Incarnation != incarnation {
-			t.Errorf("the living member: %+v, it held %d", s, held)
+			t.Errorf("live member state = %+v, want %d activations and no lost lease", s, held)
 		}
 	})
 }
@@ -600,13 +600,13 @@ func TestSession_ExpiresOnClockJump(t *testing.T) {
 			lock, second := acquire(t, s, "x", lookupclient.LockOptions{}), acquire(t, s, "y", lookupclient.LockOptions{})
 			skip.Store(int64(jump))
 			if err := lock.Context().Err(); err == nil || !errors.Is(context.Cause(lock.Context()), lookupclient.ErrLeaseLost) {
-				t.Errorf("jump %v: the lock's context: %v", jump, err)
+				t.Errorf("jump %v: the lock's context has error %v, want cause ErrLeaseLost", jump, err)
 			}
 			if err := second.Check(); !errors.Is(err, lookupclient.ErrLeaseLost) {
-				t.Errorf("jump %v: Check says %v", jump, err)
+				t.Errorf("jump %v: Check = %v, want ErrLeaseLost", jump, err)
 			}
 			if err := s.Context().Err(); err == nil || s.LeaseLeft() != 0 {
-				t.Errorf("jump %v: the session: %v, %v left", jump, err, s.LeaseLeft())
+				t.Errorf("jump %v: the session: %v, %v left; want an error and 0", jump, err, s.LeaseLeft())
 			}
 			acquire(t, w.session("c", 5*time.Second), "x", lookupclient.LockOptions{})
 			if err := other.Check(); err != nil {
@@ -628,10 +628,10 @@ func TestSession_InvalidAfterRestore(t *testing.T) {
 		w.c.Leader(nil)
 		<-l.Context().Done()
 		if err := l.Check(); err == nil {
-			t.Error("it holds the lock of the former cluster")
+			t.Error("Check succeeded after the restore, want an error")
 		}
 		if _, err := s.Acquire(context.Background(), "nightly", lookupclient.LockOptions{}); err == nil {
-			t.Error("it was given a lock of the new one")
+			t.Error("Acquire succeeded after the restore, want an error")
 		}
 		time.Sleep(7 * time.Minute) // until no old holder can still rely on its lock
 		acquire(t, w.session("b", 4*time.Second), "nightly", lookupclient.LockOptions{})
@@ -648,7 +648,7 @@ func TestRelease_AlreadyReleased(t *testing.T) {
 		}
 		for _, l := range []*lookupclient.Lock{released, closed} {
 			if err := l.Release(t.Context()); !errors.Is(err, lookupclient.ErrLockLost) || !strings.Contains(err.Error(), "was already released") {
-				t.Errorf("%s: %v", l.Name, err)
+				t.Errorf("%s: %v, want ErrLockLost because it was already released", l.Name, err)
 			}
 		}
 	})

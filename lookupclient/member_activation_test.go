@@ -27,7 +27,7 @@ func TestActivation_OnlyWhileOwner(t *testing.T) {
 		gone := func(when string, epoch placement.Epoch) {
 			t.Helper()
 			if a, err := m.Activation(t.Context(), cart(1), epoch); !errors.Is(err, lookupclient.ErrGone) || a != nil {
-				t.Errorf("%s: %+v, %v", when, a, err)
+				t.Errorf("%s: %+v, %v; want ErrGone", when, a, err)
 			}
 		}
 		for _, s := range w.c.Servers { // the caller of Place sees the confirmation before the member does
@@ -36,7 +36,7 @@ func TestActivation_OnlyWhileOwner(t *testing.T) {
 		gone("before it is placed", 0)
 		c := w.client("client")
 		time.AfterFunc(time.Second, func() {
-			gone("while it is made ready", 0)
+			gone("while it is activating", 0)
 			close(ready)
 		})
 		p, _, err := c.Place(t.Context(), cart(1))
@@ -45,7 +45,7 @@ func TestActivation_OnlyWhileOwner(t *testing.T) {
 		}
 		for _, epoch := range []placement.Epoch{0, p.Epoch} {
 			if a, err := m.Activation(t.Context(), cart(1), epoch); err != nil || a.Epoch != p.Epoch || a.Value != "state of "+cart(1).Key {
-				t.Errorf("epoch %d: %+v, %v", epoch, a, err)
+				t.Errorf("epoch %d: %+v, %v; want epoch %d with the value that Activate set", epoch, a, err, p.Epoch)
 			}
 		}
 		gone("another epoch", p.Epoch+1)

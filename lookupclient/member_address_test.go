@@ -28,7 +28,7 @@ func TestJoin_WildcardAddress(t *testing.T) {
 			got, _ := netip.ParseAddrPort(p.Address)
 			own := slices.ContainsFunc(local, func(a net.Addr) bool { return strings.HasPrefix(a.String(), got.Addr().String()+"/") })
 			if !own || got.Port() != 8080 || m.Address() != p.Address || !strings.Contains(log.String(), "replacement="+p.Address) {
-				t.Errorf("%s became %s, with the log %q", address, p.Address, log.String())
+				t.Errorf("%s became %s, with the log %q; want a local address with port 8080 that is logged", address, p.Address, log.String())
 			}
 		}
 	})

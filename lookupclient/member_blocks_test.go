@@ -57,10 +57,10 @@ func TestBlock_MemberReleasesPlacements(t *testing.T) {
 		inc := a.State().Incarnation
 		resp := block(t, c, &apiv1.BlockRequest{Member: "a", Reason: "bad disk", By: "test"})
 		if !resp.Changed || resp.Block.GetReason() != "bad disk" || resp.Block.Until != nil {
-			t.Errorf("block: %v", resp)
+			t.Errorf("Block = %v, want a change with the reason and no expiry", resp)
 		}
 		if took := until(t, "a has ended", func() bool { return members(t, c)["a"] == nil && a.State().Incarnation == 0 }); took > 2*time.Second {
-			t.Errorf("it ended after %v", took)
+			t.Errorf("the member ended after %v, want at most 2s", took)
 		}
 		results, err := c.PlaceAll(ctx, carts(400))
 		if err != nil {
@@ -68,16 +68,16 @@ func TestBlock_MemberReleasesPlacements(t *testing.T) {
 		}
 		for _, r := range results {
 			if r.Err != nil || r.Placement.Member != "b" {
-				t.Fatalf("placed anew: %+v", r)
+				t.Fatalf("PlaceAll result = %+v, want member b", r)
 			}
 		}
 		time.Sleep(2 * time.Second) // until b has confirmed them all
 		time.Sleep(30 * time.Second)
 		if s := a.State(); s.Incarnation != 0 || s.Held != 0 || members(t, c)["a"] != nil {
-			t.Errorf("blocked: %+v, %v", s, members(t, c)["a"])
+			t.Errorf("blocked member: state %+v, listed as %v; want no incarnation", s, members(t, c)["a"])
 		}
 		if n := strings.Count(log.String(), "member cannot connect to the leader"); n < 2 || n > 5 || !strings.Contains(log.String(), "MEMBER_BLOCKED: member a is blocked by test: bad disk") {
-			t.Errorf("%d warnings:\n%s", n, log.String())
+			t.Errorf("%d warnings, want 2 to 5 with the block's author and reason:\n%s", n, log.String())
 		}
 		if x := unblock(t, c, "a"); !x.Changed {
 			t.Error("unblock changed nothing")
@@ -86,11 +86,11 @@ func TestBlock_MemberReleasesPlacements(t *testing.T) {
 			t.Error("unblock changed something twice")
 		}
 		if took := until(t, "a has joined again", func() bool { s := a.State().Incarnation; return s != inc && s != 0 }); took > 3*time.Second {
-			t.Errorf("it joined again after %v", took)
+			t.Errorf("the member rejoined after %v, want at most 3s", took)
 		}
 		for i := 1000; ; i++ {
 			if p, _, err := c.Place(ctx, cart(i)); err != nil || i == 1100 {
-				t.Fatalf("nothing goes to the member that was unblocked: %v", err)
+				t.Fatalf("none of 100 placements went to the unblocked member: %v", err)
 			} else if p.Member == "a" {
 				break
 			}
@@ -140,7 +140,7 @@ func TestBlock_StuckMemberExpires(t *testing.T) {
 			block(t, c, &apiv1.BlockRequest{Member: "a", Lasts: durationpb.New(30 * time.Second)})
 			meanwhile(t, w, c)
 			if _, err := apiv1.NewMembersClient(c.Conn()).DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a", Off: true}); !errors.Is(err, lookupclient.ErrMemberBlocked) {
-				t.Errorf("%s: it is not to drain: %v", name, err)
+				t.Errorf("%s: undrain of a blocked member: %v, want ErrMemberBlocked", name, err)
 			}
 			most := 8 * time.Second
 			if strings.Contains(name, "leader") {
@@ -151,17 +151,17 @@ func TestBlock_StuckMemberExpires(t *testing.T) {
 				return errors.Is(err, lookupclient.ErrNotPlaced)
 			})
 			if took := time.Since(begin); took < 4*time.Second || took > most {
-				t.Errorf("%s: it was free after %v; the lease is 5s, and 6.25s for those who wait", name, took)
+				t.Errorf("%s: the identity was free after %v, want 4s to %v", name, took, most)
 			}
 			if s := a.State(); s.Incarnation == inc || s.Lost != 1 {
-				t.Errorf("%s: afterwards the member is %+v", name, s)
+				t.Errorf("%s: member state = %+v, want the incarnation ended by one lost lease", name, s)
 			}
 			until(t, "a has joined again", func() bool { s := a.State().Incarnation; return s != inc && s != 0 })
 			if took := time.Since(begin); strings.Contains(name, "unblocked") == (took >= 30*time.Second) {
-				t.Errorf("%s: it joined again after %v", name, took)
+				t.Errorf("%s: the member rejoined after %v, want less than 30s only if it was unblocked", name, took)
 			}
 			if s := a.State(); s.Lost != 1 {
-				t.Errorf("%s: %+v", name, s)
+				t.Errorf("%s: member state = %+v, want one lost lease", name, s)
 			}
 		})
 	}
@@ -176,7 +176,7 @@ func TestBlock_ExpiresInIdleCluster(t *testing.T) {
 		block(t, c, &apiv1.BlockRequest{Member: "a", Lasts: durationpb.New(20 * time.Second)})
 		until(t, "a has joined again", func() bool { s := a.State().Incarnation; return s != inc && s != 0 })
 		if took := time.Since(begin); took < 19900*time.Millisecond || took > 22*time.Second {
-			t.Errorf("it joined again after %v", took)
+			t.Errorf("the member rejoined after %v, want 19.9s to 22s", took)
 		}
 	})
 }
@@ -197,10 +197,10 @@ func TestBlock_EndsSupersededIncarnation(t *testing.T) {
 		if took := until(t, "both have ended", func() bool {
 			return first.State().Incarnation != was[0] && second.State().Incarnation != was[1]
 		}); took > 2*time.Second {
-			t.Errorf("they ended after %v", took)
+			t.Errorf("they ended after %v, want at most 2s", took)
 		}
 		if s := first.State(); s.Held != 0 {
-			t.Errorf("the former life: %+v", s)
+			t.Errorf("superseded member state = %+v, want no activation", s)
 		}
 	})
 }

@@ -148,7 +148,7 @@ func TestDo_GracefulStopWaits(t *testing.T) {
 				}
 				_, err := h.Activation(t.Context(), cart(1), 0)
 				if doErr := h.Do(t.Context(), cart(1), 0, noWork); !errors.Is(doErr, lookupclient.ErrGone) || !errors.Is(err, lookupclient.ErrGone) {
-					t.Errorf("new requests: %v; %v", doErr, err)
+					t.Errorf("new requests: %v; %v, want ErrGone for both", doErr, err)
 				}
 				if !h.placed(1) || len(h.deactivations()) != 0 {
 					t.Fatal("it stopped while a handler was running")
@@ -157,7 +157,7 @@ func TestDo_GracefulStopWaits(t *testing.T) {
 					t.Fatal(err)
 				}
 				if took := until(t, "it is released", func() bool { return !h.placed(1) }); took < 3*time.Second {
-					t.Errorf("released after %v, before Run and Deactivate returned", took)
+					t.Errorf("released after %v, before Run and Deactivate returned; want at least 3s", took)
 				}
 				h.wantDeactivation(c.cause, true)
 				if a.Check() == nil || a.LeaseLeft() != 0 {
@@ -181,7 +181,7 @@ func TestDo_Errors(t *testing.T) {
 			"zero member": new(lookupclient.Member).Do(t.Context(), cart(1), 0, never),
 		} {
 			if !errors.Is(err, lookupclient.ErrGone) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want ErrGone", name, err)
 			}
 		}
 		if h.placed(2) {
@@ -200,7 +200,7 @@ func TestDo_Panic(t *testing.T) {
 		for n := range placement.CrashesFree + 1 {
 			err := h.Do(t.Context(), cart(1), h.place(1), func(context.Context, *lookupclient.Activation) error { panic(lookupclient.ErrGone) })
 			if p, ok := errors.AsType[*lookupclient.PanicError](err); !ok || len(p.Stack) == 0 || errors.Is(err, lookupclient.ErrGone) {
-				t.Fatalf("got %v", err)
+				t.Fatalf("Do = %v, want a PanicError with a stack that is not ErrGone", err)
 			}
 			until(t, "it is released", func() bool { return !h.placed(1) })
 			if n == 0 {
@@ -208,7 +208,7 @@ func TestDo_Panic(t *testing.T) {
 			}
 		}
 		if _, _, err := h.client.Place(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrBlocked) {
-			t.Errorf("the panics did not count as crashes: %v", err)
+			t.Errorf("Place after repeated panics: %v, want ErrBlocked", err)
 		}
 	})
 }
@@ -222,7 +222,7 @@ func TestDo_StopTimeout(t *testing.T) {
 			r.activation.Stop()
 			<-r.ctx.Done()
 			if cause := context.Cause(r.ctx); !errors.Is(cause, lookupclient.ErrStopTimeout) || r.activation.Check() == nil {
-				t.Errorf("cause %v, Check %v", cause, r.activation.Check())
+				t.Errorf("cause %v, Check %v; want ErrStopTimeout and an error", cause, r.activation.Check())
 			}
 			_ = r.finish()
 			h.wantDeactivation(lookupclient.ErrStopped, true)
@@ -241,10 +241,10 @@ func TestDo_StopTimeout(t *testing.T) {
 				return !h.placed(1)
 			})
 			if took > 7*time.Second || time.Now().Before(promised) {
-				t.Errorf("released after %v, with %v of the promised lease left", took, time.Until(promised))
+				t.Errorf("released after %v, with %v of the promised lease left; want at most 7s and none", took, time.Until(promised))
 			}
 			if err := h.Do(t.Context(), cart(1), h.place(1), noWork); err != nil || r.activation.Check() == nil || len(h.deactivations()) != 0 {
-				t.Errorf("next activation: %v; Check of the old one: %v; %v", err, r.activation.Check(), h.deactivations())
+				t.Errorf("next activation: %v; Check of the old one: %v; %v; want nil, an error and no deactivation", err, r.activation.Check(), h.deactivations())
 			}
 			_ = r.finish()
 			h.wantDeactivation(lookupclient.ErrStopped, false)
@@ -274,7 +274,7 @@ func TestDo_LeaseLost(t *testing.T) {
 			t.Error("the handler's context outlives the lease")
 		}
 		if cause := context.Cause(r.ctx); !errors.Is(cause, lookupclient.ErrLeaseLost) || len(h.deactivations()) != 0 {
-			t.Errorf("cause %v; deactivations %v", cause, h.deactivations())
+			t.Errorf("cause %v; deactivations %v, want ErrLeaseLost and none", cause, h.deactivations())
 		}
 		_ = r.finish()
 		h.wantDeactivation(lookupclient.ErrLeaseLost, false)
@@ -301,7 +301,7 @@ func TestDo_Serial(t *testing.T) {
 			t.Helper()
 			begin := time.Now()
 			if err := h.Do(ctx, cart(1), 0, noWork); !errors.Is(err, lookupclient.ErrBusy) || errors.Is(err, lookupclient.ErrGone) || time.Since(begin) != after {
-				t.Errorf("%s: %v after %v", what, err, time.Since(begin))
+				t.Errorf("%s: %v after %v, want ErrBusy after %v", what, err, time.Since(begin), after)
 			}
 		}
 		r := h.hold(1)
@@ -315,14 +315,14 @@ func TestDo_Serial(t *testing.T) {
 		}
 		wantBusy("full queue", t.Context(), 0)
 		if err := errors.Join(r.finish(), <-results, <-results, <-results); err != nil || !slices.Equal(order, []int{0, 0, 1, 1, 2, 2}) {
-			t.Errorf("order %v: %v", order, err)
+			t.Errorf("order %v: %v, want FIFO turns without overlap", order, err)
 		}
 
 		r = h.hold(1)
 		queue(3)
 		r.activation.Stop()
 		if err := <-results; !errors.Is(err, lookupclient.ErrGone) || len(order) != 6 {
-			t.Errorf("a request that waited during a stop: %v", err)
+			t.Errorf("a request that waited during a stop: %v, want ErrGone without a turn", err)
 		}
 		_ = r.finish()
 	})
@@ -340,7 +340,7 @@ func TestDo_SettledOnPlace(t *testing.T) {
 		other := h.w.member("b", nil)
 		for _, err := range []error{h.Do(t.Context(), cart(1), epoch+1, noWork), other.Do(t.Context(), cart(1), epoch, noWork)} {
 			if !errors.Is(err, lookupclient.ErrGone) || activations.Load() != 0 {
-				t.Errorf("wrong epoch or member: %v, %d activations", err, activations.Load())
+				t.Errorf("wrong epoch or member: %v, %d activations; want ErrGone and none", err, activations.Load())
 			}
 		}
 		var requests sync.WaitGroup
@@ -353,7 +353,7 @@ func TestDo_SettledOnPlace(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 		}
 		if requests.Wait(); activations.Load() != 1 {
-			t.Errorf("%d activations", activations.Load())
+			t.Errorf("%d activations, want 1", activations.Load())
 		}
 	})
 }
@@ -409,7 +409,7 @@ func TestDo_LosesNoUpdate(t *testing.T) {
 		}
 		for n := range stored {
 			if got := stored[n].Load(); got != 80 {
-				t.Errorf("cart %d counts %d of 80 increments", n, got)
+				t.Errorf("cart %d counts %d increments, want 80", n, got)
 			}
 		}
 	})

@@ -61,7 +61,7 @@ func TestActivate_RacesWithRemove(t *testing.T) {
 				t.Fatal(err)
 			}
 			if a, err := members[q.Member].Activate(t.Context(), cart(i)); err != nil || a.Epoch != q.Epoch {
-				t.Fatalf("activate again: %+v, %v", a, err)
+				t.Fatalf("Activate of the next owner = %+v, %v; want epoch %d", a, err, q.Epoch)
 			}
 		}
 	})
@@ -81,7 +81,7 @@ func TestActivate_DuringLeave(t *testing.T) {
 		left := make(chan error, 1)
 		time.AfterFunc(time.Second, func() { left <- a.Leave(context.Background()) })
 		if _, err := a.Activate(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrLeaving) && !errors.Is(err, lookupclient.ErrClosed) { // it may have left by now
-			t.Errorf("activate: %v", err)
+			t.Errorf("activate: %v, want ErrLeaving or ErrClosed", err)
 		}
 		if err := <-left; err != nil {
 			t.Errorf("leave: %v", err)
@@ -112,15 +112,15 @@ func TestActivate_AfterFailure(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := a.Activate(t.Context(), cart(1)); err == nil || err.Error() != "no disk" {
-			t.Fatalf("activate: %v", err)
+			t.Fatalf("activate: %v, want the callback's error", err)
 		}
 		x, err := a.Activate(t.Context(), cart(1))
 		if err != nil || x.Epoch <= p.Epoch {
-			t.Fatalf("activate again: %+v, %v; it failed under epoch %d", x, err, p.Epoch)
+			t.Fatalf("second Activate = %+v, %v; want an epoch after %d", x, err, p.Epoch)
 		}
 		time.Sleep(time.Minute)
 		if q, err := c.Lookup(t.Context(), cart(1)); err != nil || q.Epoch != x.Epoch || x.Check() != nil {
-			t.Errorf("a minute later it is placed as %+v, %v, and acts under %d: %v", q, err, x.Epoch, x.Check())
+			t.Errorf("a minute later, Lookup = %+v, %v; want epoch %d, whose Check = %v", q, err, x.Epoch, x.Check())
 		}
 	})
 }
@@ -149,7 +149,7 @@ func TestActivate_DuringStop(t *testing.T) {
 		begin := time.Now()
 		y, err := a.Activate(t.Context(), cart(1))
 		if took := time.Since(begin); err != nil || y.Epoch <= x.Epoch || y.Check() != nil || took > time.Second {
-			t.Errorf("activate again: %+v, %v after %v", y, err, took)
+			t.Errorf("second Activate = %+v, %v after %v; want a later epoch within 1s", y, err, took)
 		}
 		if err := <-removed; err != nil {
 			t.Errorf("remove: %v", err)
@@ -186,7 +186,7 @@ func TestActivate_DuringRelease(t *testing.T) {
 			y, err = a.Activate(t.Context(), cart(1))
 		}
 		if took := time.Since(begin); err != nil || y.Epoch <= x.Epoch || took > time.Second {
-			t.Errorf("activate again: %+v, %v after %v", y, err, took)
+			t.Errorf("second Activate = %+v, %v after %v; want a later epoch within 1s", y, err, took)
 		}
 	})
 }
@@ -211,7 +211,7 @@ func TestActivation_CheckFailsUntilConfirmed(t *testing.T) {
 						acts <- a
 						<-a.Context().Done()
 						if a.LeaseLeft() <= 0 {
-							t.Error("an activation that was asked to stop has no time to write down what it has")
+							t.Error("a stopping activation has no lease left to save its state")
 						}
 					},
 				}
@@ -224,19 +224,19 @@ func TestActivation_CheckFailsUntilConfirmed(t *testing.T) {
 		w.isolate(name, true)
 		x, old := <-acts, <-begun
 		if x.Epoch <= old.Epoch || x.Check() != nil || x.LeaseLeft() <= 0 {
-			t.Errorf("the next one, %d after %d, may not act: %v, %v left", x.Epoch, old.Epoch, x.Check(), x.LeaseLeft())
+			t.Errorf("the next activation has epoch %d after %d, Check = %v, %v left; want a valid later one", x.Epoch, old.Epoch, x.Check(), x.LeaseLeft())
 		}
 		if old.Context().Err() != nil {
-			t.Errorf("the member that is cut off has lost its lease already: nothing is tested")
+			t.Errorf("the partitioned member lost its lease too early for this test")
 		}
 		if old.Check() == nil || old.LeaseLeft() != 0 {
-			t.Errorf("so may the one that was not agreed to, for %v", old.LeaseLeft())
+			t.Errorf("the unconfirmed activation may act for %v, want Check to fail", old.LeaseLeft())
 		}
 		if err := c.Remove(t.Context(), cart(1), 0, nil); err != nil {
 			t.Error(err)
 		}
 		if x.Check() == nil || x.LeaseLeft() != 0 {
-			t.Errorf("it was removed: %v, %v left", x.Check(), x.LeaseLeft())
+			t.Errorf("after the removal: Check = %v, %v left; want an error and 0", x.Check(), x.LeaseLeft())
 		}
 		w.isolate(name, false)
 		time.Sleep(10 * time.Second)

@@ -320,7 +320,7 @@ func byContext(a acting) uint64 { return a.Open }
 func (s *site) report(rounds int, all []acting) (found []overlap, handed int) {
 	found, handed = overlaps(all, byCheck)
 	open, _ := overlaps(all, byContext)
-	s.t.Logf("%d rounds, %d activations, %d hand-overs: %d overlaps by Check, %d by the context", rounds, len(all), handed, len(found), len(open))
+	s.t.Logf("%d rounds, %d activations, %d handovers: %d overlaps by Check, %d by the context", rounds, len(all), handed, len(found), len(open))
 	return append(found, open...), handed
 }
 
@@ -334,7 +334,7 @@ func TestOverlap_StoppedAndKilledMembers(t *testing.T) {
 		t.Errorf("cart/%d: epoch %d acted %v after epoch %d had begun", o.identity, o.older, o.long, o.newer)
 	}
 	if handed < *overlapRounds/2 {
-		t.Errorf("there were %d hand-overs: that shows little", handed)
+		t.Errorf("%d handovers, want at least one for every two rounds", handed)
 	}
 }
 
@@ -345,7 +345,7 @@ func TestOverlap_DetectedWithPausingClock(t *testing.T) {
 	const rounds = 9
 	s := newSite(t, true)
 	if found, handed := s.report(rounds, s.rounds(rounds)); len(found) == 0 {
-		t.Errorf("no overlap was found in %d hand-overs", handed)
+		t.Errorf("no overlap was found in %d handovers", handed)
 	}
 }
 
@@ -356,10 +356,10 @@ func TestOverlaps_Examples(t *testing.T) {
 		want int
 	}{
 		"one after the other":           {[]acting{{1, 10, 100, 200, 0}, {1, 11, 201, 300, 0}}, 0},
-		"at once":                       {[]acting{{1, 10, 100, 202, 0}, {1, 11, 201, 300, 0}}, 1},
-		"of two identities":             {[]acting{{1, 10, 100, 202, 0}, {2, 11, 201, 300, 0}}, 0},
+		"concurrent":                    {[]acting{{1, 10, 100, 202, 0}, {1, 11, 201, 300, 0}}, 1},
+		"two identities":                {[]acting{{1, 10, 100, 202, 0}, {2, 11, 201, 300, 0}}, 0},
 		"one that never acted":          {[]acting{{1, 10, 100, 200, 0}, {1, 11, 0, 0, 0}, {1, 12, 201, 300, 0}}, 0},
-		"one beside two that follow":    {[]acting{{1, 10, 100, 500, 0}, {1, 11, 201, 300, 0}, {1, 12, 301, 600, 0}}, 2},
+		"one overlaps two successors":   {[]acting{{1, 10, 100, 500, 0}, {1, 11, 201, 300, 0}, {1, 12, 301, 600, 0}}, 2},
 		"the older file is read second": {[]acting{{1, 11, 201, 300, 0}, {1, 10, 100, 202, 0}}, 1},
 	} {
 		if got, _ := overlaps(tt.all, byCheck); len(got) != tt.want {

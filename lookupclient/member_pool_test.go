@@ -34,12 +34,12 @@ func TestPool_BacklogIsNotCrash(t *testing.T) {
 			results, err := c.PlaceAll(ctx, left)
 			cancel()
 			if err != nil || round > 6 {
-				t.Fatalf("%d are left after round %d: %v", len(left), round, err)
+				t.Fatalf("%d are left after round %d: %v, want none after 7 rounds", len(left), round, err)
 			}
 			next := left[:0:0]
 			for i, r := range results {
 				if errors.Is(r.Err, lookupclient.ErrBlocked) {
-					t.Fatalf("round %d: %v", round, r.Err)
+					t.Fatalf("round %d: %v, want no block", round, r.Err)
 				}
 				if r.Err != nil {
 					next = append(next, left[i])
@@ -98,7 +98,7 @@ func TestPool_Limit(t *testing.T) {
 			kind, peak := peakKind(c.takes, c.limit)
 			w.member("a", func(c *lookupclient.MemberConfig) { c.Kinds["cart"] = kind })
 			if placeEach(t, w.client("client"), c.carts); peak() < c.low || peak() > c.high {
-				t.Errorf("%+v: %d ran concurrently", c, peak())
+				t.Errorf("%+v: %d ran concurrently, want between low and high", c, peak())
 			}
 		})
 	}
@@ -118,11 +118,11 @@ func TestPool_KindsAreIndependent(t *testing.T) {
 			go func() { _, _ = batch.PlaceAll(t.Context(), carts(40)[20*round:][:20]) }()
 			time.Sleep(900 * time.Millisecond)
 			if _, _, err := c.Place(t.Context(), cart(100+round)); !errors.Is(err, lookupclient.ErrOverloaded) {
-				t.Errorf("round %d: a cart behind a queue of 9s: %v", round, err)
+				t.Errorf("round %d: a cart behind a queue of 9s: %v, want ErrOverloaded", round, err)
 			}
 			begin := time.Now()
 			if _, _, err := c.Place(t.Context(), placement.Identity{Kind: "user", Key: fmt.Sprint(round)}); err != nil || time.Since(begin) > 400*time.Millisecond {
-				t.Errorf("round %d: a user after %v: %v", round, time.Since(begin), err)
+				t.Errorf("round %d: a user after %v: %v, want success within 400ms", round, time.Since(begin), err)
 			}
 			time.Sleep(10 * time.Second)
 			if round == 0 {
@@ -177,7 +177,7 @@ func TestPool_NestedActivation(t *testing.T) {
 				}
 				took := placeEach(t, w.client("client"), c.carts)
 				if took > c.within {
-					t.Errorf("%d carts took %v", c.carts, took)
+					t.Errorf("%d carts took %v, want at most %v", c.carts, took, c.within)
 				}
 			})
 		})
@@ -198,7 +198,7 @@ func TestPool_BadLimits(t *testing.T) {
 				_, err = s.Recv()
 			}
 			if err == nil || !strings.Contains(err.Error(), "max_activating") {
-				t.Errorf("%v: %v", limits, err)
+				t.Errorf("%v: %v, want an error that names max_activating", limits, err)
 			}
 		}
 	})

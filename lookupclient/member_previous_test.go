@@ -37,13 +37,13 @@ func TestLeaseLost_NoticeAndRejoin(t *testing.T) {
 				_, _, err := client.Place(t.Context(), cart(1))
 				if c.noRejoin {
 					if <-m.Done(); !errors.Is(m.Err(), lookupclient.ErrLeaseLost) || !errors.Is(err, lookupclient.ErrNoMember) {
-						t.Errorf("the member's error: %v; place: %v", m.Err(), err)
+						t.Errorf("the member's error: %v; place: %v, want ErrLeaseLost and ErrNoMember", m.Err(), err)
 					}
 				} else if previous := m.State().Previous; errors.Join(err, m.Leave(t.Context())) != nil || previous != first {
 					t.Errorf("place: %v; previous incarnation %d, want %d", err, previous, first)
 				}
 				if synctest.Wait(); notices.Load() != 1 {
-					t.Errorf("%d notices", notices.Load())
+					t.Errorf("%d notices, want 1", notices.Load())
 				}
 			})
 		})
@@ -62,13 +62,13 @@ func TestDeclareStopped_AfterRestart(t *testing.T) {
 		previous := old.State().Incarnation
 		for what, inc := range map[string]placement.Incarnation{"another name": stranger.State().Incarnation, "itself": m.State().Incarnation, "a later one": 1 << 60} {
 			if err := m.DeclareStopped(t.Context(), inc); !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("%s: %v, want ErrInvalid", what, err)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		if err := m.DeclareStopped(ctx, previous); !errors.Is(err, context.DeadlineExceeded) || old.State().Held != 1 {
-			t.Fatalf("an incarnation that is connected: %v, %+v", err, old.State())
+			t.Fatalf("an incarnation that is connected: %v, %+v; want DeadlineExceeded and its activation intact", err, old.State())
 		}
 
 		old.Close()
@@ -79,7 +79,7 @@ func TestDeclareStopped_AfterRestart(t *testing.T) {
 			}
 		}
 		if p, _, err := c.Place(t.Context(), cart(1)); err != nil || p.Epoch <= before.Epoch || time.Since(begin) > time.Second {
-			t.Errorf("after %v: %+v, %v", time.Since(begin), p, err)
+			t.Errorf("after %v: %+v, %v; want a later epoch within 1s", time.Since(begin), p, err)
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestDeclareStopped_WaitsForCallbacks(t *testing.T) {
 		go func() { result <- m.DeclareStopped(t.Context(), m.State().Previous) }()
 		for range 2 { // it is repeated until the leader responds
 			if got := s.hear(); got.GetDeclareStopped().GetIncarnation() != 1 || time.Since(begin) < 3*time.Second {
-				t.Fatalf("after %v: %v", time.Since(begin), got)
+				t.Fatalf("after %v: %v, want DeclareStopped of incarnation 1 after at least 3s", time.Since(begin), got)
 			}
 		}
 		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_DeclaredStopped{DeclaredStopped: &apiv1.DeclaredStopped{Incarnation: 1}}})
@@ -148,6 +148,6 @@ func TestDeclareStopped_AfterOutage(t *testing.T) {
 	}
 	with, without := gap(true), gap(false)
 	if with > without-1500*time.Millisecond {
-		t.Errorf("the identity was free %v after the member rejoined, and %v without the declaration", with, without)
+		t.Errorf("the identity was free %v after the member rejoined, and %v without the declaration; want a gain of at least 1.5s", with, without)
 	}
 }

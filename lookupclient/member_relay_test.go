@@ -88,7 +88,7 @@ func TestRelay_KeepsLease(t *testing.T) {
 					mustPlace(t, c, cart(i))
 					time.Sleep(3 * time.Second)
 					if s := m.State(); s.Lost != 0 || s.Held != i+1 {
-						t.Fatalf("after fault %d: %+v", i, s)
+						t.Fatalf("after fault %d: %+v, want no lost lease and %d activations", i, s, i+1)
 					}
 				}
 				if err := m.Leave(t.Context()); err != nil {
@@ -110,16 +110,16 @@ func TestRelay_PartitionedFollower(t *testing.T) {
 		backend.Load().Isolate(true)
 		time.Sleep(5*time.Second + 100*time.Millisecond)
 		if s := m.State(); s.Lost != 1 || s.Held != 0 {
-			t.Errorf("one lease after the partition: %+v", s)
+			t.Errorf("one lease after the partition: %+v, want a lost lease and no activation", s)
 		}
 		time.Sleep(10 * time.Second)
 		if p, _ := mustPlace(t, c, cart(1)); p.Member != "next" {
-			t.Errorf("owner %s", p.Member)
+			t.Errorf("owner %s, want next", p.Member)
 		}
 		backend.Load().Isolate(false)
 		time.Sleep(5 * time.Second)
 		if s := m.State(); s.Incarnation == 0 {
-			t.Errorf("after the partition: %+v", s)
+			t.Errorf("after the partition: %+v, want a new incarnation", s)
 		}
 	})
 }
@@ -153,7 +153,7 @@ func TestRelay_PrefersDirect(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if dials[leader.Host+":7420"] != 1 || dials[w.c.Others(leader)[0].Host+":7420"] != 2 { // one redirect and the watch
-				t.Errorf("leader %s, dials %v", leader.Host, dials)
+				t.Errorf("leader %s, dials %v; want 1 to the leader and 2 to the follower", leader.Host, dials)
 			}
 		})
 	}
@@ -183,7 +183,7 @@ func TestRelay_SlowDirectPath(t *testing.T) {
 			joined := dials.Load()
 			time.Sleep(6 * time.Second)
 			if s := m.State(); s.Lost != 0 || dials.Load() != joined {
-				t.Errorf("delays %d: %d more connections, %+v", oneWay, dials.Load()-joined, s)
+				t.Errorf("delays %d: %d more connections, %+v; want none, and no lost lease", oneWay, dials.Load()-joined, s)
 			}
 		})
 	}
@@ -213,7 +213,7 @@ func TestRelay_UnderLoad(t *testing.T) {
 		callers.Wait()
 		time.Sleep(time.Second)
 		if s := m.State(); s.Lost != 0 || s.Held != len(ids) {
-			t.Errorf("%+v", s)
+			t.Errorf("member state = %+v, want no lost lease and %d activations", s, len(ids))
 		}
 		if err := m.Leave(t.Context()); err != nil {
 			t.Error(err)
@@ -252,7 +252,7 @@ func TestRelay_Requests(t *testing.T) {
 			resp, err := stream.Recv()
 			if reason, _, _ := apiv1.ReasonOf(err); reason != tt.reason || (resp.GetRedirect().GetServer() == leader.Name) != tt.redirect ||
 				(resp.GetWelcome().GetServer() == leader.Name) != (!tt.redirect && tt.reason == "") {
-				t.Errorf("%+v: %v, %v", tt, resp, err)
+				t.Errorf("%+v: %v, %v; want the case's reason, redirect or welcome", tt, resp, err)
 			}
 			cancel()
 		}

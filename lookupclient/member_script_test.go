@@ -109,7 +109,7 @@ func (s *script) silent() {
 	synctest.Wait()
 	select {
 	case m := <-s.heard:
-		s.t.Errorf("the member says %v", m)
+		s.t.Errorf("the member sent %v, want nothing", m)
 	default:
 	}
 }
@@ -187,7 +187,7 @@ func TestMember_ActsOnlyAfterConfirmation(t *testing.T) {
 	rehearse(t, kind, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
 		if s.hear().GetJoin() == nil {
-			t.Fatal("the member does not join")
+			t.Fatal("the first message is not a Join")
 		}
 		s.say(welcome(1))
 		m := joined()
@@ -195,29 +195,29 @@ func TestMember_ActsOnlyAfterConfirmation(t *testing.T) {
 		s.say(activate(h))
 		c := s.hear().GetConfirm()
 		if c == nil || c.Held[0].Epoch != 7 {
-			t.Fatalf("confirmed %v", c)
+			t.Fatalf("confirmed %v, want epoch 7", c)
 		}
 		h, other.Nonce = c.Held[0], c.Held[0].Nonce
 		a := <-ready
 		s.say(outcome(other, true)) // for an earlier epoch
 		synctest.Wait()
 		if len(acts) != 0 || a.Context().Err() != nil || a.Check() == nil || a.LeaseLeft() != 0 {
-			t.Fatalf("after an answer about another epoch %d act, the context says %v, the check %v, and %v are left", len(acts), a.Context().Err(), a.Check(), a.LeaseLeft())
+			t.Fatalf("after an outcome for another epoch: %d running, context error %v, Check = %v, %v left; want it still unconfirmed", len(acts), a.Context().Err(), a.Check(), a.LeaseLeft())
 		}
 		s.say(outcome(h, false))
 		synctest.Wait()
 		if len(acts) != 0 || !errors.Is(a.Check(), lookupclient.ErrNotOwner) || m.State().Held != 0 {
-			t.Errorf("after the refusal %d act, %d are held, and the check says %v", len(acts), m.State().Held, a.Check())
+			t.Errorf("after the rejection: %d running, %d held, Check = %v; want 0, 0 and ErrNotOwner", len(acts), m.State().Held, a.Check())
 		}
 		s.silent()
 		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 9}))
 		if c = s.hear().GetConfirm(); c == nil || c.Held[0].Epoch != 9 {
-			t.Fatalf("confirmed %v", c)
+			t.Fatalf("confirmed %v, want epoch 9", c)
 		}
 		s.say(outcome(c.Held[0], true))
 		synctest.Wait()
 		if len(acts) != 1 || <-acts != 9 || (<-ready).Epoch != 9 || m.State().Held != 1 {
-			t.Errorf("after the consent %+v", m.State())
+			t.Errorf("after the confirmation: state %+v, want only epoch 9 running", m.State())
 		}
 	})
 }
@@ -234,16 +234,16 @@ func TestMember_ResendsReleaseAfterLateConfirm(t *testing.T) {
 		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 		first, second := s.hear().GetConfirm(), s.hear().GetConfirm()
 		if first == nil || second == nil {
-			t.Fatalf("the member says %v and %v, want two confirmations", first, second)
+			t.Fatalf("the member sent %v and %v, want two confirmations", first, second)
 		}
 		s.say(outcome(first.Held[0], true))
 		if r := s.hear().GetReleased(); r == nil || r.Held[0].Epoch != 7 {
-			t.Fatalf("the member says %v, want a release", r)
+			t.Fatalf("the member sent %v, want a release", r)
 		}
 		s.say(outcome(second.Held[0], true))
 		r := s.hear().GetReleased() // the first one was lost
 		if r == nil || r.Held[0].Epoch != 7 {
-			t.Fatalf("the member says %v, want the release again", r)
+			t.Fatalf("the member sent %v, want the release again", r)
 		}
 		s.say(outcome(r.Held[0], true))
 		time.Sleep(time.Minute)
@@ -276,7 +276,7 @@ func TestMember_ReportsGoexit(t *testing.T) {
 		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 		f := s.hear().GetFailed().GetFailures()
 		if len(f) != 1 || f[0].Held.Epoch != 7 || f[0].Refused || !strings.Contains(f[0].Reason, "did not return") {
-			t.Fatalf("the member says %v of what did not begin", f)
+			t.Fatalf("failures = %v, want one for epoch 7 whose callback did not return", f)
 		}
 		s.say(outcome(f[0].Held, true))
 		for epoch := uint64(8); epoch <= 9; epoch++ {
@@ -288,13 +288,13 @@ func TestMember_ReportsGoexit(t *testing.T) {
 			}
 			r := s.hear().GetReleased().GetHeld()
 			if len(r) != 1 || r[0].Epoch != epoch {
-				t.Fatalf("the member says %v of what has ended", r)
+				t.Fatalf("releases = %v, want one for epoch %d", r, epoch)
 			}
 			s.say(outcome(r[0], true))
 		}
 		synctest.Wait()
 		if held := m.State().Held; held != 0 {
-			t.Errorf("%d are held", held)
+			t.Errorf("%d are held, want 0", held)
 		}
 	})
 }
@@ -319,12 +319,12 @@ func TestMember_ReportsAnyErrorText(t *testing.T) {
 			joined()
 			s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 			if f := s.hear().GetFailed().GetFailures(); len(f) != 1 || f[0].Reason == "" {
-				t.Errorf("%s: the member says %v of what did not begin", name, f)
+				t.Errorf("%s: failures = %v, want one with a reason", name, f)
 			}
 			s.say(activate(&apiv1.Held{Kind: "cart", Key: "2", Epoch: 8}))
 			s.say(outcome(s.hear().GetConfirm().Held[0], true))
 			if f := s.hear().GetReleased().GetCrashed(); len(f) != 1 || f[0].Reason == "" {
-				t.Errorf("%s: the member says %v of what crashed", name, f)
+				t.Errorf("%s: crashes = %v, want one with a reason", name, f)
 			}
 		})
 	}
@@ -353,7 +353,7 @@ func TestMember_LeaseStartsAtRequest(t *testing.T) {
 
 		// The member sends a keepalive immediately. This response has the wrong nonce.
 		s.say(alive(1))
-		left(m, "after an answer to no question", scriptTTL-time.Second)
+		left(m, "after an unsolicited response", scriptTTL-time.Second)
 		began := m.State().Incarnation
 		for before, n := m.State().LeaseLeft, 0; m.State().LeaseLeft <= before && n < 3000; n++ {
 			before = m.State().LeaseLeft
@@ -367,7 +367,7 @@ func TestMember_LeaseStartsAtRequest(t *testing.T) {
 		s = <-l.sessions
 		s.late.Store(-1)
 		if r := s.hear().GetResume(); r == nil || r.Incarnation != uint64(began) {
-			t.Fatalf("the member resumes with %v", r)
+			t.Fatalf("the member resumes with %v, want incarnation 1", r)
 		}
 		asked := time.Now()
 		time.Sleep(1500 * time.Millisecond)
@@ -377,7 +377,7 @@ func TestMember_LeaseStartsAtRequest(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if took := time.Since(asked); took > scriptTTL+100*time.Millisecond {
-			t.Errorf("without another answer the lease ended %v after it was asked for", took)
+			t.Errorf("without another response, the lease expired %v after the Resume, want at most one TTL", took)
 		}
 	})
 }
@@ -397,7 +397,7 @@ func TestMember_RejoinsAfterLateResume(t *testing.T) {
 		s.say(outcome(s.hear().GetConfirm().Held[0], true))
 		s = <-l.sessions // no keepalive got a response
 		if r := s.hear().GetResume(); r == nil || r.Incarnation != 1 {
-			t.Fatalf("the member resumes with %v", r)
+			t.Fatalf("the member resumes with %v, want incarnation 1", r)
 		}
 		for begin := time.Now(); m.State().Lost == 0 && time.Since(begin) < scriptTTL; {
 			time.Sleep(time.Millisecond)
@@ -409,12 +409,12 @@ func TestMember_RejoinsAfterLateResume(t *testing.T) {
 			t.Fatalf("the incarnation was resumed after its lease expired: %+v", m.State())
 		}
 		if first := s.hear(); first.GetJoin() == nil {
-			t.Errorf("the member comes back with %v", first)
+			t.Errorf("first message = %v, want a Join", first)
 		}
 		s.say(welcome(2))
 		time.Sleep(100 * time.Millisecond)
 		if x := m.State(); x.Incarnation != 2 || x.Lost != 1 || x.Held != 0 {
-			t.Errorf("after it joined again: %+v", x)
+			t.Errorf("after it joined again: %+v; want incarnation 2, one lost lease and no activation", x)
 		}
 	})
 }
@@ -434,20 +434,20 @@ func TestLeave_RejectsNewOrders(t *testing.T) {
 		left := make(chan error, 1)
 		go func() { left <- m.Leave(context.Background()) }()
 		if s.hear().GetDrain() == nil {
-			t.Error("the member does not drain")
+			t.Error("the next message is not a Drain")
 		}
 		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7})) // sent before the leader saw the Drain
 		f := s.hear().GetFailed()
 		if f == nil || len(f.Failures) != 1 || f.Failures[0].Held.Epoch != 7 || !strings.Contains(f.Failures[0].Reason, "leaves") {
-			t.Fatalf("it answers %v, want that it failed", f)
+			t.Fatalf("the member sent %v, want a failure for epoch 7 because it leaves", f)
 		}
 		if n := activated.Load(); n != 0 {
-			t.Errorf("%d were activated", n)
+			t.Errorf("%d were activated, want 0", n)
 		}
 		s.say(outcome(f.Failures[0].Held, true))
 		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
 		if s.hear().GetLeave() == nil {
-			t.Error("the member does not leave")
+			t.Error("the next message is not a Leave")
 		}
 		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
 		if err := <-left; err != nil {
@@ -468,13 +468,13 @@ func TestLeave_ResendsUntilAcknowledged(t *testing.T) {
 		go func() { left <- m.Leave(context.Background()) }()
 		for range 2 {
 			if x := s.hear(); x.GetDrain() == nil {
-				t.Errorf("the member says %v, want that it drains", x)
+				t.Errorf("the member sent %v, want a Drain", x)
 			}
 		}
 		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
 		for range 2 {
 			if x := s.hear(); x.GetLeave() == nil {
-				t.Errorf("the member says %v, want that it leaves", x)
+				t.Errorf("the member sent %v, want a Leave", x)
 			}
 		}
 		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
@@ -488,8 +488,8 @@ func TestLeave_ResendsUntilAcknowledged(t *testing.T) {
 // leaves no unattended incarnation behind. Without a response Leave still succeeds, because the
 // member holds nothing.
 func TestLeave_DuringRejoin(t *testing.T) {
-	for _, patience := range []time.Duration{time.Minute, 3 * time.Second, time.Second} {
-		answered := patience == time.Minute
+	for _, timeout := range []time.Duration{time.Minute, 3 * time.Second, time.Second} {
+		answered := timeout == time.Minute
 		rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 			s := <-l.sessions
 			s.hear()
@@ -498,26 +498,26 @@ func TestLeave_DuringRejoin(t *testing.T) {
 			s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
 			s = <-l.sessions
 			if s.hear().GetJoin() == nil {
-				t.Error("the member does not join again")
+				t.Error("the first message on the new stream is not a Join")
 			}
 			begin, left := time.Now(), make(chan error, 1)
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			go func() { left <- m.Leave(ctx) }()
 			synctest.Wait()
 			if answered {
 				s.say(welcome(2))
 				if s.hear().GetDrain() == nil {
-					t.Error("the member does not drain")
+					t.Error("the next message is not a Drain")
 				}
 				s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
 				if s.hear().GetLeave() == nil {
-					t.Error("the member does not leave")
+					t.Error("the next message is not a Leave")
 				}
 				s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
 			}
-			if err, took := <-left, time.Since(begin); err != nil || took > min(patience, 3*time.Second)+100*time.Millisecond {
-				t.Errorf("answered: %t: leave: %v after %v", answered, err, took)
+			if err, took := <-left, time.Since(begin); err != nil || took > min(timeout, 3*time.Second)+100*time.Millisecond {
+				t.Errorf("answered: %t: leave: %v after %v, want nil within the timeout and 3s", answered, err, took)
 			}
 		})
 	}
@@ -540,11 +540,11 @@ func TestLeave_DuringActivation(t *testing.T) {
 		left := make(chan error, 1)
 		go func() { left <- m.Leave(context.Background()) }()
 		if s.hear().GetDrain() == nil {
-			t.Error("the member does not drain")
+			t.Error("the next message is not a Drain")
 		}
 		f := s.hear().GetFailed()
 		if f == nil || len(f.Failures) != 1 || !f.Failures[0].Refused || !strings.Contains(f.Failures[0].Reason, "leaves") {
-			t.Fatalf("it says %v, want that it has not tried", f)
+			t.Fatalf("the member sent %v, want one failure that is marked as not attempted", f)
 		}
 		s.say(outcome(f.Failures[0].Held, true))
 		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
@@ -590,18 +590,18 @@ func TestMember_ExpiresWithoutRenewal(t *testing.T) {
 		s.none.Store(true)
 		time.Sleep(scriptTTL / 2)
 		if n := s.asked.Load(); n == 0 || n > 3 {
-			t.Errorf("it asked %d times in half a lease", n)
+			t.Errorf("%d keepalives in half a lease, want 1 to 3", n)
 		}
 		if st := m.State(); st.Held != 1 || st.LeaseLeft <= 0 || st.Server == "" {
-			t.Errorf("in the middle of its lease: %+v", st)
+			t.Errorf("in the middle of its lease: %+v; want one activation, a lease and a stream", st)
 		}
 		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: []*apiv1.Held{h}}}})
 		if r := s.hear().GetReleased(); r == nil || r.Held[0].Epoch != 7 {
-			t.Errorf("asked to stop it says %v", r)
+			t.Errorf("response to a stop order = %v, want the release of epoch 7", r)
 		}
 		time.Sleep(scriptTTL/2 + time.Second)
 		if st := m.State(); st.Incarnation != 0 || st.Lost != 1 {
-			t.Errorf("after its lease: %+v", st)
+			t.Errorf("after its lease: %+v, want no incarnation and one lost lease", st)
 		}
 	})
 }
@@ -616,7 +616,7 @@ func TestJoin_NewRequestIDAfterGone(t *testing.T) {
 		s = <-l.sessions
 		next := s.hear().GetJoin().GetRetry()
 		if first.GetRequestId() == "" || next.GetRequestId() == first.GetRequestId() || next.GetAgain() {
-			t.Errorf("behind %v it asks by %v", first, next)
+			t.Errorf("Join with %v was followed by %v, want a new request ID", first, next)
 		}
 		s.say(welcome(1))
 		joined()

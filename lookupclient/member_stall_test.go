@@ -50,10 +50,10 @@ func endsInTime(t *testing.T, what string, begin time.Time, list ...context.Cont
 	for _, ctx := range list {
 		<-ctx.Done()
 		if took := time.Since(begin); took > 5*time.Second || took < 3*time.Second {
-			t.Errorf("%s: a context ended after %v, the lease is 5s", what, took)
+			t.Errorf("%s: a context was canceled after %v, want 3s to 5s", what, took)
 		}
 		if cause := context.Cause(ctx); !errors.Is(cause, lookupclient.ErrLeaseLost) {
-			t.Errorf("%s: it ended for %v", what, cause)
+			t.Errorf("%s: context cause = %v, want ErrLeaseLost", what, cause)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func TestDeactivate_NeverConfirmed(t *testing.T) {
 				Activate: func(context.Context, *lookupclient.Activation) error { time.Sleep(time.Second); return c.result },
 				Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
 					if calls.Add(1); d.LeaseHeld || d.Cause == nil || d.Context().Err() == nil || a.Check() == nil {
-						t.Errorf("it may act: %+v, Check %v", d, a.Check())
+						t.Errorf("it may act: %+v, Check %v; want no lease, a cause and a failing Check", d, a.Check())
 					}
 				},
 			}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
@@ -62,7 +62,7 @@ func TestDeactivate_HangsOrPanics(t *testing.T) {
 		}
 		<-d.Context().Done()
 		if cause := context.Cause(d.Context()); !errors.Is(cause, lookupclient.ErrStopTimeout) || a.Check() == nil {
-			t.Errorf("cause %v, Check %v", cause, a.Check())
+			t.Errorf("cause %v, Check %v; want ErrStopTimeout and an error", cause, a.Check())
 		}
 		time.Sleep(20 * time.Second)
 	}}, func(t *testing.T, h *cartHost) {
@@ -70,7 +70,7 @@ func TestDeactivate_HangsOrPanics(t *testing.T) {
 		h.place(2)
 		begin := time.Now()
 		if err := h.Leave(t.Context()); err != nil || time.Since(begin) > 7*time.Second || len(h.deactivations()) != 2 {
-			t.Errorf("Leave after %v: %v; %v", time.Since(begin), err, h.deactivations())
+			t.Errorf("Leave after %v: %v; %v, want nil within 7s and 2 deactivations", time.Since(begin), err, h.deactivations())
 		}
 		time.Sleep(20 * time.Second)
 	})
@@ -82,7 +82,7 @@ func TestDeactivate_Concurrency(t *testing.T) {
 	hostCarts(t, lookupclient.Kind{StopTimeout: time.Second, Deactivate: func(a *lookupclient.Activation, _ lookupclient.Deactivation) {
 		defer running.Add(-1)
 		if n := running.Add(1); n > lookupclient.MaxConcurrentActivations {
-			t.Errorf("%d calls are running", n)
+			t.Errorf("%d calls are running, want at most %v", n, lookupclient.MaxConcurrentActivations)
 		}
 		if time.Sleep(800 * time.Millisecond); a.Check() == nil {
 			saved.Add(1)
@@ -92,7 +92,7 @@ func TestDeactivate_Concurrency(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := h.Leave(t.Context()); err != nil || saved.Load() != 200 {
-			t.Errorf("%d of 200 were saved: %v", saved.Load(), err)
+			t.Errorf("%d were saved, Leave = %v; want 200 and nil", saved.Load(), err)
 		}
 	})
 }
@@ -115,7 +115,7 @@ func TestKind_IdleTimeout(t *testing.T) {
 		}
 		_ = r.finish()
 		if took := until(t, "it is released", func() bool { return !h.placed(1) }); took < time.Second || took > 1200*time.Millisecond {
-			t.Errorf("released %v after its last request", took)
+			t.Errorf("released %v after its last request, want 1s to 1.2s", took)
 		}
 	})
 }
@@ -167,7 +167,7 @@ func TestKind_BadLimits(t *testing.T) {
 		for _, kind := range kinds {
 			_, err := c.Join(t.Context(), lookupclient.MemberConfig{Name: "a", Address: "a:1", Kinds: map[string]lookupclient.Kind{"cart": kind}})
 			if !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), "kind cart: invalid "+field) {
-				t.Errorf("%+v: %v", kind, err)
+				t.Errorf("%+v: %v, want ErrInvalid that names %s", kind, err, field)
 			}
 		}
 	}

@@ -149,7 +149,7 @@ func TestDeactivate_MaySave(t *testing.T) {
 			}
 		})
 		if got := strings.Contains(logged.String(), "TestDeactivate_MaySave"); got != panics {
-			t.Errorf("panic %t: the default logger got %q", panics, logged.String())
+			t.Errorf("panic %t: the default logger got %q, want a stack only after a panic", panics, logged.String())
 		}
 	}
 }

@@ -54,7 +54,7 @@ func TestMember_FencesOnPartition(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if took := time.Since(begin); took < 3*time.Second || took > 5*time.Second+100*time.Millisecond {
-			t.Errorf("the member stopped after %v, its lease is 5s", took)
+			t.Errorf("the member stopped after %v, want 3s to 5.1s", took)
 		}
 		// The cluster waits a quarter of the lease longer. It then removes the placements, and they
 		// can be placed on the remaining members.
@@ -67,15 +67,15 @@ func TestMember_FencesOnPartition(t *testing.T) {
 		for i := range 20 {
 			p, _, err := c.Place(ctx, cart(i))
 			if err != nil || p.Member != "b" || p.Epoch <= before[i].Placement.Epoch {
-				t.Fatalf("place %d anew: %+v, %v", i, p, err)
+				t.Fatalf("Place %d after the expiry = %+v, %v; want member b with a later epoch", i, p, err)
 			}
 		}
 		if took := time.Since(begin); took > 8*time.Second {
-			t.Errorf("placed anew after %v", took)
+			t.Errorf("placed again after %v, want at most 8s", took)
 		}
 		mu.Lock()
 		if len(ended) != 20 || !errors.Is(ended[0], lookupclient.ErrLeaseLost) {
-			t.Errorf("%d activations ended, the first for %v", len(ended), ended)
+			t.Errorf("%d activations ended with causes %v, want 20 with ErrLeaseLost", len(ended), ended)
 		}
 		mu.Unlock()
 		w.isolate("a", false)
@@ -83,7 +83,7 @@ func TestMember_FencesOnPartition(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if s := a.State(); s.Lost == 0 || s.Held != 0 {
-			t.Errorf("after it came back: %+v", s)
+			t.Errorf("state after the rejoin = %+v, want a lost lease and no activation", s)
 		}
 	})
 }
@@ -115,7 +115,7 @@ func TestMember_CancelsContextAtLeaseExpiry(t *testing.T) {
 		slices.Sort(took)
 		t.Logf("%d cuts, a lease of %v: the context ends after %v at least, %v in the middle, %v at most", len(took), ttl, took[0], took[len(took)/2], took[len(took)-1])
 		if took[0] < ttl*3/4-600*time.Millisecond || took[len(took)-1] > ttl {
-			t.Errorf("the context ends %v to %v after a cut", took[0], took[len(took)-1])
+			t.Errorf("the context was canceled %v to %v after a partition, want 3.15s to 5s", took[0], took[len(took)-1])
 		}
 	})
 }
@@ -221,7 +221,7 @@ func TestMember_SurvivesTwoPausedServers(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			for i, m := range members {
 				if s := m.State(); s.Lost != 0 || s.Server == "" {
-					t.Errorf("%s led, member %d: %+v", leader.Name, i, s)
+					t.Errorf("%s led, member %d: %+v; want a stream and no lost lease", leader.Name, i, s)
 				}
 			}
 		})
@@ -261,7 +261,7 @@ func TestMember_ReconnectsToDiscoveredLeader(t *testing.T) {
 		}
 		until(t, "it has a session again", func() bool { return m.State().Server == leader.Name })
 		if w.c.Leader(nil) != leader {
-			t.Error("another server leads")
+			t.Error("the leader changed, want the same one throughout")
 		}
 	})
 }
@@ -275,9 +275,9 @@ func TestMember_FencesDespiteClockDrift(t *testing.T) {
 		return func() time.Duration { return memberNow() / 100 * time.Duration(percent) }
 	}
 	for name, tt := range map[string]struct{ server, member int64 }{
-		"the member's is slow":   {100, 81},
-		"the servers' are fast":  {123, 100},
-		"both are, half the way": {111, 90},
+		"the member's is slow":  {100, 81},
+		"the servers' are fast": {123, 100},
+		"both drift by half":    {111, 90},
 	} {
 		servers := func(c *raftnode.Config) {
 			c.Seams.Now = func() lease.Instant { return lease.Instant(rate(tt.server)()) }
@@ -304,7 +304,7 @@ func TestMember_FencesDespiteClockDrift(t *testing.T) {
 					continue
 				}
 				if n := a.State().Held; n != 0 {
-					t.Errorf("%s: another member was chosen after %v, and this one holds %d", name, time.Since(begin), n)
+					t.Errorf("%s: another member was chosen after %v, and this one holds %d; want 0", name, time.Since(begin), n)
 				}
 				break
 			}
@@ -347,7 +347,7 @@ func TestMember_NewLeaderWaitsOutLease(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 			if n := a.State().Held; n != 20 {
-				t.Fatalf("the member holds %d", n)
+				t.Fatalf("the member holds %d, want 20", n)
 			}
 			begin := time.Now()
 			var killed sync.WaitGroup
@@ -362,7 +362,7 @@ func TestMember_NewLeaderWaitsOutLease(t *testing.T) {
 					continue
 				}
 				if n, took := a.State().Held, time.Since(begin); n != 0 || took > 10*time.Second {
-					t.Errorf("%s: another member was chosen after %v, and this one holds %d", name, took, n)
+					t.Errorf("%s: another member was chosen after %v, and this one holds %d; want 0", name, took, n)
 				}
 				break
 			}
@@ -404,18 +404,18 @@ func TestActivation_CheckFailsAfterPause(t *testing.T) {
 			}
 			a := got.Load()
 			if err := tt.ask(a); err != nil || a.LeaseLeft() <= 0 {
-				t.Fatalf("%s: while it holds: %v, %v left", name, err, a.LeaseLeft())
+				t.Fatalf("%s: before the jump: %v, %v left; want nil and a lease", name, err, a.LeaseLeft())
 			}
 			skip.Store(int64(tt.jump)) // simulate a pause: only the clock advances
 			if s := m.State(); s.Held != 0 {
-				t.Errorf("%s: after %v the member says %+v", name, tt.jump, s)
+				t.Errorf("%s: state after a jump of %v = %+v, want no activation", name, tt.jump, s)
 			}
 			if err := tt.ask(a); !errors.Is(err, lookupclient.ErrLeaseLost) || a.LeaseLeft() != 0 {
-				t.Errorf("%s: after %v: %v, %v left", name, tt.jump, err, a.LeaseLeft())
+				t.Errorf("%s: after %v: %v, %v left; want ErrLeaseLost and 0", name, tt.jump, err, a.LeaseLeft())
 			}
 			time.Sleep(100 * time.Millisecond)
 			if !errors.Is(context.Cause(a.Context()), lookupclient.ErrLeaseLost) {
-				t.Errorf("%s: the context ended for %v", name, context.Cause(a.Context()))
+				t.Errorf("%s: context cause = %v, want ErrLeaseLost", name, context.Cause(a.Context()))
 			}
 			for begin := time.Now(); m.State().Incarnation == 0 || m.State().Lost == 0; time.Sleep(10 * time.Millisecond) {
 				if time.Since(begin) > 20*time.Second {
@@ -443,7 +443,7 @@ func TestMember_RejoinsAfterClockJumpsBack(t *testing.T) {
 			s.Start()
 		}
 		if took := until(t, "it has joined again", func() bool { return m.State().Incarnation != 0 }); took > 20*time.Second {
-			t.Errorf("it joined again after %v", took)
+			t.Errorf("the member rejoined after %v, want at most 20s", took)
 		}
 	})
 }
@@ -460,13 +460,13 @@ func TestPlace_SkipsFailingMembers(t *testing.T) {
 		c := w.client("client")
 		_, _, err := c.Place(context.Background(), cart(1))
 		if !errors.Is(err, lookupclient.ErrNoMember) || !strings.Contains(err.Error(), "a failed: no memory") || !strings.Contains(err.Error(), "b failed: no disk") {
-			t.Errorf("when all fail: %v", err)
+			t.Errorf("Place with only failing members = %v, want ErrNoMember with both reasons", err)
 		}
 		w.member("c", nil)
 		for i := range 10 {
 			p, _, err := c.Place(context.Background(), cart(100+i))
 			if err != nil || p.Member != "c" {
-				t.Errorf("with one that works: %+v, %v", p, err)
+				t.Errorf("Place = %+v, %v; want member c", p, err)
 			}
 		}
 	})
@@ -489,16 +489,16 @@ func TestPlace_SkipsHangingMember(t *testing.T) {
 		begin := time.Now()
 		p, _, err := c.Place(ctx, cart(1))
 		if err != nil || p.Member != "b" {
-			t.Fatalf("place: %+v, %v", p, err)
+			t.Fatalf("Place = %+v, %v; want member b", p, err)
 		}
 		if took := time.Since(begin); took < 5*time.Second || took > 6*time.Second {
-			t.Errorf("skipped after %v, the time to confirm is 5s", took)
+			t.Errorf("the member was skipped after %v, want 5s to 6s", took)
 		}
 		short, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_, _, err = c.Place(short, cart(2))
 		if !errors.Is(err, lookupclient.ErrUnsettled) || !strings.Contains(err.Error(), "a was chosen") {
-			t.Errorf("before the time is up: %v", err)
+			t.Errorf("Place with a short deadline = %v, want ErrUnsettled that names a", err)
 		}
 	})
 }
@@ -531,13 +531,13 @@ func TestMember_CancelsSkippedActivation(t *testing.T) {
 		down.Store(false)
 		time.Sleep(time.Second)
 		if n := hang.Load(); n != 0 {
-			t.Errorf("a second later %d calls of Activate are still running", n)
+			t.Errorf("a second later %d calls of Activate are still running, want 0", n)
 		}
 		time.Sleep(10 * time.Second) // until the unhealthy member is probed
 		begin := time.Now()
 		p, _, err := c.Place(ctx, cart(1000))
 		if took := time.Since(begin); err != nil || p.Member != "a" || took > time.Second {
-			t.Errorf("place: %+v, %v after %v", p, err, took)
+			t.Errorf("Place = %+v, %v after %v; want member a within 1s", p, err, took)
 		}
 	})
 }
@@ -567,10 +567,10 @@ func TestMember_CancelsSkippedActivationOnResume(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrUnsettled) { // it looks like a death
-					t.Fatalf("the first call: %v", err)
+					t.Fatalf("the first call: %v, want ErrUnsettled", err)
 				}
 				if p, _, err := c.Place(ctx, cart(1)); err != nil || p.Member != "b" || hang.Load() != 1 {
-					t.Fatalf("%+v, %v, %d calls of Activate are still running", p, err, hang.Load())
+					t.Fatalf("Place = %+v, %v with %d running Activate calls; want member b with 1", p, err, hang.Load())
 				}
 				if elect {
 					l := w.c.Leader(nil)
@@ -580,7 +580,7 @@ func TestMember_CancelsSkippedActivationOnResume(t *testing.T) {
 				w.isolate("a", false)
 				time.Sleep(5 * time.Second)
 				if s := a.State(); hang.Load() != 0 || s.Lost != 0 || s.Server == "" {
-					t.Errorf("%d calls of Activate are still running; the member: %+v", hang.Load(), s)
+					t.Errorf("%d calls of Activate are still running; the member: %+v; want none, a stream and no lost lease", hang.Load(), s)
 				}
 			})
 		})
@@ -606,7 +606,7 @@ func TestPlace_IgnoresEarlierFailureAfterDeath(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 40*time.Second)
 		defer cancel()
 		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNoMember) || !strings.Contains(err.Error(), "a failed: no memory") {
-			t.Fatalf("place: %v", err)
+			t.Fatalf("place: %v, want ErrNoMember with a's reason", err)
 		}
 		go func() {
 			time.Sleep(time.Second)
@@ -614,7 +614,7 @@ func TestPlace_IgnoresEarlierFailureAfterDeath(t *testing.T) {
 			w.isolate("a", true)
 		}()
 		if p, _, err := c.Place(ctx, cart(1)); err != nil || p.Member != "b" {
-			t.Errorf("place: %+v, %v", p, err)
+			t.Errorf("Place = %+v, %v; want member b", p, err)
 		}
 	})
 }
@@ -641,7 +641,7 @@ func TestPlace_OneCreatorAfterDeath(t *testing.T) {
 				calls.Go(func() {
 					p, created, err := c.Place(ctx, cart(i))
 					if err != nil || p.Member != "b" {
-						t.Errorf("place %v: %+v, %v", cart(i), p, err)
+						t.Errorf("place %v: %+v, %v; want member b", cart(i), p, err)
 					}
 					mu.Lock()
 					defer mu.Unlock()
@@ -658,11 +658,11 @@ func TestPlace_OneCreatorAfterDeath(t *testing.T) {
 		w.isolate("a", false)
 		for p, n := range made {
 			if n != 1 {
-				t.Errorf("%d calls made %s", n, p)
+				t.Errorf("%d calls created %s, want 1", n, p)
 			}
 		}
 		if len(made) != 20 {
-			t.Errorf("%d of 20 placements were made", len(made))
+			t.Errorf("%d placements were created, want 20", len(made))
 		}
 	})
 }
@@ -687,19 +687,19 @@ func TestPlace_RetryReplacesDeadOwner(t *testing.T) {
 			})
 		}
 		if resp, err := place(time.Second, false); !errors.Is(err, lookupclient.ErrUnsettled) {
-			t.Fatalf("nobody confirms: %v, %v", resp, err)
+			t.Fatalf("Place without a confirmation = %v, %v; want ErrUnsettled", resp, err)
 		}
 		w.isolate("a", true)
 		w.member("b", nil)
 		resp, err := place(time.Minute, true)
 		if err != nil || resp.Placement.Member != "b" || !resp.Created {
-			t.Errorf("asked for again: %v, %v", resp, err)
+			t.Errorf("retry = %v, %v; want it created on b", resp, err)
 		}
 		if err := c.Remove(context.Background(), cart(1), 0, nil); err != nil {
 			t.Fatal(err)
 		}
 		if resp, err := place(time.Minute, true); !errors.Is(err, lookupclient.ErrFenced) {
-			t.Errorf("asked for again when it was removed: %v, %v", resp, err)
+			t.Errorf("retry after a removal = %v, %v; want ErrFenced", resp, err)
 		}
 		w.isolate("a", false)
 	})
@@ -728,7 +728,7 @@ func TestPlace_OneCreatorAfterFailure(t *testing.T) {
 		}
 		const id = "01JD3VXK5N8Y2T3B4C5D6E7F8G"
 		if resp, err := place(time.Second, &apiv1.Retry{RequestId: id}); !errors.Is(err, lookupclient.ErrUnsettled) {
-			t.Fatalf("nobody confirms: %v, %v", resp, err)
+			t.Fatalf("Place without a confirmation = %v, %v; want ErrUnsettled", resp, err)
 		}
 		if err := c.Remove(context.Background(), cart(1), 0, nil); err != nil {
 			t.Fatal(err)
@@ -739,7 +739,7 @@ func TestPlace_OneCreatorAfterFailure(t *testing.T) {
 			go func() {
 				resp, err := place(time.Minute, retry)
 				if err != nil || resp.Placement.Member != "b" {
-					t.Errorf("%v: %v, %v", retry, resp, err)
+					t.Errorf("%v: %v, %v; want member b", retry, resp, err)
 				}
 				made <- resp
 			}()
@@ -747,7 +747,7 @@ func TestPlace_OneCreatorAfterFailure(t *testing.T) {
 		}
 		close(fail)
 		if first, second := <-made, <-made; first.GetCreated() == second.GetCreated() {
-			t.Errorf("of one placement two calls say: %v, %v", first, second)
+			t.Errorf("responses = %v and %v, want exactly one with Created", first, second)
 		}
 	})
 }
@@ -766,7 +766,7 @@ func TestMember_ReleasesWhenRunReturns(t *testing.T) {
 		close(done)
 		time.Sleep(time.Second)
 		if _, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("after Run returned: %v", err)
+			t.Errorf("after Run returned: %v, want ErrNotPlaced", err)
 		}
 	})
 }
@@ -787,7 +787,7 @@ func TestLeave_ReleasesEverything(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s := a.State(); s != (lookupclient.MemberState{}) {
-			t.Errorf("after it left: %+v", s)
+			t.Errorf("after it left: %+v, want the zero state", s)
 		}
 		results, err := c.PlaceAll(ctx, carts(50))
 		if err != nil {
@@ -795,11 +795,11 @@ func TestLeave_ReleasesEverything(t *testing.T) {
 		}
 		for _, r := range results {
 			if r.Err != nil || r.Placement.Member != "b" {
-				t.Fatalf("after a left: %+v", r)
+				t.Fatalf("after a left: %+v, want member b", r)
 			}
 		}
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("leaving and placing again took %v", took)
+			t.Errorf("leaving and placing again took %v, want at most 1s", took)
 		}
 		if err := a.Leave(ctx); err != nil {
 			t.Errorf("leaving again: %v", err)
@@ -823,18 +823,18 @@ func TestLeave_DeadlineListsRemaining(t *testing.T) {
 		time.AfterFunc(time.Minute, func() { close(release) })
 		err := a.Leave(ctx)
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "3 activations had not stopped") || !errors.As(err, &left) || !slices.Equal(left.Left, carts(3)) {
-			t.Errorf("leave: %v", err)
+			t.Errorf("leave: %v, want a LeaveError with DeadlineExceeded and 3 identities", err)
 		}
 		if took := time.Since(begin); took > 3*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("Leave took %v, want at most 3s", took)
 		}
 		again, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		if same := a.Leave(again); same != err {
-			t.Errorf("leave again, while they still run: %v", same)
+			t.Errorf("second Leave = %v, want the error of the first", same)
 		}
 		if took := time.Since(begin); took > 5*time.Second {
-			t.Errorf("both took %v", took)
+			t.Errorf("both calls took %v, want at most 5s", took)
 		}
 	})
 }
@@ -860,7 +860,7 @@ func TestLeave_WithoutLeaseListsRemaining(t *testing.T) {
 		err := a.Leave(ctx)
 		var left *lookupclient.LeaveError
 		if took := time.Since(begin); !errors.As(err, &left) || !slices.Equal(left.Left, carts(3)) || took > 3*time.Second {
-			t.Errorf("after %v: %v", took, err)
+			t.Errorf("Leave took %v and returned %v, want a LeaveError with 3 identities within 3s", took, err)
 		}
 	})
 }
@@ -875,7 +875,7 @@ func TestJoin_InvalidConfig(t *testing.T) {
 			config := lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow}
 			change(&config)
 			if _, err := w.client("m").Join(context.Background(), config); !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("%+v: %v", config, err)
+				t.Errorf("%+v: %v, want ErrInvalid", config, err)
 			}
 		}
 	})
@@ -892,7 +892,7 @@ func TestMember_CloseResetsState(t *testing.T) {
 		until(t, "the member holds everything", func() bool { return held.Load() == 3 })
 		m.Close()
 		if s := m.State(); s != (lookupclient.MemberState{}) || held.Load() != 0 {
-			t.Errorf("%+v, and OnChange was told of %d", s, held.Load())
+			t.Errorf("state after Close = %+v, last OnChange = %d; want the zero state and 0", s, held.Load())
 		}
 	})
 }
@@ -905,7 +905,7 @@ func TestLeave_ConcurrentCalls(t *testing.T) {
 			run := w.run("a")
 			c.Kinds["cart"] = lookupclient.Kind{Run: func(a *lookupclient.Activation) {
 				run(a)
-				time.Sleep(time.Second) // it writes its state down
+				time.Sleep(time.Second) // save the state
 			}}
 		})
 		c := w.client("client")
@@ -920,19 +920,19 @@ func TestLeave_ConcurrentCalls(t *testing.T) {
 		defer cancel()
 		for range 5 { // the first call waits a while; the others have no time left
 			if err := a.Leave(short); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("the second, which gives up: %v", err)
+				t.Errorf("second Leave, with a deadline: %v, want DeadlineExceeded", err)
 			}
 		}
 		if err := a.Leave(context.Background()); err != nil {
-			t.Errorf("the third: %v", err)
+			t.Errorf("third Leave: %v", err)
 		}
 		if err := <-first; err != nil {
-			t.Errorf("the first: %v", err)
+			t.Errorf("first Leave: %v", err)
 		}
 		begin := time.Now()
 		p, _, err := c.Place(t.Context(), cart(1))
 		if took := time.Since(begin); err != nil || p.Member != "b" || took > time.Second {
-			t.Errorf("after it left: %+v, %v after %v", p, err, took)
+			t.Errorf("after it left: %+v, %v after %v; want member b within 1s", p, err, took)
 		}
 	})
 }
@@ -964,7 +964,7 @@ func TestJoin_TimesOutWithoutCluster(t *testing.T) {
 		defer cancel()
 		_, err := w.client("m").Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow})
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), w.c.Servers[0].Host+":7420") {
-			t.Errorf("join without a cluster: %v", err)
+			t.Errorf("join without a cluster: %v, want DeadlineExceeded that names the server", err)
 		}
 	})
 }
@@ -976,7 +976,7 @@ func TestJoin_ReportsBlock(t *testing.T) {
 		defer cancel()
 		_, err := w.client("m").Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow})
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, lookupclient.ErrMemberBlocked) || !strings.Contains(err.Error(), "bad disk") {
-			t.Errorf("join of a blocked member: %v", err)
+			t.Errorf("join of a blocked member: %v, want DeadlineExceeded and ErrMemberBlocked with the reason", err)
 		}
 	})
 }
@@ -1014,7 +1014,7 @@ func TestJoin_CancelLeaksNoConnection(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if n := open.Load(); n != 0 || joined == 0 {
-			t.Errorf("%d joined, and %d connections of members that have ended are open", joined, n)
+			t.Errorf("%d members joined and %d connections are still open, want some and none", joined, n)
 		}
 	})
 }
@@ -1147,7 +1147,7 @@ func (w *world) atRest(ctx context.Context, c *lookupclient.Client, n int) (faul
 		}
 		w.mu.Lock()
 		if w.owner[id] != string(p.Member) {
-			faults = append(faults, fmt.Errorf("%v is placed on %s and acted on by %q", id, p.Member, w.owner[id]))
+			faults = append(faults, fmt.Errorf("%v is placed on %s, but runs on %q", id, p.Member, w.owner[id]))
 		}
 		w.mu.Unlock()
 	}
@@ -1206,7 +1206,7 @@ func TestMember_CrashLoopBackoff(t *testing.T) {
 				}
 				var e *lookupclient.Error
 				if errors.As(err, &e); e.Metadata["by"] != "berth" || !strings.Contains(e.Metadata["because"], "nil map: ü") || e.Metadata["until"] == "" {
-					t.Fatalf("it is refused for %v: %v", err, e.Metadata)
+					t.Fatalf("Place = %v with metadata %v, want a block by berth with the crash's reason and an expiry", err, e.Metadata)
 				}
 				time.Sleep(20 * time.Millisecond)
 				blocked = time.Since(begin)
@@ -1222,15 +1222,15 @@ func TestMember_CrashLoopBackoff(t *testing.T) {
 			starts.Store(n%2 == 0)
 			want *= time.Second
 			if blocked := crash(); blocked > want+100*time.Millisecond || blocked < want/2 && n != 4 { // the election may outlast the block
-				t.Errorf("before crash %d it was refused for %v, want %v at the most", n+1, blocked, want)
+				t.Errorf("before crash %d, it was blocked for %v, want at most %v", n+1, blocked, want)
 			}
 		}
 		resp, err := apiv1.NewPlacementsClient(c.Conn()).Lookup(ctx, &apiv1.LookupRequest{Kind: "cart", Key: "1", Explain: true})
 		if x := resp.GetExplanation(); err != nil || x.GetCrashes() != 6 || x.LastCrash == nil || !strings.Contains(x.Blocked, "crash 6 in a row") {
-			t.Errorf("explain: %v, %v", x, err)
+			t.Errorf("explain: %v, %v; want 6 crashes and a block", x, err)
 		}
 		// The watch reported each backoff with its duration.
-		var told, want []string
+		var got, want []string
 		for _, e := range watching.reach(t, w.index()).told() {
 			line := fmt.Sprint(e.Index, " ", e.Type, " ", e.Kind, "/", e.Key)
 			if e.Type == apiv1.Event_RETRY_THROTTLED {
@@ -1238,10 +1238,10 @@ func TestMember_CrashLoopBackoff(t *testing.T) {
 				want = append(want, fmt.Sprint(e.Index, " BLOCK_ADDED cart/1"), fmt.Sprint(e.Index, " RETRY_THROTTLED cart/1",
 					[]string{" release 3 1s", " fail 4 2s", " release 5 4s", " fail 6 8s", ""}[min(len(want)/2, 4)]))
 			}
-			told = append(told, line)
+			got = append(got, line)
 		}
-		if len(told) != 8 || !slices.Equal(told, want) {
-			t.Errorf("told is\n%s\nwant\n%s", strings.Join(told, "\n"), strings.Join(want, "\n"))
+		if len(got) != 8 || !slices.Equal(got, want) {
+			t.Errorf("events:\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 		broken.Store(false)
 		starts.Store(true)
@@ -1252,10 +1252,10 @@ func TestMember_CrashLoopBackoff(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, _, err := c.Place(ctx, cart(1)); err != nil {
-			t.Errorf("when it was forgiven: %v", err)
+			t.Errorf("Place after Unblock: %v", err)
 		}
 		if n := w.c.Save().CrashCount(); n != 0 {
-			t.Errorf("%d are remembered", n)
+			t.Errorf("%d crash records remain, want 0", n)
 		}
 	})
 }
@@ -1275,7 +1275,7 @@ func TestMember_ReinstatedAfterSuccessorFails(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		if p, _, err := w.client("c").Place(ctx, cart(1)); err != nil {
-			t.Errorf("%v, %v; the member that is left says %+v", p, err, state)
+			t.Errorf("Place = %v, %v; want it on the remaining member, whose state is %+v", p, err, state)
 		}
 	})
 }

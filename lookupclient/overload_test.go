@@ -83,7 +83,7 @@ func TestOverload_SlowMember(t *testing.T) {
 		}
 		calls.Wait()
 		if most := int64(measured * lookupclient.Activating); served.Load() < most*7/10 || shed.Load() == 0 || m.State().Lost > 0 {
-			t.Errorf("served %d of a possible %d, shed %d, leases lost %d", served.Load(), most, shed.Load(), m.State().Lost)
+			t.Errorf("served %d of a possible %d, shed %d, leases lost %d; want at least 70%% served, some shed and none lost", served.Load(), most, shed.Load(), m.State().Lost)
 		}
 	})
 }
@@ -174,13 +174,13 @@ func TestOverload_NoisyClient(t *testing.T) {
 			callers.Go(func() {
 				begin := time.Now()
 				if _, _, err := quiet.Place(t.Context(), cart(-i)); err != nil || time.Since(begin) > 3*time.Second {
-					t.Errorf("quiet client, after %v: %v", time.Since(begin), err)
+					t.Errorf("quiet client, after %v: %v, want success within 3s", time.Since(begin), err)
 				}
 			})
 		}
 		callers.Wait()
 		if placed.Load() < 10_000 || w.c.Leader(nil) != leader {
-			t.Errorf("placed %d; the leader was %s and is %s", placed.Load(), leader.Name, w.c.Leader(nil).Name)
+			t.Errorf("placed %d; the leader was %s and is %s; want at least 10,000 and the same leader", placed.Load(), leader.Name, w.c.Leader(nil).Name)
 		}
 		for _, m := range members {
 			if s := m.State(); s.Lost > 0 {
@@ -217,7 +217,7 @@ func TestOverload_WaitingBatchesAreSentOnce(t *testing.T) {
 		}
 		callers.Wait()
 		if calls.Load() != batches {
-			t.Errorf("%d batches took %d calls", batches, calls.Load())
+			t.Errorf("%d batches took %d calls, want one call each", batches, calls.Load())
 		}
 	})
 }
@@ -248,7 +248,7 @@ func TestOverload_LargeLeave(t *testing.T) {
 		err := m.Leave(ctx)
 		sampler.Wait()
 		if lease < 2*time.Second {
-			t.Errorf("the lease fell to %v: a keepalive waited behind the releases", lease)
+			t.Errorf("the lease fell to %v, want at least 2s: a keepalive waited behind the releases", lease)
 		}
 		if took := time.Since(begin); err != nil || m.State().Lost > 0 || took < 5*time.Second {
 			t.Errorf("Leave returned %v after %v, with %d leases lost; want nil after more than one lease", err, took, m.State().Lost)

@@ -51,7 +51,7 @@ func TestRestore_RejectsOldMembersAndClients(t *testing.T) {
 		}
 		cluster := c.Conn().Cluster()
 		if cluster != file.Cluster.ID {
-			t.Errorf("the client is of cluster %s, the file of %s", cluster, file.Cluster.ID)
+			t.Errorf("the client's cluster ID = %s, want the snapshot's %s", cluster, file.Cluster.ID)
 		}
 
 		w.isolate("b", true)
@@ -59,15 +59,15 @@ func TestRestore_RejectsOldMembersAndClients(t *testing.T) {
 		begin := time.Now()
 		<-a.Done()
 		if took := time.Since(begin); took > 2*time.Second {
-			t.Errorf("the member ended %v after the new servers were there", took)
+			t.Errorf("the member stopped %v after the restore, want at most 2s", took)
 		}
 		if err := a.Err(); !errors.Is(err, lookupclient.ErrClusterMismatch) {
-			t.Errorf("the member ended for %v", err)
+			t.Errorf("the member's error = %v, want ErrClusterMismatch", err)
 		}
 		w.mu.Lock()
 		for id, name := range w.owner {
 			if name == "a" {
-				t.Errorf("a, which has ended, acts on %v", id)
+				t.Errorf("a has stopped, but still runs %v", id)
 			}
 		}
 		w.mu.Unlock()
@@ -89,13 +89,13 @@ func TestRestore_RejectsOldMembersAndClients(t *testing.T) {
 					t.Fatalf("place %d: %v", i, err)
 				}
 				if err == nil && (i >= 20 || p.Epoch != before[i].Placement.Epoch) {
-					t.Fatalf("%d is placed under epoch %#x, the old cluster had made %#x", i, p.Epoch, highest)
+					t.Fatalf("cart %d has epoch %#x, want more than the old cluster's %#x", i, p.Epoch, highest)
 				}
 				time.Sleep(50 * time.Millisecond) // the old a's lease has not expired yet
 			}
 		}
 		if got := fresh.Conn().Cluster(); got == cluster || got == "" {
-			t.Errorf("the new client is of cluster %q", got)
+			t.Errorf("the new client's cluster ID = %q, want a new one", got)
 		}
 
 		// Every call of the old client is rejected without effect.
@@ -112,18 +112,18 @@ func TestRestore_RejectsOldMembersAndClients(t *testing.T) {
 			}
 		}
 		if _, err := fresh.Lookup(ctx, cart(100)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("what the old client wanted: %v", err)
+			t.Errorf("Lookup after the rejected Place: %v, want ErrNotPlaced", err)
 		}
 		// It cannot join a member either: the application needs a new client.
 		_, err = c.Join(ctx, lookupclient.MemberConfig{Name: "c", Address: "c:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow})
 		if !errors.Is(err, lookupclient.ErrClusterMismatch) {
-			t.Errorf("join by the old client: %v", err)
+			t.Errorf("join by the old client: %v, want ErrClusterMismatch", err)
 		}
 		// b was partitioned throughout. It lost its lease long ago, and stops when it reconnects.
 		w.isolate("b", false)
 		<-b.Done()
 		if err := b.Err(); !errors.Is(err, lookupclient.ErrClusterMismatch) {
-			t.Errorf("b ended for %v", err)
+			t.Errorf("b's error = %v, want ErrClusterMismatch", err)
 		}
 	})
 }
@@ -146,7 +146,7 @@ func TestConfig_ClusterID(t *testing.T) {
 			}
 		}
 		if _, err := lookupclient.Open(lookupclient.Config{Cluster: "a b"}); err == nil {
-			t.Error("a cluster's id with a space was taken")
+			t.Error("Open accepted a cluster ID with a space")
 		}
 	})
 }
@@ -203,7 +203,7 @@ func TestMember_ToleratesOneForeignAddress(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		if s := m.State(); s.Incarnation != inc || s.Lost != 0 || m.Err() != nil {
-			t.Errorf("the member: %+v, %v", s, m.Err())
+			t.Errorf("member state = %+v, %v; want incarnation %d with no lost lease", s, m.Err(), inc)
 		}
 	})
 }
@@ -233,7 +233,7 @@ func TestMember_StopsPlacementsLostInRollback(t *testing.T) {
 		copied.Start()
 		behind.Stop()
 		place(carts(100))
-		until(t, "it has heard that it owns all", func() bool { return m.State().Held == 100 })
+		until(t, "the member holds all placements", func() bool { return m.State().Held == 100 })
 		incarnation := m.State().Incarnation
 		copied.Kill()
 		whole.Kill()
@@ -243,10 +243,10 @@ func TestMember_StopsPlacementsLostInRollback(t *testing.T) {
 		w.c.Leader(whole)
 		whole.Start()
 		place(carts(10)) // these survive
-		until(t, "it has stopped what the state does not have", func() bool { return m.State().Held <= 50 })
+		until(t, "the member has stopped the lost placements", func() bool { return m.State().Held <= 50 })
 		time.Sleep(time.Minute)
 		if s := m.State(); s.Held != 50 || s.Incarnation != incarnation {
-			t.Errorf("the member: %+v, it was %d", s, incarnation)
+			t.Errorf("member state = %+v, want 50 activations in incarnation %d", s, incarnation)
 		}
 	})
 }

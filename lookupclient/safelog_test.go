@@ -29,7 +29,7 @@ func TestUnsafeText(t *testing.T) {
 			_, _, err := c.Place(t.Context(), cart(1))
 			for where, text := range map[string]string{"error": err.Error(), "log": log.String()} {
 				if strings.Contains(text, unsafe) || !strings.Contains(text, "a\ufffdb") {
-					t.Errorf("%q in the %s: %q", unsafe, where, text)
+					t.Errorf("%q in the %s: %q, want it replaced", unsafe, where, text)
 				}
 			}
 		})

@@ -63,12 +63,12 @@ func TestTracing_Attempts(t *testing.T) {
 		time.Sleep(time.Second)
 		calls := spansNamed(r, "berth.Place")
 		if len(calls) != 1 || calls[0].Status().Code != codes.Unset || attributeOf(calls[0], string(apiv1.SpanIdentity)) != cart(1).String() || attributeOf(calls[0], string(apiv1.SpanMember)) != "a" {
-			t.Fatalf("calls: %v", calls)
+			t.Fatalf("calls: %v, want one successful span with the identity and the member", calls)
 		}
 		attempts := spansNamed(r, "berth.v1.Placements/Place")
 		for _, s := range attempts {
 			if s.Parent().SpanID() != calls[0].SpanContext().SpanID() || s.SpanKind() != oteltrace.SpanKindClient {
-				t.Errorf("an attempt: %v below %v", s.SpanKind(), s.Parent())
+				t.Errorf("attempt span has kind %v and parent %v, want a client span under the call's", s.SpanKind(), s.Parent())
 			}
 		}
 		if len(attempts) == 0 {
@@ -87,7 +87,7 @@ func TestTracing_Attempts(t *testing.T) {
 		}
 		calls, attempts = spansNamed(r, "berth.Lookup"), spansNamed(r, "berth.v1.Placements/Lookup")
 		if len(calls) != 1 || calls[0].Status().Code != codes.Error || attributeOf(calls[0], string(apiv1.SpanReason)) != string(apiv1.ReasonUnreachable) || len(attempts) < 2 {
-			t.Errorf("calls: %v, %d attempts", calls, len(attempts))
+			t.Errorf("calls: %v, %d attempts; want one failed span with UNREACHABLE, and at least 2 attempts", calls, len(attempts))
 		}
 	})
 }
@@ -111,7 +111,7 @@ func TestTracing_NoSpanForCacheHit(t *testing.T) {
 			cached = p.Cached
 		}
 		if n := len(r.Started()); n != 0 {
-			t.Errorf("%d spans were begun", n)
+			t.Errorf("a cache hit started %d spans, want 0", n)
 		}
 	})
 }
@@ -128,7 +128,7 @@ func TestTracing_Activations(t *testing.T) {
 				return nil
 			}, Run: func(a *lookupclient.Activation) {
 				if oteltrace.SpanContextFromContext(a.Context()).IsValid() {
-					t.Error("the activation lives within the span of its beginning")
+					t.Error("the activation's context has the span of Activate, want none")
 				}
 				<-a.Context().Done()
 			}},
@@ -159,15 +159,15 @@ func TestTracing_Activations(t *testing.T) {
 		time.Sleep(time.Second)
 		list := spansNamed(r, "activate")
 		if len(list) < 2 || len(list) != len(r.Ended()) || len(r.Ended()) != len(r.Started()) {
-			t.Fatalf("%d activations, %d spans begun, %d ended", len(list), len(r.Started()), len(r.Ended()))
+			t.Fatalf("%d activations, %d spans begun, %d ended; want at least 2, and no other or open spans", len(list), len(r.Started()), len(r.Ended()))
 		}
 		if s := list[0]; s.SpanContext().SpanID() != within.SpanID() || s.Status().Code != codes.Unset || attributeOf(s, string(apiv1.SpanIdentity)) != cart(1).String() ||
 			attributeOf(s, string(apiv1.SpanEpoch)) != attributeValue(p.Epoch) || s.Parent().IsValid() {
-			t.Errorf("the cart: %v, Activate ran within %v", s, within)
+			t.Errorf("the cart's span = %v, want a successful root span with the identity and epoch, equal to Activate's %v", s, within)
 		}
 		for _, s := range list[1:] {
 			if s.Status().Code != codes.Error || s.Status().Description != "no room" || attributeOf(s, string(apiv1.SpanIdentity)) != "room/1" {
-				t.Errorf("the room: %v", s)
+				t.Errorf("the room's span = %v, want the callback's error", s)
 			}
 		}
 		r.Reset()
@@ -177,11 +177,11 @@ func TestTracing_Activations(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		list = spansNamed(r, "activate")
 		if len(list) == 0 || len(list) != len(r.Started()) {
-			t.Errorf("after the timeout: %d of %d ended", len(list), len(r.Started()))
+			t.Errorf("after the timeout, %d of %d spans ended, want all", len(list), len(r.Started()))
 		}
 		for _, s := range list {
 			if s.Status().Description != lookupclient.ErrStopRequested.Error() {
-				t.Errorf("after the timeout: %v", s.Status())
+				t.Errorf("after the timeout: %v, want ErrStopRequested", s.Status())
 			}
 		}
 		r.Reset()
@@ -193,7 +193,7 @@ func TestTracing_Activations(t *testing.T) {
 		w.isolate("a", true) // so that the confirmation is lost
 		time.Sleep(10 * time.Second)
 		if list := spansNamed(r, "activate"); len(list) != 1 || list[0].Status().Description != lookupclient.ErrLeaseLost.Error() {
-			t.Errorf("its lease ran out meanwhile: %v", list)
+			t.Errorf("spans after the lease expired = %v, want one with ErrLeaseLost", list)
 		}
 		w.isolate("a", false)
 	})

@@ -57,10 +57,10 @@ func sorted(events []*apiv1.Event) []*apiv1.Event {
 // violations returns one line for each way in which a guarantee was violated.
 func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 	broken := map[string]bool{}
-	report := func(promise, format string, args ...any) {
-		if !broken[promise] {
-			broken[promise] = true
-			list = append(list, promise+": "+fmt.Sprintf(format, args...))
+	report := func(guarantee, format string, args ...any) {
+		if !broken[guarantee] {
+			broken[guarantee] = true
+			list = append(list, guarantee+": "+fmt.Sprintf(format, args...))
 		}
 	}
 	seen := map[string]bool{}
@@ -78,7 +78,7 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 				report("filter", "update %d has %s", n, eventKey(e))
 			}
 			if e.Index < last || at != nil && e.Index <= at.Index || e.Index > u.Position.Index {
-				report("ordered", "update %d, behind %v and up to %v, has %s behind %d", n, at, u.Position, eventKey(e), last)
+				report("ordered", "update %d, after %v and up to %v, has %s after %d", n, at, u.Position, eventKey(e), last)
 			}
 			last = e.Index
 			if key := eventKey(e); seen[key] {
@@ -91,12 +91,12 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 			continue
 		}
 		if u.Position.Index == 0 && n > 0 || u.ServedBy == "" || at != nil && u.Position.Index < at.Index {
-			report("bookmarkable", "update %d, behind %v, has the position %v", n, at, u.Position)
+			report("bookmarkable", "update %d, after %v, has the position %v", n, at, u.Position)
 		}
 		if at != nil {
 			o.between(reference, n, at.Index, report)
 		} else if len(u.Events) > 0 {
-			report("resumable", "update %d has %d events behind no position", n, len(u.Events))
+			report("resumable", "update %d has %d events but no previous position", n, len(u.Events))
 		}
 		at = &o.updates[n].Position
 	}
@@ -108,7 +108,7 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 
 // between compares update n with the reference events after the given index, up to the update's
 // position.
-func (o *observed) between(reference []*apiv1.Event, n int, after uint64, report func(promise, format string, args ...any)) {
+func (o *observed) between(reference []*apiv1.Event, n int, after uint64, report func(guarantee, format string, args ...any)) {
 	u := &o.updates[n]
 	var want []*apiv1.Event
 	for _, e := range reference {
@@ -128,22 +128,22 @@ func (o *observed) between(reference []*apiv1.Event, n int, after uint64, report
 		indexes[e.Index]--
 	}
 	for index, missing := range indexes {
-		told := slices.ContainsFunc(got, func(e *apiv1.Event) bool { return e.Index == index })
+		delivered := slices.ContainsFunc(got, func(e *apiv1.Event) bool { return e.Index == index })
 		switch {
-		case missing > 0 && told:
-			report("atomic", "update %d has %d events of index %d too few", n, missing, index)
+		case missing > 0 && delivered:
+			report("atomic", "update %d lacks %d events of index %d", n, missing, index)
 		case missing > 0:
-			report("reliable", "update %d, behind %d and up to %d, has nothing of index %d", n, after, u.Position.Index, index)
+			report("reliable", "update %d, after %d and up to %d, has nothing of index %d", n, after, u.Position.Index, index)
 		}
 	}
-	report("resumable", "update %d, behind %d and up to %d, tells %d events, and %d happened, or others", n, after, u.Position.Index, len(got), len(want))
+	report("resumable", "update %d, after %d and up to %d, has %d events that differ from the %d in the reference", n, after, u.Position.Index, len(got), len(want))
 }
 
 // check reports every violation as a test error.
 func (o *observed) check(t *testing.T, who string, reference []*apiv1.Event) {
 	t.Helper()
 	for _, v := range o.violations(reference) {
-		t.Errorf("%s breaks %s", who, v)
+		t.Errorf("%s violates %s", who, v)
 	}
 }
 
@@ -193,7 +193,7 @@ func (p picture) take(u *lookupclient.Update) (faults []string) {
 			continue
 		}
 		if p[id] != want {
-			faults = append(faults, fmt.Sprintf("%v is %q, and then comes %s", id, p[id], eventKey(e)))
+			faults = append(faults, fmt.Sprintf("%v is %q, which does not allow the event %s", id, p[id], eventKey(e)))
 		}
 		if p[id] = next; next == "" {
 			delete(p, id)
@@ -231,15 +231,15 @@ func TestWatchCheck_DetectsViolations(t *testing.T) {
 		want    string
 		updates []lookupclient.Update
 	}{
-		{"as it was", "", []lookupclient.Update{up(4, a, b), up(9, c, d), up(12)}},
-		{"one that was not wanted", "filter", []lookupclient.Update{up(4, a, b), up(9, c, other, d)}},
+		{"valid", "", []lookupclient.Update{up(4, a, b), up(9, c, d), up(12)}},
+		{"unwanted event", "filter", []lookupclient.Update{up(4, a, b), up(9, c, other, d)}},
 		{"the wrong order", "ordered", []lookupclient.Update{up(9, a, b, d, c)}},
-		{"behind a mark", "ordered", []lookupclient.Update{up(5, a, b), up(9, c, d)}},
+		{"before an earlier mark", "ordered", []lookupclient.Update{up(5, a, b), up(9, c, d)}},
 		{"twice", "unique", []lookupclient.Update{up(5, a, b, c), up(9, c, d)}},
-		{"torn apart", "atomic", []lookupclient.Update{up(3, a), up(9, b, c, d)}},
+		{"split index", "atomic", []lookupclient.Update{up(3, a), up(9, b, c, d)}},
 		{"no position", "bookmarkable", []lookupclient.Update{up(4, a, b), {Events: []*apiv1.Event{c}}, up(9, d)}},
 		{"a position that goes back", "bookmarkable", []lookupclient.Update{up(9, a, b, c, d), up(4)}},
-		{"others than there were", "resumable", []lookupclient.Update{up(4, a, b), up(9, c, event(9, "e"))}},
+		{"different events", "resumable", []lookupclient.Update{up(4, a, b), up(9, c, event(9, "e"))}},
 		{"a hole", "reliable", []lookupclient.Update{up(4, a, b), up(9, d)}},
 		{"nothing", "reliable", nil},
 	} {

@@ -74,7 +74,7 @@ func (x *watching) reach(t *testing.T, index uint64) *observed {
 	x.cancel()
 	<-x.done
 	if x.at().Index < index {
-		t.Errorf("a minute later it has heard of %v, want %d; %v", x.at(), index, x.err)
+		t.Errorf("after a minute, the watch is at %v, want index %d; %v", x.at(), index, x.err)
 	}
 	return &x.o
 }
@@ -124,10 +124,10 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 		if err != nil && ctx.Err() == nil && !errors.Is(err, lookupclient.ErrUnsettled) && !errors.Is(err, lookupclient.ErrUnavailable) &&
 			!errors.Is(err, lookupclient.ErrNotPlaced) && !errors.Is(err, lookupclient.ErrFenced) && !errors.Is(err, lookupclient.ErrBlocked) &&
 			!errors.Is(err, lookupclient.ErrUnknown) && !errors.Is(err, lookupclient.ErrNoMember) && !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("turmoil: %v", err)
+			t.Errorf("workload: %v", err)
 		}
 	}
-	s, err := c.OpenSession(ctx, lookupclient.SessionConfig{Holder: "turmoil"})
+	s, err := c.OpenSession(ctx, lookupclient.SessionConfig{Holder: "workload"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,19 +210,19 @@ func TestWatch_GuaranteesUnderFaults(t *testing.T) {
 		ends := []apiv1.Event_Type{apiv1.Event_REMOVED, apiv1.Event_UNSETTLED}
 		watchers := map[string]*watching{}
 		for name, config := range map[string]lookupclient.WatchConfig{
-			"of all":                  {},
-			"from the beginning":      {Since: &lookupclient.Position{}},
-			"behind a snapshot":       {Snapshot: true},
-			"of a kind":               {Kind: "cart", Snapshot: true},
-			"of a prefix":             {Prefix: "1/", Snapshot: true},
-			"of a member":             {Member: "a"},
-			"of a type":               {Types: []apiv1.Event_Type{apiv1.Event_SETTLED}},
-			"of ends of a kind":       {Kind: "room", Types: ends},
-			"of ends of a member":     {Member: "b", Types: ends},
-			"of members and leaders":  {Types: []apiv1.Event_Type{apiv1.Event_MEMBER_EXPIRED, apiv1.Event_MEMBER_JOINED, apiv1.Event_LEADER_CHANGED}},
-			"of locks, by a snapshot": {Types: []apiv1.Event_Type{apiv1.Event_LOCK_GRANTED, apiv1.Event_LOCK_RELEASED}, Snapshot: true},
-			"of retries, by snapshot": {Types: []apiv1.Event_Type{apiv1.Event_RETRY_THROTTLED}, Snapshot: true},
-			"of nothing that happens": {Kind: "stranger"},
+			"all":                      {},
+			"from the start":           {Since: &lookupclient.Position{}},
+			"with a snapshot":          {Snapshot: true},
+			"by kind":                  {Kind: "cart", Snapshot: true},
+			"by prefix":                {Prefix: "1/", Snapshot: true},
+			"by member":                {Member: "a"},
+			"by type":                  {Types: []apiv1.Event_Type{apiv1.Event_SETTLED}},
+			"removals by kind":         {Kind: "room", Types: ends},
+			"removals by member":       {Member: "b", Types: ends},
+			"members and leaders":      {Types: []apiv1.Event_Type{apiv1.Event_MEMBER_EXPIRED, apiv1.Event_MEMBER_JOINED, apiv1.Event_LEADER_CHANGED}},
+			"locks, with a snapshot":   {Types: []apiv1.Event_Type{apiv1.Event_LOCK_GRANTED, apiv1.Event_LOCK_RELEASED}, Snapshot: true},
+			"retries, with a snapshot": {Types: []apiv1.Event_Type{apiv1.Event_RETRY_THROTTLED}, Snapshot: true},
+			"no match":                 {Kind: "unused"},
 		} {
 			watchers[name] = w.watch(w.client("watcher"), config)
 		}
@@ -257,26 +257,26 @@ func TestWatch_GuaranteesUnderFaults(t *testing.T) {
 				}
 			}
 			if want := map[bool]int{true: 1}[o.config.Snapshot]; resets != want {
-				t.Errorf("%s was given %d snapshots, want %d", name, resets, want)
+				t.Errorf("%s got %d snapshots, want %d", name, resets, want)
 			}
-			if n := len(o.told()); (n == 0) != (o.config.Kind == "stranger") {
-				t.Errorf("%s was told %d events", name, n)
+			if n := len(o.told()); (n == 0) != (o.config.Kind == "unused") {
+				t.Errorf("%s got %d events, want none only for the unused kind", name, n)
 			}
 		}
 		// All servers deliver the same events. Replaying them, from the start or from a snapshot,
 		// yields the servers' state.
 		for _, s := range w.c.Servers {
 			if other := sorted(w.all(s)); len(other) < len(reference) {
-				t.Errorf("%s tells %d events, %s %d", s.Name, len(other), w.c.Servers[0].Name, len(reference))
+				t.Errorf("%s delivered %d events, want at least as many as %s: %d", s.Name, len(other), w.c.Servers[0].Name, len(reference))
 			} else {
 				for i, e := range sorted(reference) {
 					if !proto.Equal(e, other[i]) {
-						t.Fatalf("%s tells %v, %s %v", s.Name, other[i], w.c.Servers[0].Name, e)
+						t.Fatalf("%s delivered %v, want the same as %s: %v", s.Name, other[i], w.c.Servers[0].Name, e)
 					}
 				}
 			}
 		}
-		for _, name := range []string{"from the beginning", "behind a snapshot"} {
+		for _, name := range []string{"from the start", "with a snapshot"} {
 			p := picture{}
 			for _, u := range watchers[name].o.updates {
 				for _, fault := range p.take(&u) {
@@ -290,14 +290,14 @@ func TestWatch_GuaranteesUnderFaults(t *testing.T) {
 				})
 			}
 			if len(want) < 50 || !maps.Equal(p, want) {
-				t.Errorf("%s: it knows %d placements, want %d:\n%v\n%v", name, len(p), len(want), p, want)
+				t.Errorf("%s: replay gives %d placements, want %d:\n%v\n%v", name, len(p), len(want), p, want)
 			}
 		}
 		// Resuming from any position, on any server, yields the events after it.
-		marks := watchers["from the beginning"].o.updates
+		marks := watchers["from the start"].o.updates
 		for i := 0; i < len(marks); i += 1 + len(marks)/12 {
 			at := marks[i].Position
-			w.watch(w.only("resumer", w.c.Servers[i%3]), lookupclient.WatchConfig{Since: &at}).reach(t, end).check(t, fmt.Sprint("behind ", at), reference)
+			w.watch(w.only("resumer", w.c.Servers[i%3]), lookupclient.WatchConfig{Since: &at}).reach(t, end).check(t, fmt.Sprint("after ", at), reference)
 		}
 	})
 }
@@ -327,7 +327,7 @@ func TestWatch_AllEventTypes(t *testing.T) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return fail }}
 		})
 		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNoMember) {
-			t.Fatalf("placed where it fails: %v", err)
+			t.Fatalf("Place on a failing member: %v, want ErrNoMember", err)
 		}
 		must(bad.Leave(ctx))
 		w.member("a", nil)
@@ -394,11 +394,11 @@ func TestWatch_AllEventTypes(t *testing.T) {
 		room := placement.Identity{Kind: "room", Key: "1"}
 		for range placement.CrashesFree + 1 {
 			if _, _, err := c.Place(ctx, room); !errors.Is(err, lookupclient.ErrNoMember) {
-				t.Fatalf("placed where it fails: %v", err)
+				t.Fatalf("Place on a failing member: %v, want ErrNoMember", err)
 			}
 		}
 		if _, _, err := c.Place(ctx, room); !errors.Is(err, lookupclient.ErrBlocked) {
-			t.Fatalf("it is not held back: %v", err)
+			t.Fatalf("Place after repeated crashes: %v, want ErrBlocked", err)
 		}
 		must(broken.Leave(ctx))
 		o := x.reach(t, w.index())
@@ -413,7 +413,7 @@ func TestWatch_AllEventTypes(t *testing.T) {
 		}
 		for number, name := range apiv1.Event_Type_name {
 			if seen[apiv1.Event_Type(number)] == nil && number != 0 {
-				t.Errorf("%s is not told", name)
+				t.Errorf("no %s event was delivered", name)
 			}
 		}
 		if t.Failed() {
@@ -445,7 +445,7 @@ func TestWatch_AllEventTypes(t *testing.T) {
 			{apiv1.Event_LEADER_CHANGED, "s", func(e *apiv1.Event) string { return e.Server[:1] }},
 		} {
 			if got := tt.got(seen[tt.t]); got != tt.want {
-				t.Errorf("%v says %q, want %q: %v", tt.t, got, tt.want, seen[tt.t])
+				t.Errorf("%v has details %q, want %q: %v", tt.t, got, tt.want, seen[tt.t])
 			}
 		}
 		if e := seen[apiv1.Event_BLOCK_ADDED]; e.Placements != 3 {
@@ -458,7 +458,7 @@ func TestWatch_AllEventTypes(t *testing.T) {
 		if crash.Type != apiv1.Event_FAILED || block.Type != apiv1.Event_BLOCK_ADDED || crash.Index != e.Index || block.Index != e.Index ||
 			crash.Incarnation != e.Incarnation || crash.Epoch != e.Epoch || block.Kind != e.Kind || block.Key != e.Key || block.Block.GetBy() != "berth" ||
 			block.Reason != e.Reason || !proto.Equal(block.Block.GetUntil(), e.Until) {
-			t.Errorf("before %v come %v and %v", e, crash, block)
+			t.Errorf("%v follows %v and %v, want its failure and its block at the same index", e, crash, block)
 		}
 	})
 }
@@ -479,7 +479,7 @@ func TestWatch_SlowReaderGetsSnapshot(t *testing.T) {
 		w.member("a", nil)
 		w.member("b", nil)
 		c := w.client("client")
-		blocked, goOn := make(chan struct{}), make(chan struct{})
+		blocked, resume := make(chan struct{}), make(chan struct{})
 		done := make(chan picture)
 		var why apiv1.WatchReset_Why
 		var faults []string
@@ -497,11 +497,11 @@ func TestWatch_SlowReaderGetsSnapshot(t *testing.T) {
 				}
 				faults = append(faults, p.take(&u)...)
 				if !u.Partial && u.Position.Index < last {
-					t.Errorf("behind %d comes %v", last, u.Position)
+					t.Errorf("index %d was followed by position %v, want no decrease", last, u.Position)
 				}
 				if last == 0 {
 					close(blocked)
-					<-goOn
+					<-resume
 				}
 				if last = max(last, u.Position.Index); last >= until {
 					return
@@ -530,22 +530,22 @@ func TestWatch_SlowReaderGetsSnapshot(t *testing.T) {
 			}
 		}
 		if took := time.Since(begin); took > 20*time.Second {
-			t.Errorf("while a watcher does not read, placing takes %v", took)
+			t.Errorf("with a stalled watcher, placing took %v, want at most 20s", took)
 		}
 		end <- w.index()
-		close(goOn)
+		close(resume)
 		if _, _, err := c.Place(ctx, cart(1)); err != nil { // so that there is an event to deliver
 			t.Fatal(err)
 		}
 		p := <-done
 		if why != apiv1.WatchReset_BEHIND {
-			t.Errorf("who was too slow was given a snapshot for %v", why)
+			t.Errorf("the slow watcher's reset reason = %v, want BEHIND", why)
 		}
 		for _, fault := range faults {
 			t.Error(fault)
 		}
 		if len(p) < 10_000 {
-			t.Errorf("who was too slow knows %d placements", len(p))
+			t.Errorf("the slow watcher has %d placements, want at least 10,000", len(p))
 		}
 	})
 }
@@ -605,7 +605,7 @@ func TestWatch_StalledReadersUseLittleMemory(t *testing.T) {
 			}
 		}
 		if took := time.Since(begin); took > 90*time.Second {
-			t.Errorf("while others do not read, a snapshot takes %v", took)
+			t.Errorf("with stalled watchers, a snapshot took %v, want at most 90s", took)
 		}
 		place(8000)                 // they do not read these either
 		time.Sleep(2 * time.Minute) // let the server release what it held for them
@@ -619,7 +619,7 @@ func TestWatch_StalledReadersUseLittleMemory(t *testing.T) {
 		without := heap()
 		t.Logf("with them the heap is %d bytes, without them %d", with, without)
 		if with > without && with-without > all<<19 {
-			t.Errorf("%d who never read take %d bytes each", all, (with-without)/all)
+			t.Errorf("%d stalled watchers use %d bytes each, want at most 512 KiB", all, (with-without)/all)
 		}
 	})
 }
@@ -638,10 +638,10 @@ func TestWatch_PeriodicMarks(t *testing.T) {
 		last, longest := time.Now(), time.Duration(0)
 		position := lookupclient.Position{}
 		go func() {
-			for u, err := range w.only("watcher", w.c.Servers[0]).Watch(ctx, lookupclient.WatchConfig{Kind: "stranger"}) {
+			for u, err := range w.only("watcher", w.c.Servers[0]).Watch(ctx, lookupclient.WatchConfig{Kind: "unused"}) {
 				mu.Lock()
 				if err == nil && (u.Position.Index < position.Index || len(u.Events) > 0) {
-					t.Errorf("behind %v comes %v", position, u)
+					t.Errorf("position %v was followed by %v, want a later mark without events", position, u)
 				}
 				longest, last, position = max(longest, time.Since(last)), time.Now(), u.Position
 				mu.Unlock()
@@ -661,7 +661,7 @@ func TestWatch_PeriodicMarks(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if longest = max(longest, time.Since(last)); longest > most {
-				t.Errorf("no mark came for %v, want %v", longest, most)
+				t.Errorf("no mark arrived for %v, want at most %v", longest, most)
 			}
 		}
 		period(1200*time.Millisecond, func(i int) {
@@ -672,7 +672,7 @@ func TestWatch_PeriodicMarks(t *testing.T) {
 		index := w.index()
 		mu.Lock()
 		if position.Index+100 < index {
-			t.Errorf("the newest mark is %v, and the state is at %d", position, index)
+			t.Errorf("the newest mark is %v, want it within 100 of index %d", position, index)
 		}
 		mu.Unlock()
 		if err := m.Leave(ctx); err != nil {
@@ -728,7 +728,7 @@ func TestWatch_FailsOverFromPartitionedServer(t *testing.T) {
 				time.Sleep(200 * time.Millisecond)
 			}
 			if took := time.Since(begin); servedBy() == cut.Name || took > 12*time.Second {
-				t.Errorf("%s is cut off for %v, and %s tells what happens", cut.Name, took, servedBy())
+				t.Errorf("%s has been partitioned for %v and the watch is on %s, want another server within 12s", cut.Name, took, servedBy())
 			}
 			cut.Isolate(false)
 			time.Sleep(3 * time.Second)
@@ -737,7 +737,7 @@ func TestWatch_FailsOverFromPartitionedServer(t *testing.T) {
 			}
 		}
 		o := x.reach(t, w.index())
-		o.check(t, "whoever watches", w.all(w.c.Servers[0]))
+		o.check(t, "the watcher", w.all(w.c.Servers[0]))
 	})
 }
 
@@ -770,7 +770,7 @@ func TestWatch_AfterRestore(t *testing.T) {
 		w.c.Leader(nil)
 		<-x.done
 		if !errors.Is(x.err, lookupclient.ErrClusterMismatch) {
-			t.Errorf("the watcher got %v", x.err)
+			t.Errorf("the watcher got %v, want ErrClusterMismatch", x.err)
 		}
 		fresh := w.client("fresh")
 		for _, at := range positions {
@@ -781,7 +781,7 @@ func TestWatch_AfterRestore(t *testing.T) {
 				}
 			}
 			if e == nil || e.Reason != apiv1.ReasonIndexCompacted || e.Metadata["generation"] != fmt.Sprint(at.Generation+1) {
-				t.Errorf("behind %v: %v", at, e)
+				t.Errorf("Watch since %v = %v, want INDEX_COMPACTED with the next generation", at, e)
 			}
 			begin, first := time.Now(), true
 			p := picture{}
@@ -790,26 +790,26 @@ func TestWatch_AfterRestore(t *testing.T) {
 					t.Fatal(err)
 				}
 				if (u.Reset == apiv1.WatchReset_RESTORED) != first {
-					t.Errorf("a snapshot comes for %v", u.Reset)
+					t.Errorf("reset reason = %v, want RESTORED in the first update only", u.Reset)
 				}
 				first = false
 				p.take(&u)
 				if !u.Partial {
 					if u.Position.Generation != at.Generation+1 {
-						t.Errorf("the new position is %v, and it was %v", u.Position, at)
+						t.Errorf("new position = %v, want the generation after %v", u.Position, at)
 					}
 					break
 				}
 			}
 			if len(p) != 20 || time.Since(begin) > 5*time.Second {
-				t.Errorf("after %v it knows %d placements", time.Since(begin), len(p))
+				t.Errorf("after %v, the watcher has %d placements, want 20 within 5s", time.Since(begin), len(p))
 			}
 		}
 		// A position that no server can have is the caller's error.
 		far := lookupclient.Position{Index: 1 << 40, Generation: positions[0].Generation + 1}
 		for _, err := range fresh.Watch(ctx, lookupclient.WatchConfig{Since: &far}) {
 			if !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("behind %v: %v", far, err)
+				t.Errorf("Watch since %v: %v, want ErrInvalid", far, err)
 			}
 		}
 	})

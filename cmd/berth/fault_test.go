@@ -21,7 +21,7 @@ func TestFaultProcesses_LogErrorAfterSignal(t *testing.T) {
 		a := &cli.App{Out: io.Discard, Err: &said}
 		status := run(ctx, a, []string{"fault", process, "--name", "p1", "--dir", noFolder})
 		if status != cli.ExitOther || !bytes.Contains(said.Bytes(), []byte(os.DevNull)) {
-			t.Errorf("%s ends with status %d, and says %q", process, status, &said)
+			t.Errorf("%s: got status %d and %q, want a failure that names the directory", process, status, &said)
 		}
 	}
 }

@@ -137,7 +137,7 @@ func TestEnvironment_Kubernetes(t *testing.T) {
 	root := cmdtree.New(&cli.App{})
 	eachCommand(root, func(c *cobra.Command) {
 		if err := root.PersistentPreRunE(c, nil); c.Flags().NFlag() > 0 || err != nil {
-			t.Errorf("%s: %d flags were set, %v", c.CommandPath(), c.Flags().NFlag(), err)
+			t.Errorf("%s: %d flags were set, %v; want none", c.CommandPath(), c.Flags().NFlag(), err)
 		}
 	})
 	t.Setenv("BERTH_PORT", "9000")
@@ -174,7 +174,7 @@ func TestEnvironment_ServeLogsNotes(t *testing.T) {
 	var log strings.Builder
 	run(t.Context(), &cli.App{Out: io.Discard, Err: &log}, []string{"serve", "--log-format", "json"})
 	if !regexp.MustCompile(`^\{.*"BERTH_NAME=s9 in the environment sets --name".*\}\nerror: `).MatchString(log.String()) {
-		t.Errorf("log: %s", &log)
+		t.Errorf("log: %s, want a JSON record with the note before the error", &log)
 	}
 }
 

@@ -44,7 +44,7 @@ func TestHistory_SuggestsLargerLimit(t *testing.T) {
 		var said bytes.Buffer
 		a := &cli.App{In: strings.NewReader(""), Out: &bytes.Buffer{}, Err: &said}
 		if status := run(t.Context(), a, []string{"lookup", "cart/1", "--history", "--limit", limit, "--server", l.Addr().String()}); status != 0 {
-			t.Fatalf("exit status %d: %s", status, said.String())
+			t.Fatalf("got exit status %d, want 0: %s", status, said.String())
 		}
 		if got := strings.TrimSpace(said.String()); got != want {
 			t.Errorf("--limit %s: %q, want %q", limit, got, want)

@@ -38,6 +38,6 @@ func TestHost_LogsJoinFailure(t *testing.T) {
 	a := &cli.App{In: strings.NewReader(""), Out: io.Discard, Err: errs}
 	run(ctx, a, []string{"host", "--name", "h", "--kinds", "cart", "--server", "127.0.0.1:1"})
 	if said := errs.said.String(); !strings.Contains(said, errs.text) {
-		t.Errorf("it said %q", said)
+		t.Errorf("stderr = %q, want UNREACHABLE", said)
 	}
 }

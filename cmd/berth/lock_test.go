@@ -45,22 +45,22 @@ func TestLockAcquire_RenewsAfterWait(t *testing.T) {
 		renewed bool
 		printed string
 	}{
-		"it was free":        {lender{}, false, "nightly"},
-		"it was waited for":  {lender{takes: 1100 * time.Millisecond}, true, "nightly"},
-		"it is lost already": {lender{takes: 1100 * time.Millisecond, lost: true}, true, ""},
+		"free":                 {lender{}, false, "nightly"},
+		"after a wait":         {lender{takes: 1100 * time.Millisecond}, true, "nightly"},
+		"lost during the wait": {lender{takes: 1100 * time.Millisecond, lost: true}, true, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			register := func(g *grpc.Server) { apiv1.RegisterLocksServer(g, &tt.lender) }
 			status, out, stderr := runAgainst(t, register, "lock", "acquire", "nightly", "--ttl", "10s", "--wait", "10s")
 			if (status != 0) != tt.lender.lost || tt.lender.lost && !strings.Contains(stderr, "LOCK_LOST") {
-				t.Errorf("status %d, %q", status, stderr)
+				t.Errorf("got status %d and %q, want LOCK_LOST only if the lock was lost", status, stderr)
 			}
 			if !strings.Contains(out, tt.printed) || tt.printed == "" && out != "" {
-				t.Errorf("printed:\n%s", out)
+				t.Errorf("output:\n%s\nwant %q", out, tt.printed)
 			}
 			renewed := tt.lender.renewed
 			if (len(renewed) == 1) != tt.renewed || tt.renewed && (renewed[0].Name != "nightly" || renewed[0].Session != 7 || renewed[0].Token != 5) {
-				t.Errorf("renewed: %v", renewed)
+				t.Errorf("renewals = %v, want one of the granted lock only after a wait", renewed)
 			}
 		})
 	}
@@ -113,6 +113,6 @@ func TestLockRun_ExitsWithoutCluster(t *testing.T) {
 	defer cancel()
 	c := exec.CommandContext(ctx, executable, "lock", "run", "nightly", "--server", serveDeaf(t), "--timeout", "1m", "--ttl", "1s", "--", "sleep", "1000")
 	if out, err := c.CombinedOutput(); c.ProcessState.ExitCode() != cli.ExitLost {
-		t.Errorf("berth exited with %v and printed:\n%s", err, out)
+		t.Errorf("berth exited with %v, want the status of a lost lock; output:\n%s", err, out)
 	}
 }

@@ -90,7 +90,7 @@ func TestLockRun_OtherUser(t *testing.T) {
 				j.broken.Store(true)
 				j.await("berth has exited", j.hasExited)
 				if j.cmd.ProcessState.ExitCode() != cli.ExitLost || j.closed.Load() != 0 || !printed("cannot be killed")() {
-					t.Errorf("berth: %v; it closed %d sessions", j.cmd.ProcessState, j.closed.Load())
+					t.Errorf("berth: %v after closing %d sessions, want the status of a lost lock, no closed session and a warning", j.cmd.ProcessState, j.closed.Load())
 				}
 				return
 			}

@@ -75,7 +75,7 @@ func testInterruptKey(t *testing.T, signal, key string) {
 	}
 	_ = c.Wait()
 	if all := strings.Join(said, "\n"); !strings.Contains(all, "cleaned\n") || c.ProcessState.ExitCode() != 3 {
-		t.Errorf("exit status %d, and it said:\n%s", c.ProcessState.ExitCode(), all)
+		t.Errorf("got exit status %d, want 3 after the cleanup; output:\n%s", c.ProcessState.ExitCode(), all)
 	}
 }
 
@@ -94,14 +94,14 @@ func (g *giving) CloseSession(ctx context.Context, req *apiv1.CloseSessionReques
 // Closing the terminal stops the whole job before the lock is released. A process that received the
 // hangup first gets time to exit by itself.
 func TestLockRun_TerminalHangup(t *testing.T) {
-	heard := make(chan os.Signal, 1)
-	signal.Notify(heard, syscall.SIGHUP) // so that berth does not inherit an ignored SIGHUP under nohup
-	defer signal.Stop(heard)
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // so that berth does not inherit an ignored SIGHUP under nohup
+	defer signal.Stop(hangups)
 	const run = ` lock run nightly --timeout 5s -- sh -c 'trap "sleep 0.3; echo >cleaned; exit" SIGNAL; setsid sh -c "echo ready; exec sleep 1007" & while :; do sleep 0.01; done'`
 	skipWithoutSetsid(t, run)
 	for name, script := range map[string]string{
-		"it is a shell's": `"$BERTH"` + strings.Replace(run, "SIGNAL", "HUP", 1) + "; exit",
-		"it is berth's":   `exec "$BERTH"` + strings.Replace(run, "SIGNAL", "TERM", 1),
+		"the shell leads the session": `"$BERTH"` + strings.Replace(run, "SIGNAL", "HUP", 1) + "; exit",
+		"berth leads the session":     `exec "$BERTH"` + strings.Replace(run, "SIGNAL", "TERM", 1),
 	} {
 		t.Run(name, func(t *testing.T) {
 			keyboard, terminal := openTerminal(t)
@@ -130,7 +130,7 @@ func TestLockRun_TerminalHangup(t *testing.T) {
 						t.Errorf("lock released while still running: %v", still)
 					}
 					if _, err := os.Stat(filepath.Join(c.Dir, "cleaned")); err != nil {
-						t.Errorf("the command did not end by itself: %v", err)
+						t.Errorf("the command did not clean up: %v", err)
 					}
 					return
 				case <-time.After(10 * time.Millisecond):
@@ -150,7 +150,7 @@ func TestLockRun_Nohup(t *testing.T) {
 	c := exec.Command("sh", "-c", `trap "" HUP; exec "$0" lock run nightly -- sh -c "echo ready; read x; exit 7"`, executable)
 	c.Env = append(os.Environ(), "BERTH_SERVER="+serveLocks(t, &lending{}))
 	begun, out := pipe(t)
-	in, tell := pipe(t)
+	in, finish := pipe(t)
 	c.Stdin, c.Stdout = in, out
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
@@ -162,9 +162,9 @@ func TestLockRun_Nohup(t *testing.T) {
 		t.Error(err)
 	}
 	time.Sleep(50 * time.Millisecond)
-	_ = tell.Close()
+	_ = finish.Close()
 	if _ = c.Wait(); c.ProcessState.ExitCode() != 7 {
-		t.Errorf("it ended: %v", c.ProcessState)
+		t.Errorf("berth: %v, want exit status 7", c.ProcessState)
 	}
 }
 

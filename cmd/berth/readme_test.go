@@ -21,7 +21,7 @@ func TestReadme_Session(t *testing.T) {
 	t.Cleanup(func() { _, _ = localcluster.Stop(dev) })
 	steps := session(t)
 	if len(steps) < 6 {
-		t.Fatalf("the session has %d steps", len(steps))
+		t.Fatalf("the session has %d steps, want at least 6", len(steps))
 	}
 	for _, s := range steps {
 		var got string

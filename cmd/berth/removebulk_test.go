@@ -72,7 +72,7 @@ func TestBulkRemoval(t *testing.T) {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
 		if n := len(doc.Results); (n < len(tt.args)) != tt.stops || tt.stops && n != int(s.calls.Load()) {
-			t.Errorf("%s: %d results for %d identities and %d calls", tt.name, n, len(tt.args), s.calls.Load())
+			t.Errorf("%s: %d results for %d identities and %d calls; want a result for each identity, or for each call if it stops", tt.name, n, len(tt.args), s.calls.Load())
 		}
 		for i, r := range doc.Results {
 			id, reason := r.Placement, ""
@@ -84,7 +84,7 @@ func TestBulkRemoval(t *testing.T) {
 			}
 		}
 		if strings.Count(said, "waiting for host-1") > 1 {
-			t.Errorf("%s: repeated messages: %q", tt.name, said)
+			t.Errorf("%s: stderr = %q, want the wait reported at most once", tt.name, said)
 		}
 	}
 }

@@ -58,14 +58,14 @@ func TestRestore_AtomicWhenKilled(t *testing.T) {
 	if out, err := restore(filepath.Join(t.TempDir(), "data")).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	whole := time.Since(begin)
+	total := time.Since(begin)
 	outcomes := map[string]int{}
 	// Search for the interesting kill times: increase the delay if the restore had not finished,
 	// and decrease it if it had.
-	delay := whole / 2
-	for try := 0; outcomes["refused"] < 4 || outcomes["whole"] < 2; try++ {
+	delay := total / 2
+	for try := 0; outcomes["rejected"] < 4 || outcomes["complete"] < 2; try++ {
 		if try == 100 {
-			t.Fatalf("of 100 kills %v: none was in the middle, or none at the end", outcomes)
+			t.Fatalf("outcomes of 100 kills = %v, want at least 4 rejected and 2 complete", outcomes)
 		}
 		dir := filepath.Join(t.TempDir(), "data")
 		c := restore(dir)
@@ -76,25 +76,25 @@ func TestRestore_AtomicWhenKilled(t *testing.T) {
 		_ = c.Process.Signal(syscall.SIGKILL)
 		_ = c.Wait()
 		what := leftBehind(t, dir, placed)
-		if outcomes[what]++; what == "whole" {
+		if outcomes[what]++; what == "complete" {
 			delay = delay * 9 / 10
 			continue
 		}
 		delay = delay * 11 / 10
 		if out, err := restore(dir).CombinedOutput(); err != nil {
-			t.Fatalf("killed after %v, %s was left; again: %v\n%s", delay, what, err, out)
+			t.Fatalf("killed after %v with the outcome %s; second restore: %v\n%s", delay, what, err, out)
 		}
 		if outcomes[what] > 1 {
 			continue
 		}
-		if what := leftBehind(t, dir, placed); what != "whole" {
-			t.Fatalf("restored again, %s is there", what)
+		if what := leftBehind(t, dir, placed); what != "complete" {
+			t.Fatalf("outcome of the second restore = %s, want complete", what)
 		}
 	}
-	t.Logf("a restore takes %v; killed: %v", whole, outcomes)
+	t.Logf("a restore takes %v; killed: %v", total, outcomes)
 }
 
-// leftBehind classifies a data directory: "nothing", "refused" if a server rejects it, or "whole"
+// leftBehind classifies a data directory: "nothing", "rejected" if a server rejects it, or "complete"
 // if a server serves the complete state from it.
 func leftBehind(t *testing.T, dir string, placed int) string {
 	t.Helper()
@@ -118,9 +118,9 @@ func leftBehind(t *testing.T, dir string, placed int) string {
 		select {
 		case <-ended:
 			if !strings.Contains(log.String(), "was not finished") || !strings.Contains(log.String(), "berth snapshot restore") {
-				t.Fatalf("the server ended with\n%s", log.String())
+				t.Fatalf("the server exited with this log, want advice to restore again:\n%s", log.String())
 			}
-			return "refused"
+			return "rejected"
 		case <-time.After(50 * time.Millisecond):
 		}
 		out, err := exec.Command(executable, "status", "--server", address, "--timeout", "1s", "-o", "json").Output()
@@ -131,12 +131,12 @@ func leftBehind(t *testing.T, dir string, placed int) string {
 			if status.Settled != fmt.Sprint(placed) {
 				t.Fatalf("the server has %s placements, want %d or none", status.Settled, placed)
 			}
-			return "whole"
+			return "complete"
 		}
 		if time.Now().After(deadline) {
 			_ = server.Process.Kill()
 			<-ended
-			t.Fatalf("neither refused nor serving:\n%s", log.String())
+			t.Fatalf("the server neither exited nor served:\n%s", log.String())
 		}
 	}
 }

@@ -20,18 +20,18 @@ func TestCommandTree(t *testing.T) {
 		n++
 		name := c.CommandPath()
 		if c.Short == "" || strings.HasSuffix(c.Short, ".") {
-			t.Errorf("%s: its short help is %q", name, c.Short)
+			t.Errorf("%s: short help = %q, want a text without a final period", name, c.Short)
 		}
 		if !c.Runnable() && c != root {
-			t.Errorf("%s: it does nothing", name)
+			t.Errorf("%s is not runnable", name)
 		}
 		c.InheritedFlags() // merges the root's flags
 		if f := c.Flag("output"); f == nil || f.Shorthand != "o" {
-			t.Errorf("%s: it has no -o", name)
+			t.Errorf("%s has no flag -o", name)
 		}
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if f.Usage == "" && !f.Hidden {
-				t.Errorf("%s: --%s says nothing", name, f.Name)
+				t.Errorf("%s: --%s has no help text", name, f.Name)
 			}
 		})
 		for _, line := range strings.Split(c.Example, "\n") {
@@ -45,6 +45,6 @@ func TestCommandTree(t *testing.T) {
 	}
 	walk(root)
 	if n < 20 {
-		t.Errorf("the tree has %d commands: it was not walked", n)
+		t.Errorf("the walk visited %d commands, want at least 20", n)
 	}
 }

@@ -95,7 +95,7 @@ func getScript(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(errors.Join(err, resp.Body.Close()))
 		switch got := strconv.Itoa(resp.StatusCode) == args[0]; {
 		case neg && got || !neg && !got && time.Now().After(deadline):
-			ts.Fatalf("status %d\n%s", resp.StatusCode, b)
+			ts.Fatalf("got status %d, want %s (negated: %t)\n%s", resp.StatusCode, args[0], neg, b)
 		case neg || got:
 			_, err = ts.Stdout().Write(b)
 			ts.Check(err)
@@ -197,7 +197,7 @@ func isScript(ts *testscript.TestScript, neg bool, args []string) {
 			i, err := strconv.Atoi(p)
 			ts.Check(err)
 			if i >= len(x) {
-				ts.Fatalf("%s: there are %d", args[1], len(x))
+				ts.Fatalf("%s: the array has only %d elements", args[1], len(x))
 			}
 			v = x[i]
 		}
@@ -228,7 +228,7 @@ func untilScript(ts *testscript.TestScript, neg bool, args []string) {
 			return
 		}
 		if time.Now().After(deadline) {
-			ts.Fatalf("not so after %v", scriptPatience)
+			ts.Fatalf("timed out after %v waiting for status %s and output %q", scriptPatience, args[0], args[1])
 		}
 	}
 }

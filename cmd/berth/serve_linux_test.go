@@ -97,7 +97,7 @@ func TestServe_LogReaderFails(t *testing.T) {
 			defer func() { _, _ = r.Close(), w.Close() }()
 			_ = w.SetWriteDeadline(time.Now().Add(200 * time.Millisecond))
 			if _, err := w.Write(make([]byte, 2<<20)); !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Fatalf("fill the pipe: %v", err)
+				t.Fatalf("fill the pipe: %v, want ErrDeadlineExceeded", err)
 			}
 			if fault == "exits" {
 				_ = r.Close()

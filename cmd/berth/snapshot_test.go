@@ -59,13 +59,13 @@ func TestSave_ReplacesNewFileOnlyWithForce(t *testing.T) {
 	save := saving(t, path, func() error { return os.WriteFile(path, []byte("another's"), 0o600) })
 	status, said := save()
 	if b, err := os.ReadFile(path); status != cli.ExitUsage || err != nil || string(b) != "another's" {
-		t.Errorf("exit status %d, %q; the file has %d bytes (%v), want the other's 9", status, said, len(b), err)
+		t.Errorf("got exit status %d, %q and a file of %d bytes (%v); want a usage error and the other file's 9", status, said, len(b), err)
 	}
 	if status, said := save("--force"); status != 0 {
-		t.Errorf("--force: exit status %d, %q", status, said)
+		t.Errorf("--force: got exit status %d and %q, want 0", status, said)
 	}
 	if list, err := os.ReadDir(filepath.Dir(path)); err != nil || len(list) != 1 {
-		t.Errorf("it leaves %v (%v), want the file alone", list, err)
+		t.Errorf("the directory has %v (%v), want only the file", list, err)
 	}
 }
 
@@ -77,6 +77,6 @@ func TestSave_ForceRejectsSpecialFile(t *testing.T) {
 	}
 	status, said := saving(t, path, func() error { return nil })("--force")
 	if i, err := os.Lstat(path); status != cli.ExitUsage || err != nil || i.Mode().IsRegular() {
-		t.Errorf("exit status %d, %q; what was there is %v now (%v)", status, said, i.Mode(), err)
+		t.Errorf("got exit status %d, %q and mode %v (%v); want a usage error and the link intact", status, said, i.Mode(), err)
 	}
 }

@@ -204,7 +204,7 @@ func TestTelemetry_ForwardedPlaceIsOneTrace(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, created, err := client.Place(t.Context(), placement.Identity{Kind: "cart", Key: "42"}); err != nil || !created {
-		t.Fatal(created, err)
+		t.Fatalf("Place: created %t, %v; want it created", created, err)
 	}
 	if err := client.Close(); err != nil {
 		t.Fatal(err)
@@ -231,7 +231,7 @@ func TestTelemetry_ForwardedPlaceIsOneTrace(t *testing.T) {
 	})
 	eventually(t, func() string {
 		if got := c.trace("activate"); got != "host-1 activate\n" {
-			return "of the member there is\n" + got
+			return "the member's trace is\n" + got + "want host-1 activate"
 		}
 		return ""
 	})
@@ -259,7 +259,7 @@ func metricNames(t *testing.T, address string) (names []string) {
 		names = append(names, m[1])
 	}
 	if len(names) < 20 || !slices.Contains(names, "berth_published_index") {
-		t.Fatalf("the server has the metrics %q", names)
+		t.Fatalf("metrics = %q, want at least 20, including berth_published_index", names)
 	}
 	return names
 }
@@ -319,7 +319,7 @@ func TestServe_UnresponsiveCollector(t *testing.T) {
 	const trouble = "cannot export traces"
 	eventually(t, func() string {
 		if !strings.Contains(log.String(), trouble) {
-			return "it does not say that its collector does not answer:\n" + log.String()
+			return "the log has no warning about the collector:\n" + log.String()
 		}
 		return ""
 	})
@@ -330,13 +330,13 @@ func TestServe_UnresponsiveCollector(t *testing.T) {
 	select {
 	case err := <-ended:
 		if err != nil {
-			t.Errorf("it ended with %v:\n%s", err, log.String())
+			t.Errorf("the server exited with %v, want status 0:\n%s", err, log.String())
 		}
 	case <-time.After(scriptPatience):
-		t.Fatalf("it does not end:\n%s", log.String())
+		t.Fatalf("the server did not exit:\n%s", log.String())
 	}
 	if n := strings.Count(log.String(), trouble); n != 1 {
-		t.Errorf("it said %d times that its collector does not answer:\n%s", n, log.String())
+		t.Errorf("got %d warnings about the collector, want 1:\n%s", n, log.String())
 	}
 }
 

@@ -28,7 +28,7 @@ func TestProgress_RealTerminal(t *testing.T) {
 	var out bytes.Buffer
 	verify.Stderr = &out
 	if err := verify.Run(); err != nil || out.Len() != 0 {
-		t.Errorf("%v, and in the pipe stands %q", err, out.String())
+		t.Errorf("got %v and %q in a pipe, want success and no progress bar", err, out.String())
 	}
 
 	// Now feed the file slowly until the terminal shows something.
@@ -73,7 +73,7 @@ func TestProgress_RealTerminal(t *testing.T) {
 		t.Error(err)
 	}
 	if !strings.Contains(text, "reading slow.berth") || took < cli.ProgressDelay {
-		t.Errorf("after %v the terminal shows %q", took, text)
+		t.Errorf("after %v the terminal shows %q, want a progress bar after %v", took, text, cli.ProgressDelay)
 	}
 }
 

@@ -78,10 +78,10 @@ func TestWait_IndependentOfTimeout(t *testing.T) {
 			register := func(g *grpc.Server) { apiv1.RegisterPlacementsServer(g, s); apiv1.RegisterMembersServer(g, s) }
 			status, _, stderr, took := timeAgainst(t, register, strings.Fields(name+" --wait "+tt.wait.String())...)
 			if took < tt.least || took > tt.most {
-				t.Errorf("%s --wait %v of what takes %v ends after %v", name, tt.wait, s.takes, took)
+				t.Errorf("%s --wait %v of an operation of %v took %v, want %v to %v", name, tt.wait, s.takes, took, tt.least, tt.most)
 			}
 			if status != tt.want || s.attempts.Load() == 0 {
-				t.Errorf("%s --wait %v of what takes %v: %q, status %d, want %d", name, tt.wait, s.takes, stderr, status, tt.want)
+				t.Errorf("%s --wait %v of an operation of %v: %q, status %d, want %d", name, tt.wait, s.takes, stderr, status, tt.want)
 			}
 		}
 	}
@@ -92,7 +92,7 @@ type leaderless struct {
 	apiv1.UnimplementedSnapshotsServer
 }
 
-func (leaderless) looks(ctx context.Context) error {
+func (leaderless) awaitLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	<-ctx.Done()
@@ -100,7 +100,7 @@ func (leaderless) looks(ctx context.Context) error {
 }
 
 func (s leaderless) Save(_ *apiv1.SaveRequest, stream grpc.ServerStreamingServer[apiv1.SaveResponse]) error {
-	return s.looks(stream.Context())
+	return s.awaitLeader(stream.Context())
 }
 
 // Downloading the state has no deadline, but a missing leader is reported within --timeout.
@@ -109,7 +109,7 @@ func TestFetch_HonorsTimeoutWithoutLeader(t *testing.T) {
 		apiv1.RegisterSnapshotsServer(g, leaderless{})
 	}, "plan", "--replace-all")
 	if took > fakeTimeout || status != cli.ExitUnavailable {
-		t.Errorf("with --timeout %v it ends after %v: %q, status %d", fakeTimeout, took, stderr, status)
+		t.Errorf("with --timeout %v, it exited after %v: %q, status %d; want ExitUnavailable in time", fakeTimeout, took, stderr, status)
 	}
 }
 
@@ -146,11 +146,11 @@ func TestExpire_PinsIncarnations(t *testing.T) {
 	}}
 	status, _, said := runAgainst(t, func(g *grpc.Server) { apiv1.RegisterMembersServer(g, s) }, "member", "expire", "host-1")
 	if status != 0 || len(s.expire) != 3 || said != "waiting for the lease\n" {
-		t.Errorf("%d calls, and it said %q", len(s.expire), said)
+		t.Errorf("got %d calls and %q, want 3 and one note about the lease", len(s.expire), said)
 	}
 	for i, req := range s.expire {
 		if !slices.Equal(req.Incarnations, []uint64{5, 7}) {
-			t.Errorf("call %d is to end the incarnations %v", i+1, req.Incarnations)
+			t.Errorf("call %d names the incarnations %v, want [5 7]", i+1, req.Incarnations)
 		}
 	}
 }
@@ -158,7 +158,7 @@ func TestExpire_PinsIncarnations(t *testing.T) {
 // rejoining is a server whose member loses its lease during a drain and rejoins.
 type rejoining struct {
 	apiv1.UnimplementedMembersServer
-	looks int
+	polls int
 }
 
 func (*rejoining) DrainMember(context.Context, *apiv1.DrainMemberRequest) (*apiv1.DrainMemberResponse, error) {
@@ -166,7 +166,7 @@ func (*rejoining) DrainMember(context.Context, *apiv1.DrainMemberRequest) (*apiv
 }
 
 func (s *rejoining) ListMembers(context.Context, *apiv1.ListMembersRequest) (*apiv1.ListMembersResponse, error) {
-	if s.looks++; s.looks < 3 {
+	if s.polls++; s.polls < 3 {
 		return &apiv1.ListMembersResponse{Members: []*apiv1.Member{{Name: "host-1", Incarnation: 5, State: apiv1.Member_DRAINING, Settled: 9}}}, nil
 	}
 	return &apiv1.ListMembersResponse{Members: []*apiv1.Member{{Name: "host-1", Incarnation: 7, State: apiv1.Member_LIVE}}}, nil
@@ -178,6 +178,6 @@ func TestDrain_FailsIfMemberRejoins(t *testing.T) {
 	register := func(g *grpc.Server) { apiv1.RegisterMembersServer(g, &rejoining{}) }
 	status, _, said := runAgainst(t, register, "member", "drain", "host-1", "--wait", "1m")
 	if status != cli.ExitLost || !strings.Contains(said, "no longer draining") || strings.Contains(said, "owns nothing") {
-		t.Errorf("it said %q", said)
+		t.Errorf("got status %d and %q, want ExitLost because it is no longer draining", status, said)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// teller is a server that sends one event to watchers of its type.
+// exportErrorLogger is a server that sends one event to watchers of its type.
 type exportErrorLogger struct {
 	apiv1.UnimplementedPlacementsServer
 	event *apiv1.Event
@@ -63,7 +63,7 @@ func TestWatch_ReconnectsAfterOutage(t *testing.T) {
 	a := &cli.App{In: strings.NewReader(""), Out: out, Err: &said}
 	status := run(t.Context(), a, []string{"watch", "--server", l.Addr().String(), "--type", "settled"})
 	if !strings.Contains(said.String(), "resume with: --since 77\nerror: UNSUPPORTED_VERSION") {
-		t.Errorf("it ended with status %d, and said:\n%s", status, &said)
+		t.Errorf("got status %d, want the resume position before the error in:\n%s", status, &said)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestWatch_PrintsRetryThrottled(t *testing.T) {
 		var out, said bytes.Buffer
 		a := &cli.App{In: strings.NewReader(""), Out: &out, Err: &said}
 		if status := run(t.Context(), a, []string{"watch", "--server", l.Addr().String(), "--type", "retry-throttled", "--count", "1", "-o", format}); status != 0 {
-			t.Fatalf("exit status %d: %s", status, said.String())
+			t.Fatalf("got exit status %d, want 0: %s", status, said.String())
 		}
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
 		if got := lines[len(lines)-1]; strings.Join(strings.Fields(got), " ") != strings.Join(strings.Fields(want), " ") {

@@ -22,21 +22,21 @@ func TestChooseDialable(t *testing.T) {
 			local = append(local, netip.MustParseAddr(text))
 		}
 		if got := chooseDialable(local, tt.onlyIPv4); got.String() != tt.want {
-			t.Errorf("%+v: got %v", tt, got)
+			t.Errorf("chooseDialable(%q, %t) = %v, want %s", tt.local, tt.onlyIPv4, got, tt.want)
 		}
 	}
 }
 
 func TestRouteSources(t *testing.T) {
 	if got := routeSources(t.Context(), []string{"no port", "127.0.0.1:7420"}); !slices.Equal(got, []netip.Addr{netip.MustParseAddr("127.0.0.1")}) {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want only 127.0.0.1", got)
 	}
 }
 
 func TestReplaceWildcard_KeepsOthers(t *testing.T) {
 	for _, address := range []string{"shop:80", "127.0.0.1:80", "[::1]:80", "0.0.0.0", ""} {
 		if got := ReplaceWildcard(t.Context(), address, nil); got != address {
-			t.Errorf("%q became %q", address, got)
+			t.Errorf("%q became %q, want it unchanged", address, got)
 		}
 	}
 }

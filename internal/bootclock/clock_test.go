@@ -64,7 +64,7 @@ func TestNowAvoidsSystemCalls(t *testing.T) {
 		c.now()
 	}
 	if m.systemCalls > 11 {
-		t.Errorf("%d system calls in %v", m.systemCalls, m.boot)
+		t.Errorf("%d system calls in %v, want at most 11", m.systemCalls, m.boot)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestNowMatchesRealKernel(t *testing.T) {
 	for range 1000 {
 		before, now, after := readKernel(), Now(), readKernel()
 		if now < before-tolerance || now > after {
-			t.Fatalf("read %v between %v and %v", now, before, after)
+			t.Fatalf("read %v, want %v to %v", now, before-tolerance, after)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestExpand(t *testing.T) {
 		{"failure", "b:1", func(context.Context, string) ([]string, error) { return nil, errors.New("no such host") }, nil, false},
 	} {
 		if got, several := tt.lookup.Expand(t.Context(), tt.address); !slices.Equal(got, tt.want) || several != tt.several {
-			t.Errorf("%s: %q, %v", tt.name, got, several)
+			t.Errorf("%s: got %q, %v; want %q, %v", tt.name, got, several, tt.want, tt.several)
 		}
 	}
 	var many []string
@@ -35,7 +35,7 @@ func TestExpand(t *testing.T) {
 		many = append(many, fmt.Sprint("10.0.0.", i))
 	}
 	if got, _ := answering(many...).Expand(t.Context(), "b:1"); len(got) != AddressesMax {
-		t.Errorf("%d endpoints", len(got))
+		t.Errorf("%d endpoints, want %v", len(got), AddressesMax)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestSplit(t *testing.T) {
 		"b:1": {"b:1", "b:1"}, "b:1/10.0.0.1": {"b:1", "10.0.0.1:1"}, "b:1/::1": {"b:1", "[::1]:1"}, "b:1/path": {"b:1/path", "b:1/path"},
 	} {
 		if address, dial := Split(endpoint); [2]string{address, dial} != want {
-			t.Errorf("%s: %s, %s", endpoint, address, dial)
+			t.Errorf("Split(%s) = %s, %s; want %s", endpoint, address, dial, want)
 		}
 	}
 }

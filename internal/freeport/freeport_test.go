@@ -20,7 +20,7 @@ func TestTake_ErrorNamesBusyPort(t *testing.T) {
 		}
 		again := &Ports{First: p.First, Count: 3}
 		if err := again.claim(); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("port %d is taken", p.First+1)) {
-			t.Errorf("somebody listens on %s: %v", host, err)
+			t.Errorf("with a listener on %s: got %v, want an error that names the port", host, err)
 		}
 		again.Close()
 		if err := l.Close(); err != nil {
@@ -52,7 +52,7 @@ func TestTake_ReservesUntilClose(t *testing.T) {
 	p.Close()
 	other = &Ports{First: p.First + 1, Count: 1}
 	if err := other.claim(); err != nil {
-		t.Errorf("it was given back: %v", err)
+		t.Errorf("claim of a released port: %v", err)
 	}
 	other.Close()
 }

@@ -62,6 +62,6 @@ func TestStatus_ReportsSkippedCA(t *testing.T) {
 	c := issue(t, ca, "s1", time.Hour)
 	s := openServer(t, c.certPEM, c.keyPEM, ca.certPEM+ca.certPEM[:100]).Status()
 	if s.Invalid != nil || !strings.Contains(fmt.Sprint(s.Skipped), "certificate 2 of 2") {
-		t.Errorf("%+v", s)
+		t.Errorf("status = %+v, want it valid, with certificate 2 of 2 skipped", s)
 	}
 }

@@ -19,7 +19,7 @@ func authority(t *testing.T) *Authority {
 	t.Helper()
 	a, created, err := OpenAuthority(filepath.Join(t.TempDir(), "certs"))
 	if err != nil || !created {
-		t.Fatalf("made %v, %v", created, err)
+		t.Fatalf("OpenAuthority: created %v, %v; want it created", created, err)
 	}
 	return a
 }
@@ -72,7 +72,7 @@ func meet(t *testing.T, server, client *Keys, from Callers, address string) (ofS
 
 func TestKeys_Admission(t *testing.T) {
 	a := authority(t)
-	s1, s2, shop, stranger := open(t, a, "s1", "s1.berth", "10.0.0.1"), open(t, a, "s2", "s2.berth"), open(t, a, "shop"), open(t, authority(t), "shop", "s1.berth")
+	s1, s2, shop, untrusted := open(t, a, "s1", "s1.berth", "10.0.0.1"), open(t, a, "s2", "s2.berth"), open(t, a, "shop"), open(t, authority(t), "shop", "s1.berth")
 	for _, tt := range []struct {
 		name           string
 		server, client *Keys
@@ -83,10 +83,10 @@ func TestKeys_Admission(t *testing.T) {
 		{"a server", s1, s2, Servers, "s1.berth:7421", ""},
 		{"a server, by its address", s1, s2, Servers, "10.0.0.1:7421", ""},
 		{"a server, by another name", s1, s2, Servers, "s3.berth:7421", "not s3.berth"},
-		{"a client where servers are let in", s1, shop, Servers, "s1.berth:7421", ErrNotAServer.Error()},
+		{"a client on the Raft port", s1, shop, Servers, "s1.berth:7421", ErrNotAServer.Error()},
 		{"a client", s1, shop, Members, "s1.berth:7420", ""},
-		{"a stranger", s1, stranger, Members, "s1.berth:7420", "unknown authority"},
-		{"an untrusted client where certificates are optional", s1, stranger, Anybody, "s1.berth:7422", "unknown authority"},
+		{"an untrusted client", s1, untrusted, Members, "s1.berth:7420", "unknown authority"},
+		{"an untrusted client where certificates are optional", s1, untrusted, Anybody, "s1.berth:7422", "unknown authority"},
 		{"a client's certificate shown by a server", shop, s1, Members, "s1.berth:7420", "x509"},
 		{"no encryption on either side", nil, nil, Servers, "s1.berth:7421", ""},
 	} {
@@ -95,7 +95,7 @@ func TestKeys_Admission(t *testing.T) {
 			if err := errors.Join(ofServer, ofClient); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("server: %v; client: %v; want %q", ofServer, ofClient, tt.want)
 			} else if Failed(ofServer) != (err != nil) {
-				t.Errorf("failed: %v, %v", Failed(ofServer), ofServer)
+				t.Errorf("Failed = %v for %v, want true only for an error", Failed(ofServer), ofServer)
 			}
 		})
 	}
@@ -133,7 +133,7 @@ func TestKeys_ReloadsReplacedFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if now, authorities := k.current(); now == before || authorities == nil {
-		t.Error("without a file the others are forgotten")
+		t.Error("removing the CA file discarded the loaded files")
 	}
 }
 
@@ -146,11 +146,11 @@ func TestOpen_NamesInvalidFile(t *testing.T) {
 	for field, bad := range map[string]Files{"Key": {Cert: f.Cert, CA: f.CA}, "CA": {f.Cert, f.Key, f.Key}, "Cert": {f.CA, f.Key, f.CA}} {
 		var e *FileError
 		if _, err := Open(bad); !errors.As(err, &e) || e.Field != field {
-			t.Errorf("%+v: %v, want a fault of %s", bad, err, field)
+			t.Errorf("%+v: %v, want a FileError for %s", bad, err, field)
 		}
 	}
 	if k, err := Open(Files{}); k != nil || err != nil {
-		t.Errorf("no files: %v, %v", k, err)
+		t.Errorf("no files: %v, %v; want nil, nil", k, err)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestOpenAuthority_Reopen(t *testing.T) {
 	a := authority(t)
 	again, created, err := OpenAuthority(a.dir)
 	if err != nil || created || !again.pair.Leaf.Equal(a.pair.Leaf) {
-		t.Errorf("made %v, %v", created, err)
+		t.Errorf("second OpenAuthority: created %v, %v; want the existing CA", created, err)
 	}
 	if err := os.Remove(filepath.Join(a.dir, AuthorityKey)); err != nil {
 		t.Fatal(err)
@@ -167,7 +167,7 @@ func TestOpenAuthority_Reopen(t *testing.T) {
 		t.Error("an authority without its key was replaced")
 	}
 	if about, err := os.Stat(filepath.Join(a.dir, AuthorityCert)); err != nil || about.Mode().Perm() != 0o644 {
-		t.Errorf("%v, %v", about, err)
+		t.Errorf("the CA's certificate file: %v, %v; want mode 0644", about, err)
 	}
 }
 
@@ -194,7 +194,7 @@ func TestOpenAuthority_Concurrent(t *testing.T) {
 		wg.Wait()
 		for _, a := range all {
 			if a == nil || !a.pair.Leaf.Equal(all[0].pair.Leaf) || makers.Load() != 1 {
-				t.Fatalf("%d have made one", makers.Load())
+				t.Fatalf("%d callers created a CA, want 1, and the same CA for all", makers.Load())
 			}
 		}
 	}
@@ -206,7 +206,7 @@ func TestAuthority_ProfileHosts(t *testing.T) {
 	open(t, a, "shop")
 	for name, want := range map[string][]string{"s1": {"s1.berth", "10.0.0.1"}, "shop": nil, "s2": nil} {
 		if p, err := a.Profile(name); err != nil || !slices.Equal(p.Hosts, want) {
-			t.Errorf("%s: %v, %v", name, p.Hosts, err)
+			t.Errorf("%s: hosts = %v, %v; want %v", name, p.Hosts, err, want)
 		}
 	}
 }

@@ -153,7 +153,7 @@ func TestStatus_NotYetValid(t *testing.T) {
 	c := issue(t, ca, "s1", time.Hour)
 	synctest.Test(t, func(t *testing.T) { // virtual time starts in 2000
 		if s := openServer(t, c.certPEM, c.keyPEM, ca.certPEM).Status(); !strings.Contains(fmt.Sprint(s.Invalid), "is not valid before") {
-			t.Error(s.Invalid)
+			t.Errorf("got %v, want an error about the start of the validity", s.Invalid)
 		}
 	})
 }

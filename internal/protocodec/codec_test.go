@@ -15,10 +15,10 @@ func TestRoundTrip(t *testing.T) {
 			err = Codec{}.Unmarshal(data, got)
 		}
 		if err != nil || got.Value != want.Value {
-			t.Fatalf("%d bytes: got %d, %v", size, len(got.Value), err)
+			t.Fatalf("%d bytes: got %d, %v; want the same value", size, len(got.Value), err)
 		}
 		if held := cap(data[0].ReadOnlyData()); held > 2*size+16 {
-			t.Errorf("%d bytes take a buffer of %d", size, held)
+			t.Errorf("%d bytes take a buffer of %d, want at most %v", size, held, 2*size+16)
 		}
 		if _, err := (Codec{}).Marshal(wrapperspb.String(want.Value + "\xff")); err == nil {
 			t.Errorf("%d bytes: invalid UTF-8 was encoded", size)

@@ -36,14 +36,14 @@ func TestNew_RemovesOrphanedDirs(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := left.Wait(); runtime.GOOS == "linux" && (err == nil || err.Error() != "signal: killed") {
-		t.Errorf("a process that it left ended with %v", err)
+		t.Errorf("the orphaned process exited with %v, want it killed", err)
 	}
 	for _, x := range []struct {
 		path  string
 		there bool
 	}{{dead, false}, {living, true}, {other, true}, {mine, true}} {
 		if _, err := os.Stat(x.path); (err == nil) != x.there {
-			t.Errorf("%s is there: %t, want %t", x.path, err == nil, x.there)
+			t.Errorf("%s exists: %t, want %t", x.path, err == nil, x.there)
 		}
 	}
 }

@@ -23,10 +23,10 @@ func TestTests_UsesAndRemovesMemoryDir(t *testing.T) {
 		return 3
 	}))
 	if in := InMemory(); code != 3 || in == "" && dir != "/tmp" || in != "" && filepath.Dir(dir) != in {
-		t.Errorf("status %d, the files are in %s; memory is %q", code, dir, in)
+		t.Errorf("got status %d and directory %s, want 3 and a directory in %q", code, dir, in)
 	}
 	if _, err := os.Stat(dir); InMemory() != "" && !os.IsNotExist(err) {
-		t.Errorf("%s is left: %v", dir, err)
+		t.Errorf("%s was not removed: %v", dir, err)
 	}
 }
 
@@ -48,6 +48,6 @@ func TestTests_DiskForBenchmarksAndTMPDIR(t *testing.T) {
 	defer func() { _ = bench.Set(before) }()
 	t.Setenv("TMPDIR", "")
 	if got := where(); got != "/tmp" {
-		t.Errorf("the files of benchmarks are in %s", got)
+		t.Errorf("the benchmarks' directory = %s, want /tmp", got)
 	}
 }

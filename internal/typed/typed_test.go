@@ -53,7 +53,7 @@ func TestParseDuration_Superset(t *testing.T) {
 		}
 	}
 	if accepted < 5000 {
-		t.Fatalf("only %d inputs were durations", accepted)
+		t.Fatalf("only %d inputs were durations, want at least 5000", accepted)
 	}
 }
 

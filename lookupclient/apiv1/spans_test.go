@@ -14,7 +14,7 @@ func TestTraced_OnlyUnaryAPIMethods(t *testing.T) {
 		Cluster_Discover_FullMethodName: false, "/berth.peer.v1.Peer/ReadIndex": false, "/grpc.health.v1.Health/Check": false, "": false,
 	} {
 		if got := Traced(method); got != want {
-			t.Errorf("%s: %v", method, got)
+			t.Errorf("Traced(%s) = %v, want %v", method, got, want)
 		}
 	}
 }
@@ -23,23 +23,23 @@ func TestTraced_OnlyUnaryAPIMethods(t *testing.T) {
 func TestRequestAttributes_AreBounded(t *testing.T) {
 	list := RequestAttributes(&LookupRequest{Kind: strings.Repeat("k", 1<<20), Key: strings.Repeat("ü", 1<<20)})
 	if len(list) != 1 || len(list[0].Value.AsString()) > 2*spanBytesMax+1 || !utf8.ValidString(list[0].Value.AsString()) {
-		t.Errorf("%d attributes, the first has %d bytes", len(list), len(list[0].Value.AsString()))
+		t.Errorf("%d attributes, the first has %d bytes; want one with a bounded, valid value", len(list), len(list[0].Value.AsString()))
 	}
 	if list := RequestAttributes(&LookupRequest{Kind: "cart", Key: "a/b"}); list[0] != SpanIdentity.String("cart/a/b") {
-		t.Errorf("%v", list)
+		t.Errorf("Lookup attributes = %v, want the identity", list)
 	}
 	if list := RequestAttributes(&BatchPlaceRequest{Identities: make([]*Identity, 7)}); len(list) != 1 || list[0] != SpanIdentities.Int(7) {
-		t.Errorf("%v", list)
+		t.Errorf("BatchPlace attributes = %v, want the count 7", list)
 	}
 	if list := RequestAttributes(&AcquireLockRequest{Name: "nightly"}); len(list) != 1 || list[0] != SpanName.String("nightly") {
-		t.Errorf("%v", list)
+		t.Errorf("AcquireLock attributes = %v, want the lock's name", list)
 	}
 }
 
 // Fields that are unset in the response produce no attributes.
 func TestResponseAttributes(t *testing.T) {
 	if list := ResponseAttributes((*PlaceResponse)(nil)); len(list) != 0 {
-		t.Errorf("of nothing: %v", list)
+		t.Errorf("attributes of a nil response = %v, want none", list)
 	}
 	list := ResponseAttributes(&LookupResponse{Placement: &Placement{Member: "m1", Epoch: 1 << 63}, Read: &Read{ServedBy: "s1", Level: Level_LEASED, Role: Role_FOLLOWER, Term: 3, Index: 9}})
 	got := map[string]string{}

@@ -44,10 +44,10 @@ func TestStorage_AcquireContention(t *testing.T) {
 			begin := time.Now()
 			c, err := s.acquire(t.Context(), "k")
 			if (err == nil) != tt.free || tt.free && c != (claim{7, 8}) {
-				t.Errorf("held by %q: %v, %v", tt.holders, c, err)
+				t.Errorf("held by %q: %v, %v; want success: %t", tt.holders, c, err, tt.free)
 			}
 			if took := time.Since(begin); took > waiterGrace {
-				t.Errorf("held by %q: it took %v", tt.holders, took)
+				t.Errorf("held by %q: acquire took %v, want at most %v", tt.holders, took, waiterGrace)
 			}
 		})
 	}
@@ -98,7 +98,7 @@ func TestStorage_SessionExpiresDuringStore(t *testing.T) {
 		}
 		stored := c.Now()
 		if after := <-lost - stored; after > 2*expiryTick {
-			t.Errorf("it is told %v after Store", after)
+			t.Errorf("OnLost was called %v after Store, want at most %v", after, 2*expiryTick)
 		}
 		if err := s.Close(t.Context()); err != nil {
 			t.Error(err)

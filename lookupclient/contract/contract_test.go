@@ -164,7 +164,7 @@ func TestStorage_LostOnPartitionAndBreak(t *testing.T) {
 		api := apiv1.NewLocksClient(w.client("operator").Conn())
 		list, err := api.ListLocks(within(w.t), &apiv1.ListLocksRequest{PageToken: "berth.storage/default/stored/"})
 		if err != nil || len(list.Locks) != 1 {
-			w.t.Fatal(list, err)
+			w.t.Fatalf("ListLocks = %v, %v; want one lock", list, err)
 		}
 		if _, err := api.BreakLock(within(w.t), &apiv1.BreakLockRequest{Name: list.Locks[0].Name}); err != nil {
 			w.t.Fatal(err)
@@ -178,7 +178,7 @@ func toldBeforeAnotherStores(t *testing.T, meanwhile func(*world)) {
 		lost := make(chan time.Time, 1)
 		s, host := w.storage(contract.Config{OnLost: func(id placement.Identity, a placement.StoredActivation) {
 			if id != cart || a != here {
-				t.Errorf("lost %v %v", id, a)
+				t.Errorf("OnLost(%v, %v), want %v, %v", id, a, cart, here)
 			}
 			lost <- time.Now()
 		}})
@@ -201,9 +201,9 @@ func toldBeforeAnotherStores(t *testing.T, meanwhile func(*world)) {
 		}
 		select {
 		case at := <-lost:
-			t.Logf("told %v before", time.Since(at))
+			t.Logf("OnLost was called %v earlier", time.Since(at))
 		default:
-			t.Error("another has stored, and the first one was not told")
+			t.Error("another Storage stored before OnLost was called")
 		}
 		w.c.Network.Isolate(host, false, "s1", "s2", "s3")
 	})
@@ -227,12 +227,12 @@ func TestStorage_LostOnClockJump(t *testing.T) {
 				w.c.Network.Isolate(host, cut, "s1", "s2", "s3")
 				time.Sleep(2 * time.Second)
 				if len(lost) != 0 {
-					t.Fatal("it was lost before")
+					t.Fatal("OnLost was called before the jump")
 				}
 				skip.Store(int64(jump))
 				time.Sleep(100 * time.Millisecond)
 				if len(lost) != 1 || <-lost != cart {
-					t.Errorf("jump %v, cut off: %t: it was not told", jump, cut)
+					t.Errorf("jump %v, partitioned %t: OnLost was not called once for the cart", jump, cut)
 				}
 			})
 		}
@@ -257,7 +257,7 @@ func TestStorage_LostOnRemoteRemove(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second) // a renewal is sent after 1.25 s and completes within half a second
 		if len(lost) != 1 || <-lost != cart {
-			t.Errorf("%d were lost", len(lost))
+			t.Errorf("%d calls of OnLost remain, want one for the remote removal only", len(lost))
 		}
 	})
 }
@@ -278,7 +278,7 @@ func TestStorage_SurvivesFailover(t *testing.T) {
 		w.c.Leader(l)
 		time.Sleep(20 * time.Second)
 		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != here {
-			t.Errorf("after a failover Load = %v, %t, %v", a, ok, err)
+			t.Errorf("after a failover Load = %v, %t, %v; want %v", a, ok, err, here)
 		}
 		for w.c.Servers[w.clients%3] == l {
 			w.clients++
@@ -291,13 +291,13 @@ func TestStorage_SurvivesFailover(t *testing.T) {
 			t.Errorf("again: %v", err)
 		}
 		if a, ok, err := other.Load(within(t), cart); err != nil || ok {
-			t.Errorf("after Close Load = %v, %t, %v", a, ok, err)
+			t.Errorf("after Close Load = %v, %t, %v; want nothing stored", a, ok, err)
 		}
 		if _, err := s.TryAcquire(within(t), cart); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("after Close: %v, want ErrClosed", err)
 		}
 		if lost != 0 {
-			t.Errorf("OnLost was called %d times", lost)
+			t.Errorf("OnLost was called %d times, want 0", lost)
 		}
 	})
 }
@@ -314,10 +314,10 @@ func TestStorage_CloseHonorsContext(t *testing.T) {
 		defer cancel()
 		begin := time.Now()
 		if err := s.Close(ctx); err == nil {
-			t.Error("the cluster was told, over links that are cut")
+			t.Error("Close succeeded during a partition, want an error")
 		}
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("Close took %v", took)
+			t.Errorf("Close took %v, want at most 1s", took)
 		}
 		w.c.Network.Isolate(host, false, "s1")
 	})
@@ -350,11 +350,11 @@ func TestStorage_CloseDuringStore(t *testing.T) {
 				t.Errorf("closed after %d ms: %v", i, err)
 			}
 			if a, ok, err := other.Load(within(t), id); ok || err != nil {
-				t.Fatalf("closed after %d ms, and %v is stored, %v", i, a, err)
+				t.Fatalf("closed after %d ms: Load = %v, %v; want nothing stored", i, a, err)
 			}
 		}
 		if closed == 0 || closed == 40 {
-			t.Errorf("%d of 40 were closed meanwhile", closed)
+			t.Errorf("Close interrupted %d of 40 Store calls, want some but not all", closed)
 		}
 	})
 }
@@ -371,7 +371,7 @@ func TestStorage_SpacesAreIsolated(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, ok, err := a.Load(within(t), cart); err != nil || !ok || got != here {
-			t.Errorf("Load = %v, %t, %v", got, ok, err)
+			t.Errorf("Load = %v, %t, %v; want %v", got, ok, err, here)
 		}
 	})
 }
@@ -399,7 +399,7 @@ func TestStorage_InterruptedStoreIsAtomic(t *testing.T) {
 			cancel()
 			a, ok, loadErr := s.Load(within(t), id)
 			if loadErr != nil || ok != (err == nil) || ok && a != here {
-				t.Errorf("Store within %d ms: %v; Load = %v, %t, %v", i, err, a, ok, loadErr)
+				t.Errorf("Store within %d ms: %v; Load = %v, %t, %v; want it stored exactly if Store succeeded", i, err, a, ok, loadErr)
 			}
 			if !ok {
 				short++
@@ -410,9 +410,9 @@ func TestStorage_InterruptedStoreIsAtomic(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		t.Logf("%d were done, %d cut short", done, short)
+		t.Logf("%d completed, %d were interrupted", done, short)
 		if done < 5 || short < 5 {
-			t.Errorf("%d were done, %d cut short: nothing is shown", done, short)
+			t.Errorf("%d completed and %d were interrupted, want at least 5 each", done, short)
 		}
 	})
 }
@@ -453,7 +453,7 @@ func TestStorage_RemoveMemberSparesOthers(t *testing.T) {
 			t.Fatal(err)
 		}
 		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != here {
-			t.Errorf("Load = %v, %t, %v", a, ok, err)
+			t.Errorf("Load = %v, %t, %v; want %v", a, ok, err, here)
 		}
 	})
 }
@@ -469,10 +469,10 @@ func TestStorage_RemoveMemberDuringStore(t *testing.T) {
 		}
 		other := placement.StoredActivation{Member: "member-2", Ref: "pid-2"}
 		if err := s.Store(within(t), l, other); !errors.Is(err, placement.ErrLockNotFound) {
-			t.Errorf("Store with the lock of that session: %v", err)
+			t.Errorf("Store with the lock of that session: %v, want ErrLockNotFound", err)
 		}
 		if _, ok, err := s.Load(within(t), cart); err != nil || ok {
-			t.Errorf("Load = %t, %v", ok, err)
+			t.Errorf("Load = %t, %v; want nothing stored", ok, err)
 		}
 		store(t, s, cart, other)
 	})
@@ -494,7 +494,7 @@ func TestStorage_RemoveMemberRestartsBar(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := s.Store(within(t), l, here); !errors.Is(err, placement.ErrMemberBarred) {
-			t.Errorf("Store: %v", err)
+			t.Errorf("Store: %v, want ErrMemberBarred", err)
 		}
 		time.Sleep(placement.MemberBarredMin * 5 / 4)
 		store(t, s, cart, here)
@@ -507,7 +507,7 @@ func (w *world) spawnName() string {
 	const root = "berth.storage/default/spawn/"
 	resp, err := apiv1.NewLocksClient(w.client("lists").Conn()).ListLocks(within(w.t), &apiv1.ListLocksRequest{PageToken: root})
 	if err != nil || len(resp.Locks) == 0 || !strings.HasPrefix(resp.Locks[0].Name, root) {
-		w.t.Fatalf("%v, %v", resp, err)
+		w.t.Fatalf("ListLocks = %v, %v; want a spawn lock", resp, err)
 	}
 	return resp.Locks[0].Name
 }
@@ -528,7 +528,7 @@ func TestStorage_ReleaseDuringStore(t *testing.T) {
 			t.Fatal(err)
 		}
 		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != here {
-			t.Errorf("Load = %v, %t, %v", a, ok, err)
+			t.Errorf("Load = %v, %t, %v; want %v", a, ok, err, here)
 		}
 	})
 }
@@ -589,13 +589,13 @@ func TestStorage_AcquireAfterCanceledWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
-		givesUp := func(name string, want error, ctx context.Context) {
+		abandon := func(name string, want error, ctx context.Context) {
 			l, err := s.TryAcquire(within(t), cart)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if _, _, err := s.Wait(ctx, cart); !errors.Is(err, want) {
-				t.Errorf("%s: Wait: %v", name, err)
+				t.Errorf("%s: Wait: %v, want %v", name, err, want)
 			}
 			if err := s.Release(within(t), l); err != nil {
 				t.Fatal(err)
@@ -605,7 +605,7 @@ func TestStorage_AcquireAfterCanceledWait(t *testing.T) {
 				t.Fatalf("%s: %v", name, err)
 			}
 			if took := time.Since(begin); took > 200*time.Millisecond {
-				t.Errorf("%s: TryAcquire took %v", name, took)
+				t.Errorf("%s: TryAcquire took %v, want at most 200ms", name, took)
 			}
 			if err := s.Release(within(t), l); err != nil {
 				t.Fatal(err)
@@ -614,9 +614,9 @@ func TestStorage_AcquireAfterCanceledWait(t *testing.T) {
 		for after := 3 * time.Millisecond; after < 4*time.Second; after += after / 3 {
 			ctx, cancel := context.WithCancel(within(t))
 			time.AfterFunc(after, cancel)
-			givesUp(fmt.Sprint("cancelled after ", after), context.Canceled, ctx)
+			abandon(fmt.Sprint("canceled after ", after), context.Canceled, ctx)
 			ctx, cancel = context.WithTimeout(within(t), after)
-			givesUp(fmt.Sprint("a deadline of ", after), context.DeadlineExceeded, ctx)
+			abandon(fmt.Sprint("a deadline of ", after), context.DeadlineExceeded, ctx)
 			cancel()
 		}
 	})
@@ -627,12 +627,12 @@ func TestStorage_AcquireAfterClosedWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, _ := w.storage(contract.Config{Stale: contract.StaleMax})
-		for _, gaveUp := range []bool{true, false} {
+		for _, canceled := range []bool{true, false} {
 			l, err := s.TryAcquire(within(t), cart)
 			if err != nil {
 				t.Fatal(err)
 			}
-			client := w.client(fmt.Sprint("waits, and gives up first: ", gaveUp))
+			client := w.client(fmt.Sprint("waiter, canceled: ", canceled))
 			waits, err := contract.NewStorage(client, contract.Config{Now: now})
 			if err != nil {
 				t.Fatal(err)
@@ -644,7 +644,7 @@ func TestStorage_AcquireAfterClosedWaiter(t *testing.T) {
 				ended <- err
 			}()
 			time.Sleep(time.Second)
-			if gaveUp {
+			if canceled {
 				cancel()
 			}
 			if err := waits.Close(within(t)); err != nil {
@@ -652,11 +652,11 @@ func TestStorage_AcquireAfterClosedWaiter(t *testing.T) {
 			}
 			_ = client.Close()
 			want := lookupclient.ErrClosed
-			if gaveUp {
+			if canceled {
 				want = context.Canceled
 			}
 			if err := <-ended; !errors.Is(err, want) {
-				t.Errorf("it gave up first: %t, and waits no more: %v, want %v", gaveUp, err, want)
+				t.Errorf("canceled %t: Wait = %v, want %v", canceled, err, want)
 			}
 			cancel()
 			if err := s.Release(within(t), l); err != nil {
@@ -664,10 +664,10 @@ func TestStorage_AcquireAfterClosedWaiter(t *testing.T) {
 			}
 			begin := time.Now()
 			if l, err = s.TryAcquire(within(t), cart); err != nil {
-				t.Fatalf("it gave up first: %t: %v", gaveUp, err)
+				t.Fatalf("canceled %t: TryAcquire: %v", canceled, err)
 			}
 			if took := time.Since(begin); took > 200*time.Millisecond {
-				t.Errorf("it gave up first: %t: TryAcquire took %v", gaveUp, took)
+				t.Errorf("canceled %t: TryAcquire took %v, want at most 200ms", canceled, took)
 			}
 			if err := s.Release(within(t), l); err != nil {
 				t.Fatal(err)
@@ -688,7 +688,7 @@ func TestStorage_WaitSurvivesOutage(t *testing.T) {
 		go func() {
 			defer close(done)
 			if _, ok, err := s.Wait(within(t), cart); ok || err != nil || time.Since(begin) < 31*time.Second {
-				t.Errorf("Wait = %t, %v after %v, want that nobody has the lock any more", ok, err, time.Since(begin))
+				t.Errorf("Wait = %t, %v after %v; want false and nil after the outage", ok, err, time.Since(begin))
 			}
 		}()
 		time.Sleep(time.Second)
@@ -711,10 +711,10 @@ func TestStorage_LostOnBreak(t *testing.T) {
 			t.Fatal(err)
 		}
 		if id := <-lost; id != cart {
-			t.Errorf("lost %v", id)
+			t.Errorf("OnLost got %v, want %v", id, cart)
 		}
 		if a, ok, err := s.Load(within(t), cart); err != nil || ok {
-			t.Errorf("Load = %v, %t, %v", a, ok, err)
+			t.Errorf("Load = %v, %t, %v; want nothing stored", a, ok, err)
 		}
 		store(t, s, cart, placement.StoredActivation{Member: "member-2", Ref: "pid-2"})
 	})
@@ -732,7 +732,7 @@ func TestStorage_RejectsWhenFull(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := s.Store(within(t), l, here); !errors.Is(err, contract.ErrFull) {
-			t.Errorf("one more than the limit: %v", err)
+			t.Errorf("one more than the limit: %v, want ErrFull", err)
 		}
 		other, _ := w.storage(contract.Config{})
 		if err := other.Store(within(t), l, here); err != nil {
@@ -754,13 +754,13 @@ func TestConfig_Validate(t *testing.T) {
 		{contract.Config{Space: "a/b"}, false}, {contract.Config{Stale: time.Minute}, false}, {contract.Config{Stale: -1}, false},
 	} {
 		if err := tt.c.Validate(); (err == nil) != tt.valid {
-			t.Errorf("%+v: %v", tt.c, err)
+			t.Errorf("%+v: Validate = %v, want valid: %t", tt.c, err, tt.valid)
 		}
 		if tt.valid {
 			continue
 		}
 		if _, err := contract.NewStorage(nil, tt.c); err == nil {
-			t.Errorf("NewStorage takes %+v", tt.c)
+			t.Errorf("NewStorage accepted the invalid %+v", tt.c)
 		}
 	}
 }
@@ -791,7 +791,7 @@ func TestStorage_LimitUnderConcurrency(t *testing.T) {
 		}
 		all.Wait()
 		if stored.Load() != 2 || full.Load() != 4 {
-			t.Errorf("%d were stored and %d refused, want 2 and 4", stored.Load(), full.Load())
+			t.Errorf("%d were stored and %d rejected, want 2 and 4", stored.Load(), full.Load())
 		}
 	})
 }

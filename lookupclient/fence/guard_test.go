@@ -42,13 +42,13 @@ func TestGuard_Check(t *testing.T) {
 		}
 	}
 	if err := g.Check(0); !errors.Is(err, fence.ErrNoToken) {
-		t.Errorf("Check(0) = %v", err)
+		t.Errorf("Check(0) = %v, want ErrNoToken", err)
 	}
 	if n := g.Newest(); n != 1<<64-1 {
-		t.Errorf("Newest = %d", n)
+		t.Errorf("Newest = %d, want the largest token", n)
 	}
 	if n := new(fence.Guard).Newest(); n != 0 {
-		t.Errorf("Newest of none = %d", n)
+		t.Errorf("Newest of a new Guard = %d, want 0", n)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestGuard_TokensNeverDecrease(t *testing.T) {
 				})
 				var stale *fence.StaleError
 				if err != nil && (!errors.As(err, &stale) || stale.Newest <= token) {
-					t.Errorf("Do(%d): %v", token, err)
+					t.Errorf("Do(%d): %v, want nil or a StaleError with a newer token", token, err)
 				}
 			}
 		})
@@ -80,7 +80,7 @@ func TestGuard_TokensNeverDecrease(t *testing.T) {
 		}
 	}
 	if len(wrote) < 100 || len(wrote) == 4000 {
-		t.Errorf("%d of 4000 were written: nothing is shown", len(wrote))
+		t.Errorf("%d of 4000 writes were accepted, want at least 100, but not all", len(wrote))
 	}
 }
 
@@ -88,10 +88,10 @@ func TestGuard_FailedEffectRaisesToken(t *testing.T) {
 	var g fence.Guard
 	broken := errors.New("disk full")
 	if err := g.Do(5, func() error { return broken }); !errors.Is(err, broken) {
-		t.Errorf("Do = %v", err)
+		t.Errorf("Do = %v, want %v", err, broken)
 	}
 	if err := g.Check(4); err == nil {
-		t.Error("a smaller token is taken after an effect that failed")
+		t.Error("Check accepted a smaller token after a failed effect")
 	}
 }
 
@@ -104,18 +104,18 @@ func TestGuards(t *testing.T) {
 		}
 	}
 	if err := g.Check("a", 4); !errors.As(err, &stale) || stale.Resource != "a" || stale.Newest != 5 {
-		t.Errorf("a with 4: %v", err)
+		t.Errorf("a with 4: %v, want a StaleError for a with 5", err)
 	}
 	if err := g.Check("c", 9); !errors.Is(err, fence.ErrFull) {
-		t.Errorf("a third: %v", err)
+		t.Errorf("a third: %v, want ErrFull", err)
 	}
 	if err := g.Check("b", 0); !errors.Is(err, fence.ErrNoToken) {
-		t.Errorf("zero: %v", err)
+		t.Errorf("zero: %v, want ErrNoToken", err)
 	}
 	if err := g.Check("b", 4); err != nil {
 		t.Error(err)
 	}
 	if err := fence.NewGuards(-1).Check("a", 1); err != nil {
-		t.Errorf("at least one: %v", err)
+		t.Errorf("Check with a negative limit: %v", err)
 	}
 }

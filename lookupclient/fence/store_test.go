@@ -28,17 +28,17 @@ func TestStore_Errors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v, err := s.Claim("a", 5); v != nil || err != nil {
-		t.Errorf("claim: %v, %v", v, err)
+		t.Errorf("claim: %v, %v; want nil, nil", v, err)
 	}
 	var stale *fence.StaleError
 	if _, err := s.Claim("a", 4); !errors.As(err, &stale) {
-		t.Errorf("stale claim: %v", err)
+		t.Errorf("stale claim: %v, want a StaleError", err)
 	}
 	if _, err := s.Claim("a", 0); !errors.Is(err, fence.ErrNoToken) {
-		t.Errorf("no token: %v", err)
+		t.Errorf("no token: %v, want ErrNoToken", err)
 	}
 	if _, err := s.Claim("b", 5); !errors.Is(err, fence.ErrFull) {
-		t.Errorf("second resource: %v", err)
+		t.Errorf("second resource: %v, want ErrFull", err)
 	}
 }
 
@@ -59,10 +59,10 @@ func TestClaimRedis_Replies(t *testing.T) {
 		eval := func(context.Context, string, []string, ...any) (any, error) { return tt.reply, nil }
 		value, found, err := fence.ClaimRedis(t.Context(), eval, "fence", 1, "body")
 		if value != tt.value || found != tt.found || (err != nil) != tt.fails {
-			t.Errorf("%#v: %q, %t, %v", tt.reply, value, found, err)
+			t.Errorf("%#v: %q, %t, %v; want %q, %t, error: %t", tt.reply, value, found, err, tt.value, tt.found, tt.fails)
 		}
 	}
 	if err := fence.WriteRedis(t.Context(), nil, "cart", 1, "cart", "9"); !errors.Is(err, fence.ErrSameKey) {
-		t.Errorf("same key: %v", err)
+		t.Errorf("same key: %v, want ErrSameKey", err)
 	}
 }

@@ -27,7 +27,7 @@ func TestPool_ClosesIdle(t *testing.T) {
 		time.Sleep(idleTimeout)
 		acquire("127.0.0.1:3")
 		if idle.GetState() != connectivity.Shutdown || acquire("127.0.0.1:2") != busy || len(r.pool.conns) != 2 {
-			t.Errorf("idle is %v, busy is %v, and the pool has %d", idle.GetState(), busy.GetState(), len(r.pool.conns))
+			t.Errorf("idle is %v, busy is %v, and the pool has %d; want only idle shut down, and 2 connections", idle.GetState(), busy.GetState(), len(r.pool.conns))
 		}
 	})
 }

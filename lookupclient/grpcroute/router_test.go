@@ -178,16 +178,16 @@ func TestKeys(t *testing.T) {
 		for _, key := range []string{"42", "..", "a/b", " a, b ", "%2F", "100%", "ü\u2028世", strings.Repeat("é", 256)} {
 			got, err := call(ctx, s.router.Conn(cart(key)))
 			if p, _ := s.place(t, key); err != nil || got != fmt.Sprintf("%s:%s:x", p.Member, key) {
-				t.Errorf("%q: %q, %v; the owner is %s", key, got, err, p.Member)
+				t.Errorf("%q: got %q, %v; want a response from the owner %s", key, got, err, p.Member)
 			}
 		}
 		_, err := call(ctx, s.router.Conn(cart("a\nb")))
 		if !errors.Is(err, grpcroute.ErrInvalid) || !errors.Is(err, grpcroute.ErrNotHandled) || status.Code(err) != codes.InvalidArgument {
-			t.Errorf("invalid key: %v", err)
+			t.Errorf("invalid key: %v, want ErrInvalid and ErrNotHandled", err)
 		}
 		_ = s.router.Close()
 		if _, err = call(ctx, s.router.Conn(cart("42"))); !errors.Is(err, lookupclient.ErrClosed) || !errors.Is(err, grpcroute.ErrNotHandled) {
-			t.Errorf("closed router: %v", err)
+			t.Errorf("closed router: %v, want ErrClosed and ErrNotHandled", err)
 		}
 	})
 }
@@ -205,7 +205,7 @@ func TestRetry_Moved(t *testing.T) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}))
 		if got, err := call(t.Context(), router.Conn(cart("1"))); err != nil || got != string(other)+":1:x" || s.handled.Load() != 1 {
-			t.Errorf("%q, %v; handled %d times", got, err, s.handled.Load())
+			t.Errorf("got %q, %v, handled %d times; want one response from the new owner", got, err, s.handled.Load())
 		}
 	})
 }
@@ -222,7 +222,7 @@ func TestRetry_NoConnection(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		s.gone.Store(new(func(lookupclient.Placement) { cancel() }))
 		if _, err := call(ctx, router.Conn(cart("1"))); !errors.Is(err, grpcroute.ErrNotHandled) || status.Code(err) != codes.Canceled {
-			t.Errorf("canceled: %v", err)
+			t.Errorf("canceled: %v, want Canceled and ErrNotHandled", err)
 		}
 		s.gone.Store(new(func(lookupclient.Placement) {
 			if _, err := s.client.Move(t.Context(), lookupclient.MoveRequest{Identity: cart("1"), To: other}); err != nil {
@@ -230,7 +230,7 @@ func TestRetry_NoConnection(t *testing.T) {
 			}
 		}))
 		if got, err := call(t.Context(), router.Conn(cart("1"))); err != nil || got != string(other)+":1:x" || s.handled.Load() != 1 {
-			t.Errorf("%q, %v; handled %d times", got, err, s.handled.Load())
+			t.Errorf("got %q, %v, handled %d times; want one response from the new owner", got, err, s.handled.Load())
 		}
 	})
 }
@@ -275,7 +275,7 @@ func TestNoRetry(t *testing.T) {
 		} {
 			s.do(tt.action)
 			if _, err := call(t.Context(), router.Conn(cart(tt.name))); status.Code(err) != tt.code || errors.Is(err, grpcroute.ErrNotHandled) || s.handled.Load() != 1 {
-				t.Errorf("%s: %v; handled %d times", tt.name, err, s.handled.Load())
+				t.Errorf("%s: %v; handled %d times; want %v without ErrNotHandled, and 1", tt.name, err, s.handled.Load(), tt.code)
 			}
 		}
 	})
@@ -321,7 +321,7 @@ func TestNestedLoop(t *testing.T) {
 		})
 		_, err := call(t.Context(), s.router.Conn(cart("1")))
 		if status.Code(err) != codes.Aborted || errors.Is(err, grpcroute.ErrNotHandled) || s.handled.Load() != grpcroute.HopsMax || loops.Load() != 1 {
-			t.Errorf("%v after %d calls, of which %d got ErrLoop", err, s.handled.Load(), loops.Load())
+			t.Errorf("%v after %d calls, of which %d got ErrLoop; want Aborted after HopsMax calls, and 1", err, s.handled.Load(), loops.Load())
 		}
 	})
 }
@@ -336,7 +336,7 @@ func TestCancel(t *testing.T) {
 			return nil
 		})
 		if _, err := call(ctx, s.router.Conn(cart("1"))); status.Code(err) != codes.Canceled || errors.Is(err, grpcroute.ErrNotHandled) {
-			t.Error(err)
+			t.Errorf("got %v, want Canceled without ErrNotHandled", err)
 		}
 	})
 }

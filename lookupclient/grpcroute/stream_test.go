@@ -140,7 +140,7 @@ func TestStream_EndsWithStop(t *testing.T) {
 				// Only a subscriber leaves the turn to others.
 				_, err := r.stub.EmptyCall(t.Context(), &pb.Empty{})
 				if (name == "subscriber") != (err == nil) || err != nil && !errors.Is(err, lookupclient.ErrBusy) {
-					t.Errorf("another call returned %v", err)
+					t.Errorf("another call returned %v, want ErrBusy unless the stream is a subscriber", err)
 				}
 				if took := <-r.leave(t); took >= time.Second {
 					t.Errorf("Leave took %v, want less than 1s", took)
@@ -235,7 +235,7 @@ func TestUnmarkedResponse(t *testing.T) {
 			}
 			_, err := r.stub.EmptyCall(t.Context(), &pb.Empty{})
 			if dead != errors.Is(err, grpcroute.ErrOutcomeUnknown) || dead == (status.Code(err) == codes.Unimplemented) {
-				t.Errorf("member dead %t: got %v", dead, err)
+				t.Errorf("member dead %t: got %v; want ErrOutcomeUnknown if it is dead, otherwise Unimplemented", dead, err)
 			}
 		})
 	}

@@ -35,11 +35,11 @@ func place(t testing.TB, c *lookuptest.Cluster, began <-chan *lookupclient.Activ
 	t.Helper()
 	p, created, err := c.Client().Place(within(t), cart)
 	if err != nil || !created {
-		t.Fatalf("Place = %+v, %t, %v", p, created, err)
+		t.Fatalf("Place = %+v, %t, %v; want it created", p, created, err)
 	}
 	a := <-began
 	if a.Epoch != p.Epoch || a.Check() != nil {
-		t.Fatalf("the owner has %d, %v; placed is %d", a.Epoch, a.Check(), p.Epoch)
+		t.Fatalf("the activation has epoch %d and Check = %v, want %d and nil", a.Epoch, a.Check(), p.Epoch)
 	}
 	return a
 }
@@ -49,18 +49,18 @@ func TestCluster_FailoverInRealTime(t *testing.T) {
 	began := make(chan *lookupclient.Activation, 10)
 	c := lookuptest.Start(t, lookuptest.Config{Members: []lookupclient.MemberConfig{carts("shop-1", began)}})
 	if len(c.Servers()) != 3 || c.Member("shop-1") == nil || c.Member("shop-2") != nil {
-		t.Fatalf("servers %v, member %v", c.Servers(), c.Member("shop-1"))
+		t.Fatalf("servers %v, member %v; want 3 servers and only shop-1", c.Servers(), c.Member("shop-1"))
 	}
 	a := place(t, c, began)
 	leader := c.WaitLeader()
 	c.Kill(leader)
 	c.Kill(leader)
 	if next := c.WaitLeader(); next == leader {
-		t.Errorf("%s leads, and is dead", next)
+		t.Errorf("the killed %s is still the leader", next)
 	}
 	p, err := c.Client().Lookup(within(t), cart)
 	if err != nil || p.Epoch != a.Epoch || a.Check() != nil {
-		t.Errorf("after a failover: %+v, %v; the owner: %v", p, err, a.Check())
+		t.Errorf("after a failover: %+v, %v; the owner: %v; want the same epoch and a valid owner", p, err, a.Check())
 	}
 	c.Restart(leader)
 	for _, s := range c.Servers() {
@@ -70,7 +70,7 @@ func TestCluster_FailoverInRealTime(t *testing.T) {
 		}
 	}
 	if p, err := c.NewClient("another").Lookup(within(t), cart); err != nil || p.Epoch != a.Epoch {
-		t.Errorf("with the server that came back: %+v, %v", p, err)
+		t.Errorf("Lookup with the restarted server = %+v, %v; want the same epoch", p, err)
 	}
 }
 
@@ -90,18 +90,18 @@ func TestCluster_CutMember(t *testing.T) {
 		cut := c.Now()
 		<-a.Context().Done()
 		if took := c.Now() - cut; took > 2*time.Second || !errors.Is(context.Cause(a.Context()), lookupclient.ErrLeaseLost) {
-			t.Errorf("it ended after %v: %v", took, context.Cause(a.Context()))
+			t.Errorf("the activation stopped after %v with %v, want ErrLeaseLost within 2s", took, context.Cause(a.Context()))
 		}
 		time.Sleep(3 * time.Second)
 		b := place(t, c, began)
 		if b.Epoch <= a.Epoch {
-			t.Errorf("epoch %d after %d", b.Epoch, a.Epoch)
+			t.Errorf("epoch %d after %d, want a larger one", b.Epoch, a.Epoch)
 		}
 		lost := c.Member("shop-1").State().Lost
 		c.HealMember("shop-1")
 		time.Sleep(10 * time.Second)
 		if s := c.Member("shop-1").State(); lost != 1 || s.Incarnation == 0 || s.Held != 0 {
-			t.Errorf("it lost its lease %d times, and is %+v", lost, s)
+			t.Errorf("%d lost leases, state %+v; want 1, and a new incarnation without activations", lost, s)
 		}
 	})
 }
@@ -114,7 +114,7 @@ func TestCluster_PauseLeader(t *testing.T) {
 		leader := c.WaitLeader()
 		c.Pause(leader)
 		if next := c.WaitLeader(); next == leader {
-			t.Errorf("%s leads, and is paused", next)
+			t.Errorf("the paused %s is still the leader", next)
 		}
 		place(t, c, began)
 		c.Resume(leader)
@@ -137,18 +137,18 @@ func TestCluster_CutAndHeal(t *testing.T) {
 		defer cancel()
 		_, err := c.Client().Lookup(ctx, cart)
 		if !errors.Is(err, lookupclient.ErrUnavailable) {
-			t.Errorf("without a majority: %v", err)
+			t.Errorf("without a majority: %v, want ErrUnavailable", err)
 		}
 		c.Kill("s1") // faults persist across a server's restart
 		c.Restart("s1")
 		ctx, cancel = context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		if _, err := c.Client().Lookup(ctx, cart); !errors.Is(err, lookupclient.ErrUnavailable) {
-			t.Errorf("without a majority, one restarted: %v", err)
+			t.Errorf("without a majority, one restarted: %v, want ErrUnavailable", err)
 		}
 		c.Heal()
 		if _, err := c.Client().Lookup(within(t), cart); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("healed: %v", err)
+			t.Errorf("healed: %v, want ErrNotPlaced", err)
 		}
 	})
 }
@@ -162,11 +162,11 @@ func TestCluster_ExpireMember(t *testing.T) {
 		before := c.Member("shop-1").State().Incarnation
 		c.ExpireMember("shop-1")
 		if a.Check() == nil {
-			t.Error("its activation goes on")
+			t.Error("Check succeeded after the expiry, want an error")
 		}
 		time.Sleep(5 * time.Second)
 		if after := c.Member("shop-1").State().Incarnation; after <= before {
-			t.Errorf("incarnation %d after %d", after, before)
+			t.Errorf("incarnation %d after %d, want a larger one", after, before)
 		}
 		place(t, c, began)
 	})
@@ -192,7 +192,7 @@ func TestCluster_PausedClientLosesLock(t *testing.T) {
 		c.Pause("a")
 		second, err := b.Acquire(within(t), "nightly", lookupclient.LockOptions{})
 		if err != nil || first.Check() == nil || second.Token <= first.Token {
-			t.Errorf("%v; the first one: %v; tokens %d, %d", err, first.Check(), first.Token, second.Token)
+			t.Errorf("second Acquire: %v; first Check: %v; tokens %d, %d; want nil, an error and increasing tokens", err, first.Check(), first.Token, second.Token)
 		}
 		c.Resume("a")
 		_ = a.Close(within(t))
@@ -206,7 +206,7 @@ func TestOpen_Failures(t *testing.T) {
 		{Servers: 8}, {Servers: -1}, {Servers: 1, MemberTTL: time.Millisecond}, {Servers: 1, Members: []lookupclient.MemberConfig{{Name: "a b"}}},
 	} {
 		if c, err := lookuptest.Open(config); err == nil || c != nil {
-			t.Errorf("Open(%+v) = %v", config, err)
+			t.Errorf("Open(%+v) = %v, want an error", config, err)
 		}
 	}
 	c, err := lookuptest.Open(lookuptest.Config{Servers: 1})
@@ -219,7 +219,7 @@ func TestOpen_Failures(t *testing.T) {
 		func() {
 			defer func() {
 				if r, ok := recover().(error); !ok || !strings.Contains(r.Error(), "must be one of [s1]") {
-					t.Errorf("%s: %v", name, r)
+					t.Errorf("%s: %v, want a panic that lists the servers", name, r)
 				}
 			}()
 			f()

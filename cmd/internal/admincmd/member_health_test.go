@@ -10,13 +10,13 @@ import (
 
 func TestMemberTable_Unhealthy(t *testing.T) {
 	var out strings.Builder
-	well := &apiv1.Member{Name: "a", State: apiv1.Member_LIVE}
+	healthy := &apiv1.Member{Name: "a", State: apiv1.Member_LIVE}
 	sick := &apiv1.Member{Name: "b", State: apiv1.Member_LIVE, UnhealthyKinds: []string{"cart", "room"}}
-	if err := (&output.Printer{Out: &out}).Table(func(r *output.Rows) { memberTable(r, well, sick) }); err != nil {
+	if err := (&output.Printer{Out: &out}).Table(func(r *output.Rows) { memberTable(r, healthy, sick) }); err != nil {
 		t.Fatal(err)
 	}
 	lines := strings.Split(out.String(), "\n")
 	if strings.Contains(lines[1], "unhealthy") || !strings.Contains(lines[2], "live, unhealthy for cart,room") {
-		t.Errorf("table:\n%s", &out)
+		t.Errorf("want only b shown as unhealthy in:\n%s", &out)
 	}
 }

@@ -26,12 +26,12 @@ import (
 // mover is a server that performs and counts moves.
 type mover struct {
 	apiv1.UnimplementedPlacementsServer
-	takes time.Duration
-	asked func() // called for each request, if not nil
+	takes     time.Duration
+	onRequest func() // called for each request, if not nil
 
 	mu             sync.Mutex
 	now, most, all int
-	answer         map[string]func() (*apiv1.MoveResponse, error) // by key; all other moves succeed
+	responses      map[string]func() (*apiv1.MoveResponse, error) // by key; all other moves succeed
 }
 
 func (m *mover) Move(_ context.Context, req *apiv1.MoveRequest) (*apiv1.MoveResponse, error) {
@@ -40,14 +40,14 @@ func (m *mover) Move(_ context.Context, req *apiv1.MoveRequest) (*apiv1.MoveResp
 	m.all++
 	m.most = max(m.most, m.now)
 	m.mu.Unlock()
-	if m.asked != nil {
-		m.asked()
+	if m.onRequest != nil {
+		m.onRequest()
 	}
 	time.Sleep(m.takes)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.now--
-	if f := m.answer[req.Key]; f != nil {
+	if f := m.responses[req.Key]; f != nil {
 		return f()
 	}
 	return &apiv1.MoveResponse{Done: true, Placement: &apiv1.Placement{Kind: req.Kind, Key: req.Key, Phase: apiv1.Placement_SETTLED, Member: req.To, Epoch: req.Epoch + 1}}, nil
@@ -89,23 +89,23 @@ func TestRebalance_ConcurrencyAndRate(t *testing.T) {
 	m := &mover{takes: 20 * time.Millisecond}
 	r := &rebalanceCmd{parallel: 5}
 	if said, err := m.rebalances(t.Context(), t, r, 40); err != nil || r.result.Moved != 40 || m.most != 5 {
-		t.Errorf("%d moved, %d at once, %v\n%s", r.result.Moved, m.most, err, said)
+		t.Errorf("%d moved, %d concurrently, %v; want 40 and 5\n%s", r.result.Moved, m.most, err, said)
 	}
 	m, r = &mover{}, &rebalanceCmd{parallel: 5, rate: 100}
 	begin := time.Now()
 	said, err := m.rebalances(t.Context(), t, r, 30)
 	if took := time.Since(begin); err != nil || r.result.Moved != 30 || took < 290*time.Millisecond {
-		t.Errorf("%d moved in %v, 100 a second were allowed, %v\n%s", r.result.Moved, took, err, said)
+		t.Errorf("%d moved in %v, %v; want 30 at 100 per second\n%s", r.result.Moved, took, err, said)
 	}
 }
 
 // Each outcome is reported and counted. Rejected and unfinished moves determine the exit status.
 func TestRebalance_ReportsOutcomes(t *testing.T) {
-	refuses := func(r apiv1.Reason) func() (*apiv1.MoveResponse, error) {
-		return func() (*apiv1.MoveResponse, error) { return nil, apiv1.Status(r, "so it is", nil, 0).Err() }
+	rejects := func(r apiv1.Reason) func() (*apiv1.MoveResponse, error) {
+		return func() (*apiv1.MoveResponse, error) { return nil, apiv1.Status(r, "details", nil, 0).Err() }
 	}
-	m := &mover{answer: map[string]func() (*apiv1.MoveResponse, error){
-		"0": refuses(apiv1.ReasonNotPlaced), "1": refuses(apiv1.ReasonEpochMismatch), "2": refuses(apiv1.ReasonNoEligibleMember),
+	m := &mover{responses: map[string]func() (*apiv1.MoveResponse, error){
+		"0": rejects(apiv1.ReasonNotPlaced), "1": rejects(apiv1.ReasonEpochMismatch), "2": rejects(apiv1.ReasonNoEligibleMember),
 		"3": func() (*apiv1.MoveResponse, error) {
 			return &apiv1.MoveResponse{Done: true, Placement: &apiv1.Placement{Kind: "cart", Key: "3", Member: "m3", Epoch: 9}}, nil
 		},
@@ -115,18 +115,18 @@ func TestRebalance_ReportsOutcomes(t *testing.T) {
 	said, err := m.rebalances(t.Context(), t, r, 10)
 	var status *cli.ExitError
 	if !errors.As(err, &status) {
-		t.Errorf("the error is %v", err)
+		t.Errorf("got %v, want an ExitError", err)
 	}
 	if a := &r.result; a.Moved != 5 || a.Overtaken != 2 || a.Refused != 1 || a.Elsewhere != 1 || a.Unfinished != 1 || len(a.Failures) != 5 {
-		t.Errorf("%v", a)
+		t.Errorf("result = %v, want 5 moved, 2 overtaken, and one each rejected, elsewhere and unfinished", a)
 	}
 	for _, want := range []string{
-		"cart/0 to m2: no longer needed: so it is", "cart/2 to m2: rejected: NO_ELIGIBLE_MEMBER  so it is", "cart/3 to m2: the target was no longer eligible, so it was placed on m3",
+		"cart/0 to m2: no longer needed: details", "cart/2 to m2: rejected: NO_ELIGIBLE_MEMBER  details", "cart/3 to m2: the target was no longer eligible, so it was placed on m3",
 		"cart/4 to m2: still in progress: move of cart/4 is still in progress, waiting for m1 to stop it",
 		"moved 5 of 10 in ", "; 1 placed elsewhere; 2 no longer needed; 1 still in progress; 1 rejected\n",
 	} {
 		if !strings.Contains(said, want) {
-			t.Errorf("%q is not said:\n%s", want, said)
+			t.Errorf("want %q in the output:\n%s", want, said)
 		}
 	}
 }
@@ -136,14 +136,14 @@ func TestRebalance_StopsWithoutLeader(t *testing.T) {
 	none := func() (*apiv1.MoveResponse, error) {
 		return nil, apiv1.Status(apiv1.ReasonNoLeader, "an election", nil, 0).Err()
 	}
-	m := &mover{answer: map[string]func() (*apiv1.MoveResponse, error){}}
+	m := &mover{responses: map[string]func() (*apiv1.MoveResponse, error){}}
 	for i := 5; i < 1000; i++ {
-		m.answer[fmt.Sprint(i)] = none
+		m.responses[fmt.Sprint(i)] = none
 	}
 	r := &rebalanceCmd{parallel: 2, wait: 2 * time.Second}
 	said, err := m.rebalances(t.Context(), t, r, 1000)
 	if !errors.Is(err, lookupclient.ErrUnavailable) || r.result.Moved != 5 || r.result.Refused > 4 || !strings.Contains(said, " not started") {
-		t.Errorf("%v, %v\n%s", &r.result, err, said)
+		t.Errorf("got %v, %v; want 5 moved, the rest not started, and ErrUnavailable\n%s", &r.result, err, said)
 	}
 }
 
@@ -151,11 +151,11 @@ func TestRebalance_StopsWithoutLeader(t *testing.T) {
 func TestRebalance_InterruptFinishesMoves(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	m := &mover{takes: 300 * time.Millisecond, asked: cancel}
+	m := &mover{takes: 300 * time.Millisecond, onRequest: cancel}
 	r := &rebalanceCmd{parallel: 4}
 	said, err := m.rebalances(ctx, t, r, 100)
 	if !errors.Is(err, context.Canceled) || r.result.Moved != uint64(m.all) || m.all == 0 || m.all > 8 || !strings.Contains(said, "run the command again to continue") {
-		t.Errorf("%d were begun, %v, %v\n%s", m.all, &r.result, err, said)
+		t.Errorf("%d moves started, result %v, %v; want 1 to 8, all finished, and Canceled\n%s", m.all, &r.result, err, said)
 	}
 }
 
@@ -169,12 +169,12 @@ func TestRebalance_PlanPinsEpochs(t *testing.T) {
 		Moves: []fsm.RebalancedMove{{Identity: id, Epoch: 7, From: &placement.Member{ID: "m1"}, To: &placement.Member{ID: "m2"}}},
 	})
 	if len(moves) != 2 || r.result.Planned != 2 || r.result.Begun != 1 {
-		t.Fatalf("%d moves, %v", len(moves), &r.result)
+		t.Fatalf("got %d moves and %v, want 2 planned, of which 1 has begun", len(moves), &r.result)
 	}
 	if m := moves[0]; m.request.Identity != other || m.request.To != "m3" || m.request.Epoch != 0 || m.line.Reason != "begun" {
-		t.Errorf("first what was begun: %+v", m)
+		t.Errorf("first move = %+v, want the one in progress, without an epoch", m)
 	}
 	if m := moves[1]; m.request.Identity != id || m.request.To != "m2" || m.request.Epoch != 7 || m.line.From != "m1" || m.line.Outcome != apiv1.RebalanceMove_PLANNED {
-		t.Errorf("%+v", m)
+		t.Errorf("second move = %+v, want m1 to m2 at epoch 7", m)
 	}
 }

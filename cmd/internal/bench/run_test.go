@@ -86,7 +86,7 @@ func TestRunBounds(t *testing.T) {
 				}
 				for op := range tc.ops {
 					if seen[op] != 1 {
-						t.Errorf("operation %d ran %d times", op, seen[op])
+						t.Errorf("operation %d ran %d times, want 1", op, seen[op])
 					}
 				}
 			})
@@ -145,7 +145,7 @@ func TestErrorsByReason(t *testing.T) {
 			t.Errorf("errors = %q, want %q", got, want)
 		}
 		if r.Succeeded != 7 || r.Failed != 5 || r.Latency.Calls != 1 || r.FailedLatency.Calls != 3 {
-			t.Errorf("result = %+v", r)
+			t.Errorf("result = %+v; want 7 successes in 1 call, and 5 failures in 3", r)
 		}
 		near(t, "max of successful calls", r.Latency.Max, ms)
 		near(t, "max of failed calls", r.FailedLatency.Max, time.Second)
@@ -163,7 +163,7 @@ func TestCancelLetsCallsFinish(t *testing.T) {
 			return failures(sleep(ctx, 50*ms))
 		}))
 		if r.Succeeded != 3 || r.Failed != 0 || r.Missed != 0 || r.Elapsed != 250*ms {
-			t.Errorf("result = %+v", r)
+			t.Errorf("result = %+v, want 3 successes in 250ms", r)
 		}
 		if !slices.Equal(progress, []int64{1, 2}) {
 			t.Errorf("progress = %v, want [1 2]", progress)

@@ -93,7 +93,7 @@ func afterRun(t *testing.T, names []string, check func(t *testing.T, c *lookupte
 					t.Fatal(err)
 				}
 				if r := Run(t.Context(), load(Config{Callers: 4, Batch: tc.batch, Count: 20}), w); r.Succeeded != 20 {
-					t.Errorf("result = %+v", r)
+					t.Errorf("result = %+v, want 20 successes", r)
 				}
 				if got := contents(t, c); len(got) != len(before)+tc.created {
 					t.Errorf("the cluster has %q, want %d more than %q", got, tc.created, before)

@@ -56,11 +56,11 @@ func TestConfigFile_Forms(t *testing.T) {
 		"commas": "data-dir: '007'\njoin: a:1, b:1\nbootstrap-expect: '3'\nmember-ttl: 1m\ninsecure: on",
 	} {
 		if got := runWithConfig(t, content); got != "007 [a:1,b:1] 3 1m0s true status 0" {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("%s: got %s, want the sample's values", name, got)
 		}
 	}
 	if got := runWithConfig(t, "# nothing\n"); got != " [] 0 0s false status 0" {
-		t.Errorf("only a comment: %s", got)
+		t.Errorf("only a comment: got %s, want the defaults", got)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestConfigFile_Precedence(t *testing.T) {
 	t.Setenv("BERTH_JOIN", "env:1")
 	t.Setenv("BERTH_EXPECT", "4")
 	if got := runWithConfig(t, sampleConfig, "--expect", "5", "--insecure=false"); got != "007 [env:1] 5 1m0s false status 0" {
-		t.Error(got)
+		t.Errorf("got %s, want flags to override the environment, and that to override the file", got)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestConfigFile_Errors(t *testing.T) {
 	}
 	for path, want := range map[string]string{"none.yaml": `"none.yaml": no such file`, ".": "is a directory"} {
 		if got := runWithConfig(t, "", "--config", path); !strings.Contains(got, want) {
-			t.Errorf("%s: %s", path, got)
+			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestHints_QuoteKeys(t *testing.T) {
 			}
 			got, err := exec.Command("sh", "-c", "printf '<%s>' "+m[1]).Output()
 			if string(got) != "<cart/"+key+">" || err != nil {
-				t.Errorf("key %q: the shell reads %s as %q, %v", key, m[1], got, err)
+				t.Errorf("key %q: the shell reads %s as %q, %v; want the identity", key, m[1], got, err)
 			}
 		}
 	}
@@ -56,7 +56,7 @@ func TestMessages_Neutralized(t *testing.T) {
 		tt.print(&App{Err: &stderr, Printer: output.Printer{Format: tt.format}})
 		got := stderr.String()
 		if safetext.Lines(got) != got || !strings.Contains(got, "begin") {
-			t.Errorf("%s: %q", tt.name, got)
+			t.Errorf("%s: got %q, want the text without control characters", tt.name, got)
 		}
 		if tt.format == output.JSON {
 			var record struct {

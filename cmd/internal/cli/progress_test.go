@@ -28,16 +28,16 @@ func TestProgress_DelayedAndTerminalOnly(t *testing.T) {
 			drawn := out.Len()
 			p.Done()
 			if got := strings.Contains(out.String(), "reading x"); got != tt.bar {
-				t.Errorf("%s: %q", tt.name, out.String())
+				t.Errorf("%s: output %q, want a bar: %t", tt.name, out.String(), tt.bar)
 			}
 			if tt.bar && (!strings.Contains(out.String(), "kB") || !strings.Contains(out.String(), "%") || out.Len() == drawn) {
-				t.Errorf("%s: it shows %q, and %q to go", tt.name, out.String()[:drawn], out.String()[drawn:])
+				t.Errorf("%s: drew %q and then %q, want bytes and a percentage, and then an erasure", tt.name, out.String()[:drawn], out.String()[drawn:])
 			}
 
 			out.Reset()
 			a.WithSpinner("thinking", func() { time.Sleep(time.Duration(tt.steps) * 100 * time.Millisecond) })
 			if got := strings.Contains(out.String(), "thinking"); got != tt.bar {
-				t.Errorf("%s: %q", tt.name, out.String())
+				t.Errorf("%s: output %q, want a bar: %t", tt.name, out.String(), tt.bar)
 			}
 		})
 	}
@@ -63,7 +63,7 @@ func TestProgress_Stream(t *testing.T) {
 		p = a.NewStreamProgress("placing", 5000, false)
 		time.Sleep(5 * time.Second)
 		if p.Add(100); log.Len() != 0 {
-			t.Errorf("between the answers stands %q", log.String())
+			t.Errorf("with results on a terminal, the log has %q, want nothing", log.String())
 		}
 	})
 }

@@ -16,13 +16,13 @@ func TestReadLines_DropsPartialLineOnError(t *testing.T) {
 	for l := range lines {
 		if l.fatal {
 			if !errors.Is(l.err, broken) {
-				t.Errorf("it ends with %v", l.err)
+				t.Errorf("got %v, want the read error", l.err)
 			}
 			continue
 		}
 		got = append(got, l.id.String())
 	}
 	if strings.Join(got, " ") != "cart/41" {
-		t.Errorf("identities: %q, want cart/41 alone", got)
+		t.Errorf("identities = %q, want only cart/41", got)
 	}
 }

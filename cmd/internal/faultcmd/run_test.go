@@ -21,10 +21,10 @@ func TestFaultRun_CustomBinarySkipsClockScenarios(t *testing.T) {
 	f := runCmd{App: &cli.App{Err: &said}, all: true}
 	all, err := f.selectScenarios(nil)
 	if err != nil || len(all) != len(runner.Scenarios()) {
-		t.Fatalf("%d scenarios, %v", len(all), err)
+		t.Fatalf("selectScenarios = %d scenarios, %v; want all", len(all), err)
 	}
 	if rest, refused := f.skipUnsupported(all); len(rest) != len(all) || refused != nil || said.Len() > 0 {
-		t.Errorf("%d of %d scenarios are run, and %v are not; said %s", len(rest), len(all), refused, &said)
+		t.Errorf("%d of %d scenarios run, %v are skipped, output %q; want all to run silently", len(rest), len(all), refused, &said)
 	}
 	f.customBinary, f.config.Binary = true, "./other"
 	rest, refused := f.skipUnsupported(all)
@@ -32,7 +32,7 @@ func TestFaultRun_CustomBinarySkipsClockScenarios(t *testing.T) {
 		runs := slices.ContainsFunc(rest, func(r runner.Scenario) bool { return r.Name == s.Name })
 		cannot := slices.ContainsFunc(refused, func(r runResult) bool { return r.Scenario == s.Name && r.Verdict == verdictUnavailable })
 		if said := bytes.Contains(said.Bytes(), []byte(s.Name+": "+verdictUnavailable)); runs == s.Clocks() || cannot != s.Clocks() || said != s.Clocks() {
-			t.Errorf("%s, about clocks: %t, is run: %t, cannot be run: %t, which is said: %t", s.Name, s.Clocks(), runs, cannot, said)
+			t.Errorf("%s: uses clocks %t, runs %t, skipped %t, reported %t; want it skipped and reported only if it uses clocks", s.Name, s.Clocks(), runs, cannot, said)
 		}
 	}
 	var status *cli.ExitError
@@ -65,10 +65,10 @@ func TestFaultRun_LowDiskRemovesPassedRuns(t *testing.T) {
 		return names
 	}
 	if f.freeDiskSpace(results, 1); len(there()) != 3 {
-		t.Errorf("there is room, and left are %v", there())
+		t.Errorf("with enough space, %v remain, want all 3", there())
 	}
 	if f.freeDiskSpace(results, 1<<62); !slices.Equal(there(), []string{"1"}) || results[0].Folder+results[2].Folder != "" {
-		t.Errorf("there is no room, and left are %v; results %v", there(), results)
+		t.Errorf("with low space, %v remain, results %v; want only the failed run", there(), results)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestFaultRun_ForwardsBinaryFlagOnlyIfSet(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		f := runCmd{App: &cli.App{}, customBinary: other}
 		if got := slices.Contains(f.arguments(runner.Config{Binary: "./berth"}), "--binary"); got != other {
-			t.Errorf("named: %t, passed on: %t", other, got)
+			t.Errorf("--binary set: %t, forwarded: %t; want the same", other, got)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func TestNoMapOrder(t *testing.T) {
 		}
 		for _, at := range mapRanges(t, set, from, p.ImportPath, files) {
 			if !excused[token.Position{Filename: at.Filename, Line: at.Line}] {
-				t.Errorf("%v: goes through a map: its order differs from replica to replica", at)
+				t.Errorf("%v ranges over a map, whose order differs between replicas", at)
 			}
 		}
 	}
@@ -92,6 +92,6 @@ func TestMapRangesCanFail(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := mapRanges(t, set, importer.Default(), "x", []*ast.File{f}); len(got) != 1 || got[0].Line != 4 {
-		t.Errorf("found %v", got)
+		t.Errorf("mapRanges = %v, want line 4", got)
 	}
 }

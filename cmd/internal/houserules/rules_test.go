@@ -210,7 +210,7 @@ func packages(t *testing.T) []*goPackage {
 		list = append(list, p)
 	}
 	if len(list) < 15 {
-		t.Fatalf("found only %d packages", len(list))
+		t.Fatalf("found only %d packages, want at least 15", len(list))
 	}
 	return list
 }
@@ -351,10 +351,10 @@ func TestPackageDocs(t *testing.T) {
 func TestRulesCanFail(t *testing.T) {
 	p := &goPackage{ImportPath: module + "/fsm", Imports: []string{"fmt", module + "/placement", module + "/raftnode", module + "/raftnode/internal/port"}}
 	if got := forbiddenImports(p, []string{"placement"}); !slices.Equal(got, []string{"raftnode", "raftnode/internal/port"}) {
-		t.Errorf("import faults: %q", got)
+		t.Errorf("forbiddenImports = %q, want raftnode and raftnode/internal/port", got)
 	}
 	if got := forbiddenImports(p, []string{"placement", "raftnode", "raftnode/internal/"}); got != nil {
-		t.Errorf("import faults of what is allowed: %q", got)
+		t.Errorf("forbiddenImports = %q, want none", got)
 	}
 	for source, want := range map[string]int{
 		"go f()": 1, "time.Sleep(time.Second)": 1, "_ = time.Now().Add(time.Hour)": 1, "var d time.Duration; _ = d": 0, "_ = 1.5": 1, "var x float64; _ = x": 1,
@@ -365,7 +365,7 @@ func TestRulesCanFail(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := impureNodes(f); len(got) != want {
-			t.Errorf("%s: %d faults, want %d", source, len(got), want)
+			t.Errorf("%s: %d violations, want %d", source, len(got), want)
 		}
 	}
 	for source, want := range map[string]bool{

@@ -158,7 +158,7 @@ func TestRead_DoesNotReadAhead(t *testing.T) {
 	for _, in := range []string{"a/1\n", "a/1\r", "id,x\n\"a/1\",\"\n\"\n", toUTF16(binary.LittleEndian, "\ufeffa/1\r\n")} {
 		for id, err := range idlist.Read(io.MultiReader(strings.NewReader(in), forbiddenReader{t}), idlist.Options{}) {
 			if id.String() != "a/1" || err != nil {
-				t.Errorf("%q: %v, %v", in, id, err)
+				t.Errorf("%q: got %v, %v; want a/1", in, id, err)
 			}
 			break
 		}

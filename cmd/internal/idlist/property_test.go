@@ -149,7 +149,7 @@ func TestProperty_Garbage(t *testing.T) {
 			}
 			for id, err := range idlist.Read(strings.NewReader(text), idlist.Options{}) {
 				if err == nil && id.Validate() != nil || err != nil && id != (placement.Identity{}) {
-					t.Errorf("%q gives %q, %v", text, id, err)
+					t.Errorf("%q gives %q, %v; want a valid identity or only an error", text, id, err)
 				}
 			}
 		}

@@ -67,6 +67,6 @@ func TestList_EachFormat(t *testing.T) {
 func TestFormat_ErrorListsValidValues(t *testing.T) {
 	var f output.Format
 	if err := f.Set("yaml"); err == nil || !strings.Contains(err.Error(), "table, json, jsonl") {
-		t.Errorf("yaml: %v", err)
+		t.Errorf("Set(yaml) = %v, want an error that lists the formats", err)
 	}
 }

@@ -47,7 +47,7 @@ func TestDemoFiles(t *testing.T) {
 			}
 			got, _, err := demoFiles(t.Context(), tt.tree)
 			if !slices.Equal(got, tt.want) || (err != nil) != (tt.want == nil) {
-				t.Errorf("%d identities, starting with %q, and error %v", len(got), got[:min(len(got), 3)], err)
+				t.Errorf("%d identities, starting with %q, and error %v; want %d, or an error if that is 0", len(got), got[:min(len(got), 3)], err, len(tt.want))
 			}
 		})
 	}
@@ -65,6 +65,6 @@ func TestSampleFiles(t *testing.T) {
 		distinct[id] = true
 	}
 	if len(distinct) != 10_000 {
-		t.Errorf("there are %d samples, and the help says 10,000", len(distinct))
+		t.Errorf("got %d samples, want the 10,000 that the help states", len(distinct))
 	}
 }

@@ -23,7 +23,7 @@ func TestHost_DoesNotCleanPaths(t *testing.T) {
 		}
 		said, err := io.ReadAll(resp.Body)
 		if want := strings.ReplaceAll(id, "%2F", "/") + " is not active"; err != nil || !strings.Contains(string(said), " "+want) {
-			t.Errorf("%s: %q, %v", id, said, err)
+			t.Errorf("%s: got %q, %v; want %q", id, said, err, want)
 		}
 		_ = resp.Body.Close()
 	}

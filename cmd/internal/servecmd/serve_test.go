@@ -20,7 +20,7 @@ func TestLogger_Neutralized(t *testing.T) {
 		log.Flush()
 		got := stderr.String()
 		if safetext.Lines(got) != got || !strings.Contains(got, "begin") {
-			t.Errorf("%s: %q", format, got)
+			t.Errorf("%s: got %q, want the text without control characters", format, got)
 		}
 		var record struct{ Key string }
 		if format == "json" && (json.Unmarshal([]byte(got), &record) != nil || record.Key != text) {

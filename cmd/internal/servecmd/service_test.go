@@ -79,7 +79,7 @@ func TestOpenNode_WaitsForDNS(t *testing.T) {
 				err = node.Close(ctx)
 			}
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%+v: %v", c, err)
+				t.Errorf("%+v: got %v, want %q", c, err, c.want)
 			}
 		})
 	}

@@ -65,7 +65,7 @@ func TestSettings(t *testing.T) {
 func TestStart_InvalidEndpoint(t *testing.T) {
 	for _, endpoint := range []string{"collector:4317", "http://collector", "unix://collector:1"} {
 		if s, err := Start(Config{Endpoint: endpoint}); s != nil || err == nil {
-			t.Errorf("%s: %v, %v", endpoint, s, err)
+			t.Errorf("%s: %v, %v; want an error", endpoint, s, err)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func TestStart_InvalidVariables(t *testing.T) {
 			var log said
 			s, err := Start(Config{Endpoint: silent(t), Warn: log.say})
 			if s == nil || err != nil {
-				t.Fatal(s, err)
+				t.Fatalf("Start = %v, %v; want it started", s, err)
 			}
 			defer abandon(s)
 			if got := strings.Join(log.all(), "\n"); !strings.Contains(got, warning) {

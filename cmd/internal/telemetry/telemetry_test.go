@@ -72,10 +72,10 @@ func TestStart_NilWithoutCollector(t *testing.T) {
 	environment(t)
 	s, err := Start(Config{})
 	if s != nil || err != nil {
-		t.Fatal(s, err)
+		t.Fatalf("Start = %v, %v; want nil, nil", s, err)
 	}
 	if p := s.TracerProvider(); p != nil {
-		t.Errorf("a provider: %v", p)
+		t.Errorf("TracerProvider = %v, want nil", p)
 	}
 	s.Measure(prometheus.NewRegistry())
 	s.Close()
@@ -95,13 +95,13 @@ func TestStart_HonorsEnvironment(t *testing.T) {
 	defer s.Close()
 	tracer := s.TracerProvider().Tracer("test")
 	if _, span := tracer.Start(t.Context(), "first"); span.SpanContext().IsSampled() {
-		t.Error("none is to be sampled, and one was")
+		t.Error("a root span was sampled at ratio 0")
 	}
 	parent := trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{1}, TraceFlags: trace.FlagsSampled, Remote: true})
 	_, span := tracer.Start(trace.ContextWithRemoteSpanContext(t.Context(), parent), "below")
 	made, ok := span.(sdktrace.ReadOnlySpan)
 	if !ok || !span.SpanContext().IsSampled() {
-		t.Fatal("its parent was sampled, and it is not")
+		t.Fatal("the child of a sampled span was not sampled")
 	}
 	for key, want := range map[attribute.Key]string{"service.name": "shop", "service.instance.id": "s1", "service.version": "v1", "zone": "a"} {
 		if got, _ := made.Resource().Set().Value(key); got.AsString() != want {
@@ -137,10 +137,10 @@ func TestTelemetry_UnresponsiveCollector(t *testing.T) {
 	begin := time.Now()
 	s.Close()
 	if took := time.Since(begin); took < closeTimeout/2 || took > 2*closeTimeout {
-		t.Errorf("it closed after %v", took)
+		t.Errorf("Close took %v, want %v to %v", took, closeTimeout/2, 2*closeTimeout)
 	}
 	if list := told.all(); len(list) == 0 || len(list) > 3 {
-		t.Errorf("people were told %q", list)
+		t.Errorf("warnings = %q, want 1 to 3", list)
 	}
 }
 
@@ -152,7 +152,7 @@ func TestExportErrorLogger_Throttles(t *testing.T) {
 		want := func(what string, n int) {
 			t.Helper()
 			if list := told.all(); len(list) != n || n > 0 && !strings.Contains(list[n-1], what) {
-				t.Fatalf("told %q, want %d, the last with %q", list, n, what)
+				t.Fatalf("warnings = %q, want %d, the last with %q", list, n, what)
 			}
 		}
 		x.record(nil)

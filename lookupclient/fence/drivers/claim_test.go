@@ -130,22 +130,22 @@ func isStale(err error) bool {
 func TestClaim_RejectsLateWrite(t *testing.T) {
 	eachDocument(t, func(t *testing.T, d document) {
 		if body, err := d.claim(7); body != "" || err != nil {
-			t.Fatalf("first claim: %q, %v", body, err)
+			t.Fatalf("first claim: %q, %v; want an empty body", body, err)
 		}
 		if err := d.write(7, "a"); err != nil {
 			t.Fatal(err)
 		}
 		if body, err := d.claim(8); body != "a" || err != nil {
-			t.Fatalf("second claim: %q, %v", body, err)
+			t.Fatalf("second claim: %q, %v; want a", body, err)
 		}
 		if err := d.write(7, "late"); !isStale(err) {
-			t.Errorf("late write: %v", err)
+			t.Errorf("late write: %v, want a StaleError", err)
 		}
 		if body, err := d.claim(7); body != "" || !isStale(err) {
-			t.Errorf("late claim: %q, %v", body, err)
+			t.Errorf("late claim: %q, %v; want no body and a StaleError", body, err)
 		}
 		if body, err := d.claim(8); body != "a" || err != nil {
-			t.Errorf("repeated claim: %q, %v", body, err)
+			t.Errorf("repeated claim: %q, %v; want a", body, err)
 		}
 	})
 }
@@ -180,7 +180,7 @@ func TestClaim_LosesNoWrite(t *testing.T) {
 		body, err := d.claim(placement.Epoch(epoch.Add(1)))
 		got, want := slices.Sorted(strings.FieldsSeq(body)), slices.Sorted(slices.Values(slices.Concat(acknowledged[:]...)))
 		if err != nil || !slices.Equal(got, want) {
-			t.Errorf("stored %v, %v; acknowledged %v", got, err, want)
+			t.Errorf("stored %v, %v; want the acknowledged %v", got, err, want)
 		}
 	})
 }
@@ -207,16 +207,16 @@ func TestClaimSQL_Transactions(t *testing.T) {
 			return setBody(tx, "in flight")
 		})
 		if got := <-loaded; err != nil || got != "in flight <nil>" {
-			t.Errorf("write: %v; the claim returned %s", err, got)
+			t.Errorf("write: %v; the claim returned %s, want nil and the write in flight", err, got)
 		}
 
 		failure := errors.New("failure")
 		err = fence.WriteSQL(t.Context(), db, "report", 9, func(tx *sql.Tx) error { return errors.Join(setBody(tx, "undone"), failure) })
 		if !errors.Is(err, failure) {
-			t.Errorf("failed write: %v", err)
+			t.Errorf("failed write: %v, want %v", err, failure)
 		}
 		if body, err := d.claim(8); body != "in flight" || err != nil {
-			t.Errorf("after a failed write: %q, %v", body, err)
+			t.Errorf("after a failed write: %q, %v; want the previous body", body, err)
 		}
 	})
 }

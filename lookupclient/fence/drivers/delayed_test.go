@@ -148,7 +148,7 @@ func TestLua_Order(t *testing.T) {
 	} {
 		err := client.Eval(t.Context(), fence.FenceLua+fence.OrderLua+"return 1", []string{"r", "order"}, step.token, step.writer, step.number).Err()
 		if (err == nil) != step.runs {
-			t.Errorf("step %d, %+v: got error %v", i, step, err)
+			t.Errorf("step %d, %+v: got error %v, want one only if it must not run", i, step, err)
 		}
 	}
 	if got, want := client.Get(t.Context(), "order").Val(), fence.RedisToken(8)+" a=2"; got != want {

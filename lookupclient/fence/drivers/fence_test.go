@@ -67,10 +67,10 @@ func TestFence_TokensNeverDecrease(t *testing.T) {
 			all.Wait()
 			got, err := s.journal(t.Context())
 			if err != nil || len(got) != accepted || accepted == 0 {
-				t.Errorf("%d were accepted, %d written, %v", accepted, len(got), err)
+				t.Errorf("%d were accepted, %d written, %v; want the same positive number", accepted, len(got), err)
 			}
 			if slices.IsSorted(got) != guarded {
-				t.Errorf("guarded: %t; written in order: %t: %v", guarded, slices.IsSorted(got), got)
+				t.Errorf("guarded %t: written in order: %t, want that only with the guard: %v", guarded, slices.IsSorted(got), got)
 			}
 		}
 	})
@@ -97,10 +97,10 @@ func TestFence_RejectsPausedWriter(t *testing.T) {
 			}
 			refused := strings.Count(said, "refused\n")
 			if guarded && (refused != rounds || len(got) != rounds || !slices.IsSorted(got)) {
-				t.Errorf("guarded: %d of %d late writes were refused; written: %v", refused, rounds, got)
+				t.Errorf("guarded: %d of %d late writes were rejected; written: %v; want all rejected, and the rest in order", refused, rounds, got)
 			}
 			if !guarded && (refused != 0 || len(got) != 2*rounds || slices.IsSorted(got)) {
-				t.Errorf("not guarded: %d of %d late writes were refused; written: %v: nothing is shown", refused, rounds, got)
+				t.Errorf("unguarded: %d of %d late writes were rejected; written: %v; want none rejected, and writes out of order", refused, rounds, got)
 			}
 		}
 	})
@@ -134,7 +134,7 @@ func stopped(t *testing.T, where string, guarded bool, rounds uint64, meanwhile 
 			t.Fatal(err)
 		}
 		if !lines.Scan() {
-			t.Fatalf("round %d: the writer says nothing: %v", round, lines.Err())
+			t.Fatalf("round %d: the writer printed nothing: %v", round, lines.Err())
 		}
 		said.WriteString(lines.Text() + "\n")
 	}

@@ -130,7 +130,7 @@ func answers(name string) error {
 			}
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("%s does not answer: %w", name, err)
+			return fmt.Errorf("%s does not respond: %w", name, err)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}

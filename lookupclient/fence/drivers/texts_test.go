@@ -78,7 +78,7 @@ func TestLua_OrderOfNumbers(t *testing.T) {
 		}
 		stored, token := pad(a), pad(b)
 		if reply, _ := present(t, client, stored, token); strings.HasPrefix(reply, "STALE ") != (b.Cmp(a) < 0) || (reply == "written") != (b.Cmp(a) >= 0) {
-			t.Errorf("%s after %s: %s", token, stored, reply)
+			t.Errorf("token %s after %s: got %s, want STALE only for a smaller token", token, stored, reply)
 		}
 	}
 }

@@ -18,12 +18,12 @@ func TestEndpointSet_Update(t *testing.T) {
 	f.Update(&apiv1.Servers{Index: 9})
 	f.Update(&apiv1.Servers{Index: 7, Addresses: []string{"s1:7420", "s2:7420", "s2:7420", ":7420", "0.0.0.0:7420", "[::]:7420", "s3", "s3:", ""}})
 	if got := f.Discovered(); !slices.Equal(got, []string{"s2:7420"}) || told != 1 {
-		t.Errorf("learned %v, told %d times", got, told)
+		t.Errorf("discovered %v after %d changes, want only s2 after 1", got, told)
 	}
 	f.Update(&apiv1.Servers{Index: 6, Addresses: []string{"old:7420"}})
 	f.Update(&apiv1.Servers{Index: 8, Addresses: []string{"s1:7420", "s2:7420"}})
 	if got := f.Discovered(); !slices.Equal(got, []string{"s2:7420"}) || told != 1 {
-		t.Errorf("learned %v, told %d times", got, told)
+		t.Errorf("discovered %v after %d changes, want only s2 after 1", got, told)
 	}
 	many := []string{"s1:7420"}
 	for i := range 100 {
@@ -31,10 +31,10 @@ func TestEndpointSet_Update(t *testing.T) {
 	}
 	f.Update(&apiv1.Servers{Index: 9, Addresses: many})
 	if got := f.All(); len(got) != 1+discoveredMax || told != 2 {
-		t.Errorf("knows %v, told %d times", got, told)
+		t.Errorf("endpoints = %v after %d changes, want discoveredMax+1 after 2", got, told)
 	}
 	if f.SkipForeign("s1:7420") || !f.SkipForeign("t3:7420") || f.SkipForeign("s2:7420") || len(f.Discovered()) != discoveredMax-1 {
-		t.Errorf("knows %v", f.Discovered())
+		t.Errorf("discovered %v, want only t3 skipped", f.Discovered())
 	}
 	f.Update(&apiv1.Servers{Index: 10, Addresses: []string{"t3:7420"}})
 	if got := f.Discovered(); len(got) != 0 {
@@ -43,13 +43,13 @@ func TestEndpointSet_Update(t *testing.T) {
 	f.Update(&apiv1.Servers{Index: 11, Addresses: []string{"t4:7420"}})
 	f.Update(&apiv1.Servers{Index: 12, Addresses: []string{"t3:7420"}})
 	if got := f.Discovered(); !slices.Equal(got, []string{"t3:7420"}) {
-		t.Errorf("learned %v, one that came back", got)
+		t.Errorf("discovered %v, want t3 again", got)
 	}
 
 	only := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420"}, ServersOnly: true})
 	only.Update(&apiv1.Servers{Index: 7, Addresses: []string{"s2:7420"}})
 	if got := only.All(); len(got) != 1 {
-		t.Errorf("learned %v, which is not wanted", got)
+		t.Errorf("with ServersOnly, endpoints = %v, want only s1", got)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestEndpointSet_SkipsReplacedServer(t *testing.T) {
 	f.config.OnChange = func() { told++ }
 	for i, step := range []struct {
 		servers []string
-		passed  bool
+		skipped bool
 		told    int // OnChange calls from Update and SkipForeign
 	}{
 		{[]string{"s2:7420"}, false, 1},            // the cluster has never listed s1
@@ -72,12 +72,12 @@ func TestEndpointSet_SkipsReplacedServer(t *testing.T) {
 	} {
 		before := told
 		f.Update(&apiv1.Servers{Index: uint64(i), Addresses: step.servers})
-		passed, own := f.SkipForeign("s1:7420"), 2
-		if passed {
+		skipped, own := f.SkipForeign("s1:7420"), 2
+		if skipped {
 			own = 1
 		}
-		if passed != step.passed || told-before != step.told || len(f.usableConfigured()) != own || f.SkipForeign("outside:7420") {
-			t.Errorf("step %d: skipped: %t, %d changes, usable configured servers: %v", i, passed, told-before, f.usableConfigured())
+		if skipped != step.skipped || told-before != step.told || len(f.usableConfigured()) != own || f.SkipForeign("outside:7420") {
+			t.Errorf("step %d: skipped: %t, %d changes, usable configured servers: %v; want %+v", i, skipped, told-before, f.usableConfigured(), step)
 		}
 	}
 }

@@ -21,14 +21,14 @@ func TestRoute_MaybeSent(t *testing.T) {
 		open int    // unfinished picks
 		sent bool
 	}{
-		"no connection was chosen":                    {},
-		"the one that was chosen has not taken it":    {ends: []bool{false}},
-		"none of several has":                         {ends: []bool{false, false, false}},
-		"it has":                                      {ends: []bool{true}, sent: true},
-		"sent, and the retry was not":                 {ends: []bool{true, false}, sent: true},
-		"not sent, but the retry was":                 {ends: []bool{false, true}, sent: true},
-		"the one that was chosen has not said so yet": {open: 1, sent: true},
-		"the second has not":                          {ends: []bool{false}, open: 1, sent: true},
+		"no pick":                     {},
+		"not sent":                    {ends: []bool{false}},
+		"several picks, none sent":    {ends: []bool{false, false, false}},
+		"sent":                        {ends: []bool{true}, sent: true},
+		"sent, and the retry was not": {ends: []bool{true, false}, sent: true},
+		"not sent, but the retry was": {ends: []bool{false, true}, sent: true},
+		"unfinished pick":             {open: 1, sent: true},
+		"unfinished retry":            {ends: []bool{false}, open: 1, sent: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, r := &picker{servers: []readyServer{{nil, "s1"}}}, &Route{}
@@ -46,12 +46,12 @@ func TestRoute_MaybeSent(t *testing.T) {
 				t.Errorf("sent %t, want %t", MaybeSent(err), test.sent)
 			}
 			if status.Code(err) != codes.Unavailable || status.Convert(err).Message() != "it broke" || !errors.Is(err, failed) {
-				t.Errorf("the error is %v", err)
+				t.Errorf("got %v, want the original code, message and cause", err)
 			}
 		})
 	}
 	if err := (&Route{}).WrapError(nil); err != nil {
-		t.Errorf("no error: %v", err)
+		t.Errorf("WrapError(nil) = %v", err)
 	}
 }
 
@@ -90,11 +90,11 @@ func TestPicker_PrefersNearAndExplores(t *testing.T) {
 				continue
 			}
 			if list[s.address] != 4 {
-				t.Errorf("%d servers, %s is far: %v", n, s.address, list)
+				t.Errorf("%d servers, %s is distant: lookups = %v, want 4 for it", n, s.address, list)
 			}
 		}
 		if len(list) != n {
-			t.Errorf("%d servers: %v", n, list)
+			t.Errorf("%d servers: lookups = %v, want some for each", n, list)
 		}
 	}
 	p, d := servers(4), NewServerStats()
@@ -119,51 +119,51 @@ func TestPicker_AvoidsUnhealthy(t *testing.T) {
 	}
 	d.MarkUnhealthy("s1")
 	if list := chosen(p, d, 1000); list["s1"] != 0 || list["s2"] == 0 || list["s3"] == 0 {
-		t.Errorf("s1 is late: %v", list)
+		t.Errorf("s1 is unhealthy: lookups = %v, want them on s2 and s3 only", list)
 	}
 	if got := d.dueForProbe(); len(got) != 0 {
-		t.Errorf("it was asked just now, and is to be asked again: %v", got)
+		t.Errorf("dueForProbe right after a probe = %v, want none", got)
 	}
 	d.servers["s1"].probedAt = time.Now().Add(-reprobeInterval)
 	if got := d.dueForProbe(); len(got) != 1 || got[0] != "s1" || len(d.dueForProbe()) != 0 {
-		t.Errorf("who is to be asked again: %v", got)
+		t.Errorf("dueForProbe = %v, want s1, once", got)
 	}
 	d.ObserveResponse("s1", false) // it responds, but is not ready
 	if list := chosen(p, d, 1000); list["s1"] != 0 {
-		t.Errorf("s1 is not ready: %v", list)
+		t.Errorf("s1 is not ready: lookups = %v, want none for it", list)
 	}
 	d.ObserveResponse("s1", true)
 	if list := chosen(p, d, 1000); list["s1"] == 0 || list["s1"] > 20 {
-		t.Errorf("s1 is ready, and has answered nothing yet: %v", list)
+		t.Errorf("s1 is on probation: lookups = %v, want 1 to 20 for it", list)
 	}
 	for range probationLookups {
 		d.ObserveLookup("s1", time.Millisecond)
 	}
 	if list := chosen(p, d, 1000); list["s1"] < 300 {
-		t.Errorf("s1 has answered again: %v", list)
+		t.Errorf("s1 has recovered: lookups = %v, want at least 300 for it", list)
 	}
 	for _, s := range p.servers {
 		d.MarkUnhealthy(s.address)
 	}
 	if list := chosen(p, d, 999); len(list) != 3 || list["s1"] < 300 {
-		t.Errorf("all are late: %v", list)
+		t.Errorf("all are unhealthy: lookups = %v, want them spread evenly", list)
 	}
 	d.ObserveLookup("s2", time.Millisecond)
 	for turn := range uint32(300) { // writes go to healthy servers
 		if s := p.choose(&Route{Stats: d}, turn); s.address != "s2" {
-			t.Fatalf("%s is late", s.address)
+			t.Fatalf("chose the unhealthy %s, want s2", s.address)
 		}
 	}
 	r := &Route{Stats: d, PreferNear: true, Avoid: "s2"}
 	for turn := range uint32(300) {
 		if s := p.choose(r, turn); s.address == "s2" {
-			t.Fatal("s2 was to be avoided")
+			t.Fatal("chose s2, which the route avoids")
 		}
 	}
 	if s := servers(1).choose(&Route{Stats: d, PreferNear: true, Avoid: "s1"}, 1); s != nil {
-		t.Errorf("there is no other: %v", s)
+		t.Errorf("chose %v, want nil if the only server is avoided", s)
 	}
 	if s := p.choose(&Route{only: "s4"}, 1); s != nil {
-		t.Errorf("it is not connected: %v", s)
+		t.Errorf("chose %v, want nil for a server that is not connected", s)
 	}
 }

@@ -23,20 +23,20 @@ func TestProber_TracksWaitingCall(t *testing.T) {
 			}
 			// no server was ever connected, so none is probed
 			if !p.hasWaiters(to) || len(p.waiting) != 1 || len(p.probing) != 0 {
-				t.Errorf("it went to %s, and %v wait", to, p.waiting)
+				t.Errorf("after a pick of %s, waiting = %v, want only that server and no probe", to, p.waiting)
 			}
 		}
 		cancel()
 		synctest.Wait()
 		if len(p.waiting) != 0 {
-			t.Errorf("%v wait", p.waiting)
+			t.Errorf("after the call, waiting = %v, want none", p.waiting)
 		}
 		if p.addWaiter("s1", w); len(p.waiting) != 0 {
 			t.Error("a finished call is still registered")
 		}
 		p.Close()
 		if p.begin("s1") {
-			t.Error("a closed client asks")
+			t.Error("a closed prober started a probe")
 		}
 	})
 }

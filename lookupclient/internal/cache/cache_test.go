@@ -27,19 +27,19 @@ func TestCache_IgnoresOlderResults(t *testing.T) {
 		}
 	}
 	c.Put(cached(1, 5, 10))
-	want("before the watch has begun", 1, 0)
+	want("before the watch starts", 1, 0)
 	c.Reset(10)
 	c.Put(cached(1, 5, 9))
-	want("as of before the watch", 1, 0)
+	want("read before the watch started", 1, 0)
 	c.Put(cached(1, 5, 10))
-	want("remembered", 1, 5)
+	want("cached", 1, 5)
 	c.Put(cached(1, 4, 12))
 	want("a smaller epoch", 1, 5)
 	moved := cached(1, 5, 9)
 	moved.Address = "old:1"
 	c.Put(moved)
 	if p, _ := c.Get(moved.Identity); p.Address == "old:1" {
-		t.Error("an answer as of an earlier index took the place of a later one")
+		t.Error("a result with an earlier index replaced a later one")
 	}
 	c.Put(cached(1, 6, 13))
 	want("a larger epoch", 1, 6)
@@ -48,19 +48,19 @@ func TestCache_IgnoresOlderResults(t *testing.T) {
 	c.Invalidate(cached(1, 0, 0).Identity, 14)
 	want("ended", 1, 0)
 	c.Put(cached(1, 6, 13))
-	want("an answer that came after the end and is of before it", 1, 0)
+	want("a late result from before the invalidation", 1, 0)
 	c.Put(cached(1, 7, 15))
 	c.Remove(cached(1, 0, 0).Identity, 6)
-	want("another epoch was met", 1, 7)
+	want("Remove of another epoch", 1, 7)
 	c.Remove(cached(1, 0, 0).Identity, 7)
-	want("forgotten", 1, 0)
+	want("removed", 1, 0)
 	c.Put(cached(1, 7, 15))
 	c.Put(cached(2, 8, 15)) // owned by m1
 	c.InvalidateMember("m0", 16)
-	want("of a member that ended", 1, 0)
-	want("of another member", 2, 8)
+	want("its member ended", 1, 0)
+	want("another member ended", 2, 8)
 	c.Put(cached(3, 14, 15)) // owned by m0, and read before m0 ended
-	want("of a member that ended, late", 3, 0)
+	want("a late result from before its member ended", 3, 0)
 	p, _ := c.Get(cached(2, 0, 0).Identity)
 	if want := (Entry{
 		Identity: cached(2, 0, 0).Identity, Member: "m1", Address: "10.0.0.1:9000", Epoch: 8, Index: 15,
@@ -81,13 +81,13 @@ func TestCache_FullKeepsHotEntries(t *testing.T) {
 			}
 		}
 		if n := c.size(); n > limit || n < limit*9/10 {
-			t.Errorf("%d of %d are remembered", n, limit)
+			t.Errorf("size = %d, want 90 to 100%% of %d", n, limit)
 		}
 		if _, ok := c.Get(cached(0, 0, 0).Identity); ok != (limit > 1) {
-			t.Errorf("limit %d: what was asked for all the time is remembered: %t", limit, ok)
+			t.Errorf("limit %d: the hot entry is cached: %t, want true unless the limit is 1", limit, ok)
 		}
 		if _, ok := c.Get(cached(4*limit-1, 0, 0).Identity); !ok {
-			t.Errorf("limit %d: the newest is not remembered", limit)
+			t.Errorf("limit %d: the newest entry is not cached", limit)
 		}
 	}
 }
@@ -138,11 +138,11 @@ func TestCache_AgreesWithTheModel(t *testing.T) {
 		default:
 			p, ok := c.Get(id)
 			if ok && (!put[i][known{p.Epoch, p.Index}] || p.Index < end[i]) {
-				t.Fatalf("%v is remembered as %+v, it ended at %d", id, p, end[i])
+				t.Fatalf("%v is cached as %+v, want an entry that was put and is not older than its invalidation at %d", id, p, end[i])
 			}
 		}
 		if n := c.size(); n > shardThreshold {
-			t.Fatalf("%d are remembered", n)
+			t.Fatalf("size = %d, want at most %v", n, shardThreshold)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func makesRoom(open func() remembers, limit int) error {
 	}
 	for i := range limit {
 		if p, ok := c.Get(cached(i, 0, 0).Identity); !ok || p.Epoch != 2 {
-			return fmt.Errorf("one that was replaced took the place of number %d: %+v, %t", i, p, ok)
+			return fmt.Errorf("replacing an entry evicted number %d: %+v, %t", i, p, ok)
 		}
 	}
 	c = open()
@@ -37,7 +37,7 @@ func makesRoom(open func() remembers, limit int) error {
 		c.Put(cached(limit+i, 3, 3))
 	}
 	if _, ok := c.Get(cached(0, 0, 0).Identity); !ok {
-		return fmt.Errorf("what came first and is asked for all the time is gone")
+		return fmt.Errorf("the oldest entry was evicted despite constant use")
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func TestCache_EvictionPolicy(t *testing.T) {
 				return &firstGoes{limit: limit, also: also, all: map[placement.Identity]Entry{}}
 			}
 			if makesRoom(broken, limit) == nil {
-				t.Errorf("limit %d: a cache that drops what came first is not seen (also when it replaces: %t)", limit, also)
+				t.Errorf("limit %d: the check accepts a FIFO cache (evicts on replacement: %t)", limit, also)
 			}
 		}
 	}

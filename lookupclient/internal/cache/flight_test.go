@@ -62,7 +62,7 @@ func TestFlightGroup_SharesFetch(t *testing.T) {
 			tasks.Go(func() {
 				p, err := a.lookup(t.Context(), cached(i%2, 0, 0).Identity)
 				if err != nil || p.Identity != cached(i%2, 0, 0).Identity {
-					t.Errorf("%+v, %v", p, err)
+					t.Errorf("lookup = %+v, %v; want the requested identity", p, err)
 				}
 				mu.Lock()
 				defer mu.Unlock()
@@ -73,7 +73,7 @@ func TestFlightGroup_SharesFetch(t *testing.T) {
 		}
 		tasks.Wait()
 		if a.times != 2 || hints != 198 || len(a.flights.inFlight) != 0 {
-			t.Errorf("asked %d times for two identities, %d hints, %d left", a.times, hints, len(a.flights.inFlight))
+			t.Errorf("%d fetches, %d shared results, %d in flight; want 2, 198 and 0", a.times, hints, len(a.flights.inFlight))
 		}
 	})
 }
@@ -85,32 +85,32 @@ func TestFlightGroup_LateCallersRefetchOnError(t *testing.T) {
 		var tasks sync.WaitGroup
 		tasks.Go(func() {
 			if _, err := a.lookup(t.Context(), id); !errors.Is(err, errNotPlaced) {
-				t.Errorf("who asked first: %v", err)
+				t.Errorf("first caller: %v, want errNotPlaced", err)
 			}
 		})
 		for range 10 {
 			tasks.Go(func() {
 				time.Sleep(500 * time.Millisecond) // the identity is placed by now
 				if p, err := a.lookup(t.Context(), id); err != nil || p.Epoch != 2 {
-					t.Errorf("who came after it was asked for: %+v, %v", p, err)
+					t.Errorf("late caller: %+v, %v; want the second fetch's result", p, err)
 				}
 			})
 		}
 		tasks.Wait()
 		if a.times != 2 {
-			t.Errorf("asked %d times", a.times)
+			t.Errorf("%d fetches, want 2", a.times)
 		}
 		a.times, a.fail = 0, 9
 		for range 10 {
 			tasks.Go(func() {
 				if _, err := a.lookup(t.Context(), id); !errors.Is(err, errNotPlaced) {
-					t.Errorf("nobody owns it: %v", err)
+					t.Errorf("unplaced identity: %v, want errNotPlaced", err)
 				}
 			})
 		}
 		tasks.Wait()
 		if a.times != 2 {
-			t.Errorf("asked %d times for what is not placed", a.times)
+			t.Errorf("%d fetches of an unplaced identity, want 2", a.times)
 		}
 	})
 }
@@ -125,20 +125,20 @@ func TestFlightGroup_RefetchesAfterCancel(t *testing.T) {
 		for i := range 3 {
 			tasks.Go(func() {
 				if _, err := a.lookup(short, id); err == nil {
-					t.Error("it was answered after half of a second")
+					t.Error("lookup succeeded before its fetch, want a timeout")
 				}
 			})
 			tasks.Go(func() {
 				time.Sleep(time.Duration(i+1) * 100 * time.Millisecond)
 				if p, err := a.lookup(t.Context(), id); err != nil || p.Epoch != 2 {
-					t.Errorf("who waits longer: %+v, %v", p, err)
+					t.Errorf("caller without a deadline: %+v, %v; want the second fetch's result", p, err)
 				}
 			})
 		}
 		begin := time.Now()
 		tasks.Wait()
 		if took := time.Since(begin); a.times != 2 || took != 1500*time.Millisecond {
-			t.Errorf("asked %d times, %v", a.times, took)
+			t.Errorf("%d fetches in %v, want 2 in 1.5s", a.times, took)
 		}
 	})
 }
@@ -163,7 +163,7 @@ func TestFlightGroup_RefetchesAfterPanic(t *testing.T) {
 			defer cancel()
 			for range 2 {
 				if p, err := a.lookup(ctx, id); err != nil || p.Epoch == 0 {
-					t.Errorf("%s: %+v, %v", name, p, err)
+					t.Errorf("%s: %+v, %v; want a result", name, p, err)
 				}
 			}
 		})
@@ -180,11 +180,11 @@ func TestFlightGroup_Forget(t *testing.T) {
 		synctest.Wait()
 		a.flights.Forget(id)
 		if p, err := a.lookup(t.Context(), id); err != nil || p.Epoch != 2 || p.shared {
-			t.Errorf("%+v, %v", p, err)
+			t.Errorf("lookup after Forget = %+v, %v; want the result of its own fetch", p, err)
 		}
 		tasks.Wait()
 		if len(a.flights.inFlight) != 0 {
-			t.Errorf("%d left", len(a.flights.inFlight))
+			t.Errorf("%d fetches in flight, want 0", len(a.flights.inFlight))
 		}
 	})
 }

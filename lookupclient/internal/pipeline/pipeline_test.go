@@ -109,7 +109,7 @@ func TestEndOfStream(t *testing.T) {
 			synctest.Wait()
 			c, begin := start(), time.Now()
 			if c.Poll(t.Context(), &apiv1.PlaceResponse{}) || time.Since(begin) != time.Second {
-				t.Errorf("%s: Poll returned after %v", name, time.Since(begin))
+				t.Errorf("%s: Poll returned after %v, want 1s and false", name, time.Since(begin))
 			}
 			if tt.end != nil {
 				f.end <- tt.end
@@ -118,7 +118,7 @@ func TestEndOfStream(t *testing.T) {
 			}
 			err := c.Wait(t.Context(), &apiv1.PlaceResponse{})
 			if (err == ErrDeclined) != tt.declined || !tt.declined && !apiv1.HidesOutcome(err) {
-				t.Errorf("%s: got %v", name, err)
+				t.Errorf("%s: got %v; want ErrDeclined: %t, otherwise an unknown outcome", name, err, tt.declined)
 			}
 		})
 	}

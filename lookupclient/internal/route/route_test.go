@@ -16,12 +16,12 @@ func FuzzRoute(f *testing.F) {
 		id := placement.Identity{Kind: "cart", Key: key}
 		header, attempt := new(Buffer).Encode(id, placement.Epoch(epoch), 3, 5, 7)
 		if strings.ContainsFunc(header, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			t.Errorf("%q is encoded as %q", key, header)
+			t.Errorf("%q is encoded as %q, want printable ASCII without spaces", key, header)
 		}
 		got, err := Parse([]string{header})
 		if id.Validate() != nil || epoch == 0 {
 			if !errors.Is(err, ErrInvalid) {
-				t.Errorf("%s: %v", header, err)
+				t.Errorf("%s: %v, want ErrInvalid", header, err)
 			}
 		} else if want := (Route{id, placement.Epoch(epoch), attempt, 3, "5.7", true}); err != nil || got != want {
 			t.Errorf("%s: %+v, %v; want %+v", header, got, err, want)
