@@ -308,16 +308,16 @@ func TestExpire_RetrySparesNewIncarnation(t *testing.T) {
 			case named && (err != nil || len(resp.Incarnations) != 1 || resp.Incarnations[0] != uint64(first)):
 				t.Errorf("ExpireMember = %v, %v; want incarnation %d", resp, err, first)
 			}
-			lives := map[placement.Incarnation]bool{}
+			incarnations := map[placement.Incarnation]bool{}
 			for range 200 {
 				if inc := a.State().Incarnation; inc != 0 {
-					lives[inc] = true
+					incarnations[inc] = true
 				}
 				time.Sleep(100 * time.Millisecond)
 			}
-			delete(lives, first)
-			if len(lives) != 1 {
-				t.Errorf("named %t: incarnation %d was followed by %v, want exactly one", named, first, lives)
+			delete(incarnations, first)
+			if len(incarnations) != 1 {
+				t.Errorf("named %t: incarnation %d was followed by %v, want exactly one", named, first, incarnations)
 			}
 		})
 	}
@@ -373,9 +373,9 @@ func TestMove_RetryIsAppliedOnce(t *testing.T) {
 	})
 }
 
-// removedOnItsWay moves an identity to b, removes it from another client after a delay, and checks
+// removeDuringMove moves an identity to b, removes it from another client after a delay, and checks
 // that this ends both the move and the placement.
-func removedOnItsWay(ctx context.Context, t *testing.T, c, other *lookupclient.Client, after time.Duration) {
+func removeDuringMove(ctx context.Context, t *testing.T, c, other *lookupclient.Client, after time.Duration) {
 	t.Helper()
 	moved := make(chan error, 1)
 	go func() {
@@ -409,7 +409,7 @@ func TestMove_RemovedWhileStopping(t *testing.T) {
 		}
 		w.member("b", nil)
 		time.AfterFunc(200*time.Millisecond, func() { close(stop) })
-		removedOnItsWay(ctx, t, c, other, 100*time.Millisecond)
+		removeDuringMove(ctx, t, c, other, 100*time.Millisecond)
 	})
 }
 
@@ -432,7 +432,7 @@ func TestMove_RemovedWhileActivating(t *testing.T) {
 				return nil
 			}}
 		})
-		removedOnItsWay(ctx, t, c, other, 200*time.Millisecond)
+		removeDuringMove(ctx, t, c, other, 200*time.Millisecond)
 	})
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// caching returns a client on its own host, with a cache whose watch has started.
-func (w *world) caching(host string, change func(*lookupclient.Config)) *lookupclient.Client {
+// cachingClient returns a client on its own host, with a cache whose watch has started.
+func (w *world) cachingClient(host string, change func(*lookupclient.Config)) *lookupclient.Client {
 	w.t.Helper()
 	config := lookupclient.Config{Timeout: 10 * time.Second, Cache: 100}
 	for _, s := range w.c.Servers {
@@ -47,16 +47,16 @@ func lookup(t *testing.T, c *lookupclient.Client, id placement.Identity) lookupc
 func TestCache_HitsUntilInvalidated(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		ctx := context.Background()
 		if _, _, err := other.Place(ctx, cart(1)); err != nil {
 			t.Fatal(err)
 		}
-		asked := lookup(t, c, cart(1))
+		first := lookup(t, c, cart(1))
 		p := lookup(t, c, cart(1))
-		if asked.Cached || asked.Level == lookupclient.Stale || !p.Cached || p.Level != lookupclient.Stale || p.Age >= 0 || p.Epoch != asked.Epoch ||
-			p.Member != "m" || p.Address != "m:9000" || p.Index != asked.Index {
-			t.Errorf("first Lookup = %+v, second = %+v; want the same placement on m from a server, then from the cache", asked, p)
+		if first.Cached || first.Level == lookupclient.Stale || !p.Cached || p.Level != lookupclient.Stale || p.Age >= 0 || p.Epoch != first.Epoch ||
+			p.Member != "m" || p.Address != "m:9000" || p.Index != first.Index {
+			t.Errorf("first Lookup = %+v, second = %+v; want the same placement on m from a server, then from the cache", first, p)
 		}
 		if q, err := c.LookupAt(ctx, cart(1), lookupclient.Read{}); err != nil || q.Cached {
 			t.Errorf("LookupAt: %+v, %v; want a cache miss", q, err)
@@ -118,7 +118,7 @@ func TestCache_SkipsPlacementEndedDuringPlaceAll(t *testing.T) {
 				},
 			}
 		})
-		c := w.caching("client", nil)
+		c := w.cachingClient("client", nil)
 		results, err := c.PlaceAll(t.Context(), []placement.Identity{short, slow})
 		if err != nil || results[0].Err != nil || results[1].Err != nil || results[0].Placement.Index >= results[1].Placement.Index {
 			t.Fatalf("PlaceAll = %+v, %v; want two placements with increasing indexes", results, err)
@@ -136,7 +136,7 @@ func TestCache_SkipsPlacementEndedDuringPlaceAll(t *testing.T) {
 // When a member leaves or expires, its cached placements are invalidated.
 func TestCache_InvalidatesEndedMember(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
-		c := w.caching("client", nil)
+		c := w.cachingClient("client", nil)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		for _, end := range []func(*lookupclient.Member){
@@ -168,7 +168,7 @@ func TestCache_InvalidatesEndedMember(t *testing.T) {
 func TestCache_BypassedWhilePartitioned(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		ctx := context.Background()
 		if _, err := c.PlaceAll(ctx, carts(2)); err != nil {
 			t.Fatal(err)
@@ -208,7 +208,7 @@ func TestCache_BypassedUntilCaughtUp(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		const many = 1000
-		c, other := w.caching("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
+		c, other := w.cachingClient("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
 		ctx := context.Background()
 		if _, err := c.PlaceAll(ctx, carts(many+1)); err != nil {
 			t.Fatal(err)
@@ -248,7 +248,7 @@ func TestCache_WatchFailsOver(t *testing.T) {
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		ctx := context.Background()
 		for _, s := range w.c.Servers {
 			p, _, err := c.Place(ctx, cart(1))
@@ -277,7 +277,7 @@ func TestCache_BypassedInMinorityPartition(t *testing.T) {
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		if _, _, err := other.Place(t.Context(), cart(1)); err != nil {
 			t.Fatal(err)
 		}
@@ -310,7 +310,7 @@ func TestCache_ReadsOwnWrites(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		w.member("b", nil)
-		c, ctx := w.caching("client", nil), t.Context()
+		c, ctx := w.cachingClient("client", nil), t.Context()
 		for _, s := range w.c.Servers {
 			placed, _, err := c.Place(ctx, cart(1))
 			if err != nil {

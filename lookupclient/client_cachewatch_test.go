@@ -36,7 +36,7 @@ func TestCache_CatchesUpOnSlowLink(t *testing.T) {
 			return time.Duration(bytes) * time.Second / rate
 		}
 		m := w.member("m", nil)
-		c, other := w.caching("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
+		c, other := w.cachingClient("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
 		ctx := context.Background()
 		ids := carts(many)
 		for i := range ids {
@@ -88,7 +88,7 @@ func TestCache_OneEventPerExpiredMember(t *testing.T) {
 			return 0
 		}
 		m := w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		if _, err := other.PlaceAll(t.Context(), carts(many)); err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +112,7 @@ func TestCache_ResetsAfterLostEvents(t *testing.T) {
 		p := &apiv1.Placement{Kind: req.Kind, Key: req.Key, Epoch: 1, Phase: apiv1.Placement_SETTLED, Member: "m"}
 		return &apiv1.LookupResponse{Placement: p, Read: &apiv1.Read{Index: 20, Level: apiv1.Level_LEASED}}, nil
 	}
-	told(t, func(c *lookupclient.Config) { c.Cache = 100 }, []answer{settled}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	withFakeServers(t, func(c *lookupclient.Config) { c.Cache = 100 }, []lookupHandler{settled}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		const pages = 1000
 		var streams, sent atomic.Int64
 		lose := make(chan struct{})
@@ -120,7 +120,7 @@ func TestCache_ResetsAfterLostEvents(t *testing.T) {
 		for range 256 {
 			page.Records = append(page.Records, &apiv1.WatchRecord{Placement: &apiv1.Placement{Kind: "cart", Key: strings.Repeat("x", 200)}})
 		}
-		servers[0].tell = func(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
+		servers[0].onWatch = func(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
 			first := streams.Add(1) == 1
 			if req.Since != nil || req.Snapshot {
 				t.Errorf("Watch request = %v, want no position and no snapshot", req)

@@ -20,7 +20,7 @@ func reachOwner(ctx context.Context, c *lookupclient.Client, n int) error {
 
 func TestReach_WaitsForMember(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
-		m, c := w.member("m", nil), w.caching("client", nil)
+		m, c := w.member("m", nil), w.cachingClient("client", nil)
 		if err := errors.Join(reachOwner(t.Context(), c, 1), m.Leave(t.Context())); err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +82,7 @@ func TestResolveAfter(t *testing.T) {
 	for cache, delayMax := range map[int]time.Duration{0: time.Second, 100: 50 * time.Millisecond} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			w.member("m", nil)
-			c, other := w.caching("client", func(c *lookupclient.Config) { c.Cache = cache }), w.client("other")
+			c, other := w.cachingClient("client", func(c *lookupclient.Config) { c.Cache = cache }), w.client("other")
 			old, err := c.Resolve(t.Context(), cart(1))
 			if err != nil || old.Member != "m" || old.Cached {
 				t.Fatalf("Resolve = %+v, %v; want an uncached placement on m", old, err)
@@ -119,7 +119,7 @@ func TestHooks_Invalidate(t *testing.T) {
 		var mu sync.Mutex
 		var got []string
 		var c *lookupclient.Client
-		c = w.caching("client", func(config *lookupclient.Config) {
+		c = w.cachingClient("client", func(config *lookupclient.Config) {
 			config.Cache = 1
 			config.Hooks.Invalidate = func(p lookupclient.Placement, why lookupclient.Invalidation) {
 				mu.Lock()

@@ -22,15 +22,15 @@ import (
 
 // world is a cluster with clients and members, in virtual time.
 type world struct {
-	t       *testing.T
-	c       *raftnodetest.Cluster
-	clients []*lookupclient.Client
-	members []*lookupclient.Member
-	locking []*lookupclient.Session
+	t        *testing.T
+	c        *raftnodetest.Cluster
+	clients  []*lookupclient.Client
+	members  []*lookupclient.Member
+	sessions []*lookupclient.Session
 
-	mu    sync.Mutex
-	owner map[placement.Identity]string // the member whose Run is active for each identity
-	twice []string                      // violations of single ownership
+	mu         sync.Mutex
+	owner      map[placement.Identity]string // the member whose Run is active for each identity
+	violations []string                      // violations of single ownership
 }
 
 func bubble(t *testing.T, n int, f func(*testing.T, *world)) {
@@ -50,10 +50,10 @@ func bubbleWith(t *testing.T, n int, change func(*raftnode.Config), f func(*test
 }
 
 func (w *world) close() {
-	over, cancel := context.WithCancel(context.Background())
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
-	for _, s := range w.locking {
-		_ = s.Close(over)
+	for _, s := range w.sessions {
+		_ = s.Close(canceled)
 	}
 	for _, m := range w.members {
 		m.Close()
@@ -62,7 +62,7 @@ func (w *world) close() {
 		_ = c.Close()
 	}
 	w.c.Close()
-	for _, v := range w.twice {
+	for _, v := range w.violations {
 		w.t.Error(v)
 	}
 }
@@ -103,7 +103,7 @@ func (w *world) run(name string) func(a *lookupclient.Activation) {
 	return func(a *lookupclient.Activation) {
 		w.mu.Lock()
 		if other := w.owner[a.Identity]; other != "" {
-			w.twice = append(w.twice, fmt.Sprintf("%v runs on %s and %s concurrently", a.Identity, other, name))
+			w.violations = append(w.violations, fmt.Sprintf("%v runs on %s and %s concurrently", a.Identity, other, name))
 		}
 		w.owner[a.Identity] = name
 		w.mu.Unlock()

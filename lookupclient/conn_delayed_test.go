@@ -18,11 +18,11 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// answeredElsewhere sends a call to a server that does not respond, so that another server serves
-// it. The first attempt is held up in the network if onItsWay is true, and otherwise in the
+// delayFirstAttempt sends a call to a server that does not respond, so that another server serves
+// it. The first attempt is held up in the network if inNetwork is true, and otherwise in the
 // partitioned server. It returns the call's error, and a function that lets the first attempt
 // continue.
-func (w *world) answeredElsewhere(onItsWay bool, call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
+func (w *world) delayFirstAttempt(inNetwork bool, call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
 	leader := w.c.Leader(nil)
 	first := w.c.Others(leader)[1].Host
 	var others atomic.Bool
@@ -43,7 +43,7 @@ func (w *world) answeredElsewhere(onItsWay bool, call func(ctx context.Context, 
 	})
 	_, _ = c.LookupAll(context.Background(), []placement.Identity{cart(99)}) // connect, and observe a log index
 	cut := func(yes bool) {
-		if onItsWay {
+		if inNetwork {
 			w.c.Network.Isolate("late", yes, first)
 			return
 		}
@@ -61,16 +61,16 @@ func (w *world) answeredElsewhere(onItsWay bool, call func(ctx context.Context, 
 		done <- call(ctx, c)
 	}()
 	time.Sleep(100 * time.Millisecond)
-	if !onItsWay {
+	if !inNetwork {
 		w.c.Network.Isolate("late", true, first)
 	}
 	others.Store(true)
 	return func() { cut(false) }, <-done
 }
 
-// changeMuch makes enough writes to evict all retained request results, as a busy cluster does in a
+// evictResults makes enough writes to evict all retained request results, as a busy cluster does in a
 // second.
-func (w *world) changeMuch() {
+func (w *world) evictResults() {
 	w.t.Helper()
 	c := w.client("others")
 	if _, err := apiv1.NewKindsClient(c.Conn()).SetKind(w.t.Context(), &apiv1.SetKindRequest{Name: "file", Settle: "on-place"}); err != nil {
@@ -85,29 +85,29 @@ func (w *world) changeMuch() {
 	}
 }
 
-// scene is a scenario in which an attempt arrives late.
-type scene struct {
+// delayScenario is a test case in which an attempt arrives late.
+type delayScenario struct {
 	*world
-	onItsWay bool
-	// meanwhile is a no-op, or changeMuch.
+	inNetwork bool
+	// meanwhile is a no-op, or evictResults.
 	meanwhile func()
 }
 
-// elsewhere calls answeredElsewhere.
-func (s *scene) elsewhere(call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
-	return s.answeredElsewhere(s.onItsWay, call)
+// delayed calls delayFirstAttempt.
+func (s *delayScenario) delayed(call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
+	return s.delayFirstAttempt(s.inNetwork, call)
 }
 
-// late runs play in every variant of a scene.
-func late(t *testing.T, play func(t *testing.T, s *scene)) {
-	for _, onItsWay := range []bool{false, true} {
+// forEachDelayScenario runs play in every variant of a delayScenario.
+func forEachDelayScenario(t *testing.T, play func(t *testing.T, s *delayScenario)) {
+	for _, inNetwork := range []bool{false, true} {
 		for _, busy := range []bool{false, true} {
-			t.Run(fmt.Sprintf("onItsWay=%t,busy=%t", onItsWay, busy), func(t *testing.T) {
+			t.Run(fmt.Sprintf("onItsWay=%t,busy=%t", inNetwork, busy), func(t *testing.T) {
 				bubble(t, 3, func(t *testing.T, w *world) {
 					w.member("m", func(m *lookupclient.MemberConfig) { m.Kinds["file"] = lookupclient.Kind{} })
-					play(t, &scene{w, onItsWay, func() {
+					play(t, &delayScenario{w, inNetwork, func() {
 						if busy {
-							w.changeMuch()
+							w.evictResults()
 						}
 					}})
 				})
@@ -122,12 +122,12 @@ func TestDelayedAttempt_Place(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	late(t, func(t *testing.T, s *scene) {
+	forEachDelayScenario(t, func(t *testing.T, s *delayScenario) {
 		b, ctx := s.client("b"), context.Background()
 		if _, _, err := b.Place(ctx, cart(1)); err != nil {
 			t.Fatal(err)
 		}
-		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error {
+		heal, err := s.delayed(func(ctx context.Context, c *lookupclient.Client) error {
 			_, created, err := c.Place(ctx, cart(1))
 			if created {
 				err = errors.New("got created, want the existing placement")
@@ -154,9 +154,9 @@ func TestDelayedAttempt_Remove(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	late(t, func(t *testing.T, s *scene) {
+	forEachDelayScenario(t, func(t *testing.T, s *delayScenario) {
 		b, ctx := s.client("b"), context.Background()
-		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error { return c.Remove(ctx, cart(1), 0, nil) })
+		heal, err := s.delayed(func(ctx context.Context, c *lookupclient.Client) error { return c.Remove(ctx, cart(1), 0, nil) })
 		if !errors.Is(err, lookupclient.ErrNotPlaced) {
 			t.Fatal(err)
 		}
@@ -179,9 +179,9 @@ func TestDelayedAttempt_ReleaseLock(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	late(t, func(t *testing.T, s *scene) {
+	forEachDelayScenario(t, func(t *testing.T, s *delayScenario) {
 		a, b := s.session("a", time.Minute), s.session("b", time.Minute)
-		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error {
+		heal, err := s.delayed(func(ctx context.Context, c *lookupclient.Client) error {
 			_, err := apiv1.NewLocksClient(c.Conn()).ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "lock", Session: uint64(a.ID())})
 			return err
 		})
@@ -204,10 +204,10 @@ func TestPlace_FailsOverAfterIdle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	late(t, func(t *testing.T, s *scene) {
+	forEachDelayScenario(t, func(t *testing.T, s *delayScenario) {
 		s.meanwhile()
 		time.Sleep(time.Minute)
-		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error {
+		heal, err := s.delayed(func(ctx context.Context, c *lookupclient.Client) error {
 			_, _, err := c.Place(ctx, cart(1))
 			return err
 		})
@@ -258,7 +258,7 @@ func TestDelayedAttempt_ForwardedPlace(t *testing.T) {
 		if err := b.Remove(ctx, cart(1), 0, nil); err != nil {
 			t.Fatal(err)
 		}
-		w.changeMuch()
+		w.evictResults()
 		lead(first.Name)
 		time.Sleep(time.Second)
 		w.c.Network.Cut(follower.Host, first.Host, false)
@@ -291,7 +291,7 @@ func TestPlaceAll_ThroughLaggingServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.Stop()
-		w.changeMuch()
+		w.evictResults()
 		w.c.Network.Delay(leader.Host, f.Host, 20*time.Millisecond)
 		f.Start()
 		placed, err := c.PlaceAll(context.Background(), []placement.Identity{cart(2), cart(3)})
@@ -368,7 +368,7 @@ func TestPlaceAll_OutlastsResultEviction(t *testing.T) {
 				w.c.Network.Isolate(f.Host, false, s.Host)
 			}
 		}
-		w.changeMuch()
+		w.evictResults()
 		if s := <-placed; s != "<nil> <nil>" {
 			t.Errorf("PlaceAll errors = %s, want none", s)
 		}
@@ -383,7 +383,7 @@ func TestJoin_RetriesAfterResultEviction(t *testing.T) {
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", func(m *lookupclient.MemberConfig) { m.Kinds["file"] = lookupclient.Kind{} })
-		w.changeMuch()
+		w.evictResults()
 		c := w.client("late")
 		w.isolate("late", true)
 		joined := make(chan error, 1)

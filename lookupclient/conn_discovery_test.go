@@ -104,11 +104,11 @@ func TestDiscovery_AllServersReplaced(t *testing.T) {
 				var tasks sync.WaitGroup
 				var watched atomic.Uint64 // the newest index that the watch delivered
 				order := w.order(w.c.Leader(nil), tt.last)
-				given := order[0]
+				configured := order[0]
 				if tt.after > 30*time.Second {
-					given = order[2] // a client that is connected only to this one relies on periodic discovery
+					configured = order[2] // a client that is connected only to this one relies on periodic discovery
 				}
-				watcher := w.clientWith("watcher", func(c *lookupclient.Config) { c.Servers = []string{given.Host + ":7420"} })
+				watcher := w.clientWith("watcher", func(c *lookupclient.Config) { c.Servers = []string{configured.Host + ":7420"} })
 				tasks.Go(func() {
 					for u, err := range watcher.Watch(ctx, lookupclient.WatchConfig{}) {
 						if err != nil && ctx.Err() == nil {
@@ -228,13 +228,13 @@ func TestDiscovery_LookupsSurviveVanishedServers(t *testing.T) {
 	}
 }
 
-// dialling counts a client's dials by address.
-type dialling struct {
+// dialCounter counts a client's dials by address.
+type dialCounter struct {
 	mu    sync.Mutex
 	count map[string]int
 }
 
-func (d *dialling) dial(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+func (d *dialCounter) dial(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
 	d.count = map[string]int{}
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		d.mu.Lock()
@@ -245,7 +245,7 @@ func (d *dialling) dial(dial func(context.Context, string) (net.Conn, error)) fu
 }
 
 // to returns the number of dials to the given servers since the last call.
-func (d *dialling) to(servers ...string) (n int) {
+func (d *dialCounter) to(servers ...string) (n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range servers {
@@ -260,8 +260,8 @@ func seconds(all, few int) time.Duration {
 	return time.Duration(longtest.Rounds(all, few)) * time.Second
 }
 
-// askOften repeatedly looks up an identity that is not placed.
-func askOften(t *testing.T, c *lookupclient.Client, lasts time.Duration) {
+// lookupRepeatedly repeatedly looks up an identity that is not placed.
+func lookupRepeatedly(t *testing.T, c *lookupclient.Client, lasts time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(lasts); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		if _, err := c.Lookup(context.Background(), cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
@@ -290,12 +290,12 @@ func TestDiscovery_DialsOnlyAsFallback(t *testing.T) {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
-		var d dialling
+		var d dialCounter
 		c := w.clientWith("client", func(c *lookupclient.Config) {
 			c.Servers, c.Dial = []string{"s1:7420"}, d.dial(c.Dial)
 		})
 		w.c.Network.Isolate("client", true, "s2", "s3")
-		askOften(t, c, seconds(40, 10))
+		lookupRepeatedly(t, c, seconds(40, 10))
 		if n := d.to("s2", "s3"); n != 0 {
 			t.Errorf("%d dials to discovered servers, want 0", n)
 		}
@@ -307,9 +307,9 @@ func TestDiscovery_DialsOnlyAsFallback(t *testing.T) {
 			}
 		}
 		w.c.Servers[0].Start()
-		askOften(t, c, 5*time.Second)
+		lookupRepeatedly(t, c, 5*time.Second)
 		d.to("s2", "s3")
-		askOften(t, c, seconds(40, 10))
+		lookupRepeatedly(t, c, seconds(40, 10))
 		if n := d.to("s2", "s3"); n != 0 {
 			t.Errorf("%d dials to discovered servers after the configured one recovered, want 0", n)
 		}
@@ -322,7 +322,7 @@ func TestDiscovery_ReturnsToConfiguredServer(t *testing.T) {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
-		var d dialling
+		var d dialCounter
 		c := w.clientWith("client", func(c *lookupclient.Config) {
 			c.Servers, c.Dial = []string{"s1:7420"}, d.dial(c.Dial)
 		})
@@ -361,11 +361,11 @@ func TestDiscovery_ReturnsToConfiguredServer(t *testing.T) {
 // With ServersOnly, the client uses only the configured servers, and sends no discovery requests.
 func TestDiscovery_ServersOnly(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
-		var d dialling
+		var d dialCounter
 		c := w.clientWith("client", func(c *lookupclient.Config) {
 			c.Servers, c.ServersOnly, c.Dial = []string{"s1:7420"}, true, d.dial(c.Dial)
 		})
-		askOften(t, c, seconds(60, 10))
+		lookupRepeatedly(t, c, seconds(60, 10))
 		w.c.Servers[0].Kill()
 		if e := unreachable(t, c); strings.Contains(e.Error(), "s2") {
 			t.Errorf("error = %v, want it to name only s1", e)
@@ -384,26 +384,26 @@ func TestDiscovery_AfterIdle(t *testing.T) {
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		c := w.client("client")
-		askOften(t, c, time.Second)
+		lookupRepeatedly(t, c, time.Second)
 		servers := w.order(w.c.Leader(nil), false)
 		w.replace(servers[0], "s4")
 		time.Sleep(time.Minute)
 		w.replace(servers[1], "s5")
-		askOften(t, c, time.Second)
+		lookupRepeatedly(t, c, time.Second)
 		w.replace(servers[2], "s6")
-		askOften(t, c, time.Second)
+		lookupRepeatedly(t, c, time.Second)
 	})
 }
 
 // gRPC closes connections that are idle for 30 minutes. If all discovered servers were replaced in
 // that time, the client gets the current list from a server that remains.
 func TestDiscovery_AfterIdleConnectionsClose(t *testing.T) {
-	var answers []answer
+	var handlers []lookupHandler
 	for i := range 6 {
-		answers = append(answers, found(fmt.Sprint("s", i+1), 0))
+		handlers = append(handlers, respondAs(fmt.Sprint("s", i+1), 0))
 	}
-	given := func(c *lookupclient.Config) { c.Cluster, c.Servers = "c", c.Servers[:3] }
-	toldWith(t, nil, given, answers, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	configured := func(c *lookupclient.Config) { c.Cluster, c.Servers = "c", c.Servers[:3] }
+	withFakeHealthServers(t, nil, configured, handlers, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		var replaced atomic.Uint64
 		for _, s := range servers {
 			s.servers = func() *apiv1.Servers {
@@ -418,7 +418,7 @@ func TestDiscovery_AfterIdleConnectionsClose(t *testing.T) {
 		replace := func() {
 			servers[replaced.Add(1)-1].stop()
 		}
-		look := func() {
+		lookupFor := func() {
 			for range 20 {
 				if _, err := c.Lookup(context.Background(), cart(1)); err != nil {
 					t.Fatal(err)
@@ -426,13 +426,13 @@ func TestDiscovery_AfterIdleConnectionsClose(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 		}
-		look()
+		lookupFor()
 		replace()
 		time.Sleep(35 * time.Minute)
 		replace()
-		look()
+		lookupFor()
 		replace()
-		look()
+		lookupFor()
 	})
 }
 
@@ -473,7 +473,7 @@ func TestDiscovery_SkipsForeignCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.members = append(w.members, member)
-		askOften(t, c, 10*time.Second)
+		lookupRepeatedly(t, c, 10*time.Second)
 		w.c.Servers[0].Kill()
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
@@ -542,9 +542,9 @@ func TestDiscovery_ConfiguredAddressesReused(t *testing.T) {
 			other.Leader(nil)
 			var moved atomic.Bool
 			elsewhere := func(c *lookupclient.Config) {
-				own, given := c.Dial, c.Servers[:taken]
+				own, configured := c.Dial, c.Servers[:taken]
 				c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-					if moved.Load() && slices.Contains(given, address) {
+					if moved.Load() && slices.Contains(configured, address) {
 						return other.Network.Host("client").Dial(ctx, "s1:7420")
 					}
 					return own(ctx, address)
@@ -558,7 +558,7 @@ func TestDiscovery_ConfiguredAddressesReused(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			w.locking = append(w.locking, session)
+			w.sessions = append(w.sessions, session)
 			lock := acquire(t, session, "nightly", lookupclient.LockOptions{})
 			time.Sleep(5 * time.Second)
 			for i, s := range w.order(w.c.Leader(nil), false) {
@@ -594,37 +594,37 @@ func TestDiscovery_InfrequentAndUntraced(t *testing.T) {
 	}
 	recorder := tracetest.NewSpanRecorder()
 	var methods sync.Map
-	var asked atomic.Int64
-	toldWith(t, nil, func(c *lookupclient.Config) {
+	var discovers atomic.Int64
+	withFakeHealthServers(t, nil, func(c *lookupclient.Config) {
 		c.Cluster = "c"
 		c.Hooks.Call = func(x lookupclient.Call) { methods.Store(x.Method, true) }
 		c.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
-	}, []answer{found("s1", 0), found("s2", 0), found("s3", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	}, []lookupHandler{respondAs("s1", 0), respondAs("s2", 0), respondAs("s3", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		for _, s := range servers {
 			s.servers = func() *apiv1.Servers {
-				asked.Add(1)
+				discovers.Add(1)
 				return &apiv1.Servers{Addresses: []string{"s1:7420", "s2:7420", "s3:7420", "s4:7420"}, Index: 7}
 			}
 		}
-		look := func(lasts time.Duration) {
+		lookupFor := func(lasts time.Duration) {
 			for end := time.Now().Add(lasts); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 				if _, err := c.Lookup(context.Background(), cart(1)); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
-		look(time.Second)
-		if n := asked.Load(); n != 1 {
+		lookupFor(time.Second)
+		if n := discovers.Load(); n != 1 {
 			t.Errorf("%d Discover calls at the start, want 1", n)
 		}
 		minutes := int64(longtest.Rounds(10, 2))
-		look(time.Duration(minutes) * time.Minute)
-		if n := asked.Load() - 1; n < 19*minutes/10 || n > 31*minutes/10+1 {
+		lookupFor(time.Duration(minutes) * time.Minute)
+		if n := discovers.Load() - 1; n < 19*minutes/10 || n > 31*minutes/10+1 {
 			t.Errorf("%d Discover calls in %d minutes, want 2 to 3 per minute", n, minutes)
 		}
-		before := asked.Load()
+		before := discovers.Load()
 		time.Sleep(time.Duration(2*minutes) * time.Minute)
-		if n := asked.Load(); n != before {
+		if n := discovers.Load(); n != before {
 			t.Errorf("%d Discover calls while idle, want none", n-before)
 		}
 		if _, ok := methods.Load(apiv1.Cluster_Discover_FullMethodName); ok {

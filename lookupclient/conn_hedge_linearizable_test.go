@@ -14,11 +14,11 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// placed is one placement of an identity that a single writer places and removes. It records when
+// placementSpan is one placement of an identity that a single writer places and removes. It records when
 // the Place and the Remove started and finished; later times are zero until then.
-type placed struct {
-	epoch                     placement.Epoch
-	placing, is, removing, no time.Time
+type placementSpan struct {
+	epoch                                        placement.Epoch
+	placeStart, placeEnd, removeStart, removeEnd time.Time
 }
 
 // Nearly all lookups are hedged and many are pipelined, while link delays vary and the servers are
@@ -33,17 +33,17 @@ func TestHedge_LinearizableUnderFaults(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
 		var mu sync.Mutex
-		var history []*placed
-		over := make(chan struct{})
+		var history []*placementSpan
+		stop := make(chan struct{})
 		var tasks sync.WaitGroup
 		tasks.Go(func() {
-			for x := (*placed)(nil); ; {
+			for x := (*placementSpan)(nil); ; {
 				select {
-				case <-over:
+				case <-stop:
 					return
 				case <-time.After(30 * time.Millisecond):
 				}
-				x = &placed{placing: time.Now()}
+				x = &placementSpan{placeStart: time.Now()}
 				mu.Lock()
 				history = append(history, x)
 				mu.Unlock()
@@ -53,28 +53,28 @@ func TestHedge_LinearizableUnderFaults(t *testing.T) {
 					return
 				}
 				mu.Lock()
-				x.epoch, x.is = p.Epoch, time.Now()
+				x.epoch, x.placeEnd = p.Epoch, time.Now()
 				mu.Unlock()
 				time.Sleep(30 * time.Millisecond)
 				mu.Lock()
-				x.removing = time.Now()
+				x.removeStart = time.Now()
 				mu.Unlock()
 				if err := writer.Remove(ctx, cart(1), p.Epoch, nil); err != nil {
 					t.Errorf("remove: %v", err)
 					return
 				}
 				mu.Lock()
-				x.no = time.Now()
+				x.removeEnd = time.Now()
 				mu.Unlock()
 			}
 		})
-		type answer struct {
+		type result struct {
 			begin, end time.Time
 			epoch      placement.Epoch // zero if not placed
 			by         string
 		}
 		readers := []string{"a", "b", "c", "d", "e", "f"}
-		var answers []answer
+		var results []result
 		var hedges atomic.Int64
 		var sent traffic
 		for _, host := range readers {
@@ -87,18 +87,18 @@ func TestHedge_LinearizableUnderFaults(t *testing.T) {
 				tasks.Go(func() {
 					for {
 						select {
-						case <-over:
+						case <-stop:
 							return
 						case <-time.After(time.Millisecond):
 						}
-						x := answer{begin: time.Now()}
+						x := result{begin: time.Now()}
 						p, err := c.Lookup(ctx, cart(1))
 						x.end, x.epoch, x.by = time.Now(), p.Epoch, p.ServedBy
 						if err != nil && !errors.Is(err, lookupclient.ErrNotPlaced) {
 							continue
 						}
 						mu.Lock()
-						answers = append(answers, x)
+						results = append(results, x)
 						mu.Unlock()
 					}
 				})
@@ -119,26 +119,26 @@ func TestHedge_LinearizableUnderFaults(t *testing.T) {
 			time.Sleep(time.Duration(rng.Int64N(int64(3 * time.Second))))
 			cut.Isolate(false)
 		}
-		close(over)
+		close(stop)
 		tasks.Wait()
 		absent := 0
-		for _, x := range answers {
+		for _, x := range results {
 			if x.epoch == 0 {
 				absent++
 			}
 			for i, p := range history {
 				switch {
 				case x.epoch != 0 && p.epoch == x.epoch:
-					if x.end.Before(p.placing) || !p.no.IsZero() && x.begin.After(p.no) {
-						t.Errorf("%s returned epoch %d between %v and %v, but it existed only from %v to %v", x.by, x.epoch, x.begin, x.end, p.placing, p.no)
+					if x.end.Before(p.placeStart) || !p.removeEnd.IsZero() && x.begin.After(p.removeEnd) {
+						t.Errorf("%s returned epoch %d between %v and %v, but it existed only from %v to %v", x.by, x.epoch, x.begin, x.end, p.placeStart, p.removeEnd)
 					}
-				case !p.is.IsZero() && p.is.Before(x.begin) && (p.removing.IsZero() || p.removing.After(x.end)):
+				case !p.placeEnd.IsZero() && p.placeEnd.Before(x.begin) && (p.removeStart.IsZero() || p.removeStart.After(x.end)):
 					t.Errorf("%s returned epoch %d between %v and %v, want placement %d with epoch %d", x.by, x.epoch, x.begin, x.end, i, p.epoch)
 				}
 			}
 		}
-		t.Logf("%d placements, %d lookups, %d of them found no owner, %d were hedged, %d were unary", len(history), len(answers), absent, hedges.Load(), sent.rpcs.Load())
-		if least := longtest.Rounds(50, 5); len(history) < least || absent < least || len(answers)-absent < least || min(hedges.Load(), int64(len(answers))-sent.rpcs.Load()) < int64(least)/3 {
+		t.Logf("%d placements, %d lookups, %d of them found no owner, %d were hedged, %d were unary", len(history), len(results), absent, hedges.Load(), sent.rpcs.Load())
+		if least := longtest.Rounds(50, 5); len(history) < least || absent < least || len(results)-absent < least || min(hedges.Load(), int64(len(results))-sent.rpcs.Load()) < int64(least)/3 {
 			t.Errorf("want at least %d placements, hits and misses, and a third as many hedged and pipelined lookups", least)
 		}
 	})

@@ -115,41 +115,41 @@ func (c *slowConn) Write(b []byte) (int, error) {
 func TestHedge_FirstResponseWins(t *testing.T) {
 	const never = time.Minute
 	for name, x := range map[string]struct {
-		slow, quick answer
+		slow, quick lookupHandler
 		want        string // the server that must serve it
 		err         error
 		most        time.Duration
 	}{
-		"found by the second":              {found("s1", never), found("s2", 0), "s2", nil, 60 * time.Millisecond},
-		"not placed at the second":         {found("s1", never), refused(apiv1.ReasonNotPlaced, 0), "", lookupclient.ErrNotPlaced, 60 * time.Millisecond},
-		"invalid at the second":            {found("s1", never), refused(apiv1.ReasonInvalidArgument, 0), "", lookupclient.ErrInvalid, 60 * time.Millisecond},
-		"the first is late":                {found("s1", 300*time.Millisecond), found("s2", never), "s1", nil, 310 * time.Millisecond},
-		"the second is unavailable":        {found("s1", 300*time.Millisecond), refused(apiv1.ReasonNoLeader, 0), "s1", nil, 310 * time.Millisecond},
-		"the second is broken":             {found("s1", 300*time.Millisecond), refused(apiv1.ReasonInternal, 0), "s1", nil, 310 * time.Millisecond},
-		"the second is in another cluster": {found("s1", 300*time.Millisecond), refused(apiv1.ReasonClusterMismatch, 0), "s1", nil, 310 * time.Millisecond},
-		"the first becomes unavailable":    {refused(apiv1.ReasonNoLeader, 100*time.Millisecond), found("s2", 200*time.Millisecond), "s2", nil, 260 * time.Millisecond},
-		"not placed at the first":          {refused(apiv1.ReasonNotPlaced, 100*time.Millisecond), found("s2", 200*time.Millisecond), "", lookupclient.ErrNotPlaced, 110 * time.Millisecond},
+		"found by the second":              {respondAs("s1", never), respondAs("s2", 0), "s2", nil, 60 * time.Millisecond},
+		"not placed at the second":         {respondAs("s1", never), rejectWith(apiv1.ReasonNotPlaced, 0), "", lookupclient.ErrNotPlaced, 60 * time.Millisecond},
+		"invalid at the second":            {respondAs("s1", never), rejectWith(apiv1.ReasonInvalidArgument, 0), "", lookupclient.ErrInvalid, 60 * time.Millisecond},
+		"the first is late":                {respondAs("s1", 300*time.Millisecond), respondAs("s2", never), "s1", nil, 310 * time.Millisecond},
+		"the second is unavailable":        {respondAs("s1", 300*time.Millisecond), rejectWith(apiv1.ReasonNoLeader, 0), "s1", nil, 310 * time.Millisecond},
+		"the second is broken":             {respondAs("s1", 300*time.Millisecond), rejectWith(apiv1.ReasonInternal, 0), "s1", nil, 310 * time.Millisecond},
+		"the second is in another cluster": {respondAs("s1", 300*time.Millisecond), rejectWith(apiv1.ReasonClusterMismatch, 0), "s1", nil, 310 * time.Millisecond},
+		"the first becomes unavailable":    {rejectWith(apiv1.ReasonNoLeader, 100*time.Millisecond), respondAs("s2", 200*time.Millisecond), "s2", nil, 260 * time.Millisecond},
+		"not placed at the first":          {rejectWith(apiv1.ReasonNotPlaced, 100*time.Millisecond), respondAs("s2", 200*time.Millisecond), "", lookupclient.ErrNotPlaced, 110 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
-			near := []answer{found("s1", time.Millisecond), found("s2", 20*time.Millisecond)}
+			near := []lookupHandler{respondAs("s1", time.Millisecond), respondAs("s2", 20*time.Millisecond)}
 			for again := true; again; { // repeat until s1 is picked first
-				told(t, nil, near, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+				withFakeServers(t, nil, near, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 					connectAll(t, c, servers)
-					servers[0].forget(x.slow)
-					servers[1].forget(x.quick)
+					servers[0].reset(x.slow)
+					servers[1].reset(x.quick)
 					begin := time.Now()
 					p, err := c.LookupAt(context.Background(), cart(1), lookupclient.Read{Level: lookupclient.Leader, MinIndex: 42})
 					took := time.Since(begin)
 					synctest.Wait()
-					if again = len(servers[0].asked) == 0 || len(servers[1].asked) > 0 && !servers[0].at.Before(servers[1].at); again {
+					if again = len(servers[0].lookups) == 0 || len(servers[1].lookups) > 0 && !servers[0].at.Before(servers[1].at); again {
 						return
 					}
 					if p.ServedBy != x.want || !errors.Is(err, x.err) || took > x.most || x.err == nil && (p.Epoch != 7 || p.Identity != cart(1)) {
 						t.Errorf("LookupAt = %+v, %v after %v; want server %q, %v within %v", p, err, took, x.want, x.err, x.most)
 					}
-					if len(servers[0].asked) != 1 || len(servers[1].asked) != 1 || !proto.Equal(servers[0].asked[0], servers[1].asked[0]) ||
-						servers[1].asked[0].Level != apiv1.Level_LEADER || servers[1].asked[0].MinIndex != 42 {
-						t.Errorf("requests = %v and %v, want one each, equal, with level LEADER and index 42", servers[0].asked, servers[1].asked)
+					if len(servers[0].lookups) != 1 || len(servers[1].lookups) != 1 || !proto.Equal(servers[0].lookups[0], servers[1].lookups[0]) ||
+						servers[1].lookups[0].Level != apiv1.Level_LEADER || servers[1].lookups[0].MinIndex != 42 {
+						t.Errorf("requests = %v and %v, want one each, equal, with level LEADER and index 42", servers[0].lookups, servers[1].lookups)
 					}
 				})
 			}
@@ -159,36 +159,36 @@ func TestHedge_FirstResponseWins(t *testing.T) {
 
 // A write is never hedged, however slow it is. Neither is a lookup if hedging is disabled.
 func TestHedge_OnlyLookups(t *testing.T) {
-	slow := []answer{found("s1", 0), found("s2", 0)}
+	slow := []lookupHandler{respondAs("s1", 0), respondAs("s2", 0)}
 	hedges := 0
 	for _, after := range []time.Duration{0, -1} {
-		told(t, func(c *lookupclient.Config) {
+		withFakeServers(t, func(c *lookupclient.Config) {
 			c.HedgeAfter = after
 			c.Hooks.Hedge = func() { hedges++ }
-		}, slow, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		}, slow, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 			connectAll(t, c, servers)
 			servers[0].takes, servers[1].takes = 500*time.Millisecond, 500*time.Millisecond
 			_, _, err := c.Place(context.Background(), cart(1))
-			if _, placed := times(servers); err != nil || placed != 1 {
+			if _, placed := totalCalls(servers); err != nil || placed != 1 {
 				t.Errorf("%d Place calls, %v; want 1", placed, err)
 			}
 			for _, s := range servers {
-				s.forget(found("", 300*time.Millisecond))
+				s.reset(respondAs("", 300*time.Millisecond))
 			}
 			if _, err := c.Lookup(context.Background(), cart(1)); err != nil {
 				t.Error(err)
 			}
-			if n, _ := times(servers); (after == 0) != (n == 2) || (after < 0) != (n == 1) {
+			if n, _ := totalCalls(servers); (after == 0) != (n == 2) || (after < 0) != (n == 1) {
 				t.Errorf("HedgeAfter %v: %d Lookup calls, want 2 with hedging and 1 without", after, n)
 			}
 			for _, s := range servers {
-				s.forget(found("", 300*time.Millisecond))
+				s.reset(respondAs("", 300*time.Millisecond))
 			}
 			var header metadata.MD // would be ambiguous with two responses
 			if _, err := apiv1.NewPlacementsClient(c.Conn()).Lookup(context.Background(), &apiv1.LookupRequest{Kind: "cart", Key: "1"}, grpc.Header(&header)); err != nil {
 				t.Error(err)
 			}
-			if n, _ := times(servers); n != 1 {
+			if n, _ := totalCalls(servers); n != 1 {
 				t.Errorf("with a header option: %d Lookup calls, want 1", n)
 			}
 		})

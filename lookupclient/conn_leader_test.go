@@ -16,7 +16,7 @@ func TestClient_SendsWritesToLeader(t *testing.T) {
 		conn := w.client("client").Conn()
 		api := apiv1.NewPlacementsClient(conn)
 		key := 0
-		passedOn := func() (n int) {
+		countForwarded := func() (n int) {
 			for range 50 {
 				key++
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -30,18 +30,18 @@ func TestClient_SendsWritesToLeader(t *testing.T) {
 			}
 			return n
 		}
-		if n := passedOn(); n > 10 {
+		if n := countForwarded(); n > 10 {
 			t.Errorf("%d of 50 placements were forwarded, want at most 10", n)
 		}
 		was := w.c.Leader(nil)
 		if _, err := apiv1.NewClusterClient(conn).TransferLeadership(t.Context(), &apiv1.TransferLeadershipRequest{}); err != nil {
 			t.Fatal(err)
 		}
-		if n := passedOn(); n > 10 || w.c.Leader(nil) == was {
+		if n := countForwarded(); n > 10 || w.c.Leader(nil) == was {
 			t.Errorf("after a transfer, %d of 50 placements were forwarded, want at most 10 and a new leader", n)
 		}
 		w.c.Leader(nil).Kill()
-		if n := passedOn(); n > 10 {
+		if n := countForwarded(); n > 10 {
 			t.Errorf("after a failover, %d of 50 placements were forwarded, want at most 10", n)
 		}
 	})

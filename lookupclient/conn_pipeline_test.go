@@ -169,8 +169,8 @@ func TestPipeline_NoHeadOfLineBlocking(t *testing.T) {
 
 // A lookup without a deadline takes at most Config.Timeout, however long the hedging delay is.
 func TestPipeline_HonorsTimeout(t *testing.T) {
-	patient := func(c *lookupclient.Config) { c.HedgeAfter, c.Timeout = 10*time.Second, 5*time.Second }
-	pipelineWorldWith(t, nil, patient, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
+	longTimeout := func(c *lookupclient.Config) { c.HedgeAfter, c.Timeout = 10*time.Second, 5*time.Second }
+	pipelineWorldWith(t, nil, longTimeout, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
 			w.c.Network.Cut(s.Host, "client", true)
 		}
@@ -193,8 +193,8 @@ func TestPipeline_SlowResponses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	everyTime := func(c *raftnode.Config) { c.NoReadLeases = true }
-	pipelineWorldWith(t, everyTime, nil, func(t *testing.T, w *world, c *lookupclient.Client, sent *traffic) {
+	noReadLeases := func(c *raftnode.Config) { c.NoReadLeases = true }
+	pipelineWorldWith(t, noReadLeases, nil, func(t *testing.T, w *world, c *lookupclient.Client, sent *traffic) {
 		for _, a := range w.c.Servers {
 			for _, b := range w.c.Servers {
 				if a != b {
@@ -233,8 +233,8 @@ func TestPipeline_OversizedKey(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if alone := sent.rpcs.Load(); alone > 10 {
-			t.Errorf("%d lookups went alone, want at most 10", alone)
+		if rpcs := sent.rpcs.Load(); rpcs > 10 {
+			t.Errorf("%d lookups went alone, want at most 10", rpcs)
 		}
 	})
 }
@@ -294,8 +294,8 @@ func TestPipeline_UntracedClient(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if alone := sent.rpcs.Load(); alone > 10 {
-			t.Errorf("1,000 lookups took %d RPCs, want at most 10", alone)
+		if rpcs := sent.rpcs.Load(); rpcs > 10 {
+			t.Errorf("1,000 lookups took %d RPCs, want at most 10", rpcs)
 		}
 	})
 }
@@ -422,13 +422,13 @@ func TestPipeline_LeaderPartitioned(t *testing.T) {
 		t.Skip("slow")
 	}
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
-		over := time.Now().Add(5 * time.Second)
+		returned := time.Now().Add(5 * time.Second)
 		var mu sync.Mutex
 		longest, count := time.Duration(0), 0
 		var tasks sync.WaitGroup
 		for n := range 50 {
 			tasks.Go(func() {
-				for time.Now().Before(over) {
+				for time.Now().Before(returned) {
 					begin := time.Now()
 					if _, err := c.Lookup(t.Context(), cart(n)); err != nil {
 						t.Error(fmt.Errorf("%v: %w", cart(n), err))
@@ -454,11 +454,11 @@ func TestPipeline_LeaderPartitioned(t *testing.T) {
 func TestPipeline_NoHookAfterReturn(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, _ *lookupclient.Client, _ *traffic) {
 		for _, byHook := range []bool{false, true} {
-			var armed, over atomic.Bool
+			var armed, returned atomic.Bool
 			var c *lookupclient.Client
 			c = w.clientWith("other", func(config *lookupclient.Config) {
 				config.Hooks.Call = func(x lookupclient.Call) {
-					if over.Load() {
+					if returned.Load() {
 						t.Errorf("Hooks.Call got %+v after all calls had returned", x)
 					}
 					if byHook && armed.Load() {
@@ -483,7 +483,7 @@ func TestPipeline_NoHookAfterReturn(t *testing.T) {
 				cancel()
 			}
 			tasks.Wait()
-			over.Store(true)
+			returned.Store(true)
 			time.Sleep(time.Second)
 			cancel()
 		}

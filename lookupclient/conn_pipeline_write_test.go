@@ -55,7 +55,7 @@ func TestPipeline_Locks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			w.locking = append(w.locking, s)
+			w.sessions = append(w.sessions, s)
 			for n := range holders {
 				tasks.Go(func() {
 					for range 5 {

@@ -30,7 +30,7 @@ func TestAttempts_LimitWrites(t *testing.T) {
 		{5, []apiv1.Reason{apiv1.ReasonNoLeader, apiv1.ReasonNoEligibleMember}, lookupclient.ErrNoMember, 2, apiv1.ReasonNoEligibleMember},
 		{0, []apiv1.Reason{apiv1.ReasonNoLeader}, lookupclient.ErrUnavailable, 0, apiv1.ReasonNoLeader},
 	} {
-		serve(t, &scripted{reasons: x.reasons}, func(c *lookupclient.Config) { c.Attempts, c.Timeout = x.attempts, 3*time.Second }, func(t *testing.T, c *lookupclient.Client, s *scripted) {
+		withFailingServer(t, &failingServer{reasons: x.reasons}, func(c *lookupclient.Config) { c.Attempts, c.Timeout = x.attempts, 3*time.Second }, func(t *testing.T, c *lookupclient.Client, s *failingServer) {
 			begin := time.Now()
 			_, _, err := c.Place(context.Background(), cart(1))
 			var e *lookupclient.Error
@@ -40,7 +40,7 @@ func TestAttempts_LimitWrites(t *testing.T) {
 			if x.made > 0 && e.Attempts != x.made || x.made == 0 && (e.Attempts < 5 || time.Since(begin) != 3*time.Second) {
 				t.Errorf("%+v: %d attempts in %v; want the case's number, or at least 5 in 3s", x, e.Attempts, time.Since(begin))
 			}
-			if said := strings.Contains(err.Error(), "attempts, the last: "+string(x.last)); said != (e.Attempts > 1) {
+			if inText := strings.Contains(err.Error(), "attempts, the last: "+string(x.last)); inText != (e.Attempts > 1) {
 				t.Errorf("%+v: got %v, want the last reason in the text only after a retry", x, err)
 			}
 		})
@@ -56,11 +56,11 @@ func TestAttempts_LimitWrites(t *testing.T) {
 func TestAttempts_LimitLookups(t *testing.T) {
 	for _, cache := range []int{0, 10} {
 		for _, why := range []apiv1.Reason{apiv1.ReasonUnsettled, apiv1.ReasonNoQuorum} {
-			told(t, func(c *lookupclient.Config) { c.Attempts, c.Cache = 2, cache }, []answer{refused(why, 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+			withFakeServers(t, func(c *lookupclient.Config) { c.Attempts, c.Cache = 2, cache }, []lookupHandler{rejectWith(why, 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 				_, err := c.Lookup(context.Background(), cart(1))
 				var e *lookupclient.Error
-				if asked, _ := times(servers); !errors.As(err, &e) || e.Reason != why || e.Attempts != 2 || asked != 2 {
-					t.Errorf("cache %d: %v after %d calls, want %s after 2", cache, err, asked, why)
+				if lookups, _ := totalCalls(servers); !errors.As(err, &e) || e.Reason != why || e.Attempts != 2 || lookups != 2 {
+					t.Errorf("cache %d: %v after %d calls, want %s after 2", cache, err, lookups, why)
 				}
 			})
 		}
@@ -70,7 +70,7 @@ func TestAttempts_LimitLookups(t *testing.T) {
 // A lookup that times out during an attempt returns the previous attempt's error. If no server
 // responded, or none is still reachable, it reports that instead.
 func TestAttempts_TimeoutReportsPreviousError(t *testing.T) {
-	patient := func(c *lookupclient.Config) { c.Timeout, c.HedgeAfter = time.Second, -1 }
+	longTimeout := func(c *lookupclient.Config) { c.Timeout, c.HedgeAfter = time.Second, -1 }
 	for _, x := range []struct {
 		takes time.Duration
 		gone  bool // the server stops after its first response
@@ -89,7 +89,7 @@ func TestAttempts_TimeoutReportsPreviousError(t *testing.T) {
 				return nil, ctx.Err()
 			}
 		}
-		told(t, patient, []answer{behind}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		withFakeServers(t, longTimeout, []lookupHandler{behind}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 			if x.gone {
 				time.AfterFunc(x.takes+time.Millisecond, servers[0].stop)
 			}
@@ -143,7 +143,7 @@ func TestConn_ReusedRequestIsNewWrite(t *testing.T) {
 // An unknown outcome stays unknown if the client is closed during the backoff.
 func TestClose_DuringBackoff(t *testing.T) {
 	for why, want := range map[apiv1.Reason]error{apiv1.ReasonOutcomeUnknown: lookupclient.ErrUnknown, apiv1.ReasonOverloaded: lookupclient.ErrClosed} {
-		serve(t, &scripted{reasons: []apiv1.Reason{why}}, nil, func(t *testing.T, c *lookupclient.Client, s *scripted) {
+		withFailingServer(t, &failingServer{reasons: []apiv1.Reason{why}}, nil, func(t *testing.T, c *lookupclient.Client, s *failingServer) {
 			begin := time.Now()
 			time.AfterFunc(5*time.Millisecond, func() { _ = c.Close() })
 			_, _, err := c.Place(context.Background(), cart(1))
@@ -199,7 +199,7 @@ func TestClose_RejectsLaterCalls(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.locking = append(w.locking, s)
+		w.sessions = append(w.sessions, s)
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}

@@ -17,25 +17,25 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// scripted is a fake server whose Place calls fail with each of reasons in turn. The last one
+// failingServer is a fake server whose Place calls fail with each of reasons in turn. The last one
 // repeats.
-type scripted struct {
+type failingServer struct {
 	apiv1.UnimplementedPlacementsServer
 	reasons []apiv1.Reason
 	calls   atomic.Int64
 }
 
-func (s *scripted) Place(context.Context, *apiv1.PlaceRequest) (*apiv1.PlaceResponse, error) {
+func (s *failingServer) Place(context.Context, *apiv1.PlaceRequest) (*apiv1.PlaceResponse, error) {
 	n := int(s.calls.Add(1))
 	return nil, apiv1.Status(s.reasons[min(n, len(s.reasons))-1], "x", nil, 0).Err()
 }
 
-func (s *scripted) Lookup(context.Context, *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
+func (s *failingServer) Lookup(context.Context, *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 	return nil, apiv1.Status(apiv1.ReasonNotPlaced, "x", nil, 0).Err()
 }
 
-// serve runs f with a client of one scripted server.
-func serve(t *testing.T, s *scripted, change func(*lookupclient.Config), f func(t *testing.T, c *lookupclient.Client, s *scripted)) {
+// withFailingServer runs f with a client of one scripted server.
+func withFailingServer(t *testing.T, s *failingServer, change func(*lookupclient.Config), f func(t *testing.T, c *lookupclient.Client, s *failingServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		network := raftnodetest.NewNetwork()
@@ -78,7 +78,7 @@ func TestUnknownOutcome_SurvivesRetries(t *testing.T) {
 		{[]apiv1.Reason{apiv1.ReasonOutcomeUnknown, apiv1.ReasonNoEligibleMember}, lookupclient.ErrNoMember},
 		{[]apiv1.Reason{apiv1.ReasonNoLeader, apiv1.ReasonOverloaded}, lookupclient.ErrOverloaded},
 	} {
-		serve(t, &scripted{reasons: tt.reasons}, func(c *lookupclient.Config) { c.Timeout = 3 * time.Second }, func(t *testing.T, c *lookupclient.Client, _ *scripted) {
+		withFailingServer(t, &failingServer{reasons: tt.reasons}, func(c *lookupclient.Config) { c.Timeout = 3 * time.Second }, func(t *testing.T, c *lookupclient.Client, _ *failingServer) {
 			if _, _, err := c.Place(context.Background(), cart(1)); !errors.Is(err, tt.want) {
 				t.Errorf("%v: %v, want %v", tt.reasons, err, tt.want)
 			}
@@ -103,8 +103,8 @@ func TestPlace_RemovedBeforeReturn(t *testing.T) {
 			return err
 		}, placement.ErrNoHost, 3},
 	} {
-		s := &scripted{reasons: []apiv1.Reason{apiv1.ReasonEpochMismatch, apiv1.ReasonEpochMismatch, apiv1.ReasonNoEligibleMember}}
-		serve(t, s, nil, func(t *testing.T, c *lookupclient.Client, s *scripted) {
+		s := &failingServer{reasons: []apiv1.Reason{apiv1.ReasonEpochMismatch, apiv1.ReasonEpochMismatch, apiv1.ReasonNoEligibleMember}}
+		withFailingServer(t, s, nil, func(t *testing.T, c *lookupclient.Client, s *failingServer) {
 			if err := tt.do(c); !errors.Is(err, tt.want) || s.calls.Load() != tt.calls {
 				t.Errorf("%s: %v after %d calls, want %v after %d", tt.name, err, s.calls.Load(), tt.want, tt.calls)
 			}
@@ -114,24 +114,24 @@ func TestPlace_RemovedBeforeReturn(t *testing.T) {
 
 // A write whose context is already done is not sent, and reports that nothing was changed.
 func TestPlace_CanceledContextSendsNothing(t *testing.T) {
-	told(t, nil, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	withFakeServers(t, nil, []lookupHandler{respondAs("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		connectAll(t, c, servers)
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		_, _, err := c.Place(ctx, cart(1))
-		if _, placed := times(servers); placed != 0 || !errors.Is(err, lookupclient.ErrUnavailable) {
+		if _, placed := totalCalls(servers); placed != 0 || !errors.Is(err, lookupclient.ErrUnavailable) {
 			t.Errorf("%v after %d calls, want %v after none", err, placed, lookupclient.ErrUnavailable)
 		}
 	})
 }
 
-// ending is a fake server whose Place calls block until their connection closes.
-type ending struct {
+// blockingServer is a fake server whose Place calls block until their connection closes.
+type blockingServer struct {
 	apiv1.UnimplementedPlacementsServer
 	began chan struct{}
 }
 
-func (b *ending) Place(ctx context.Context, _ *apiv1.PlaceRequest) (*apiv1.PlaceResponse, error) {
+func (b *blockingServer) Place(ctx context.Context, _ *apiv1.PlaceRequest) (*apiv1.PlaceResponse, error) {
 	close(b.began)
 	<-ctx.Done()
 	return nil, ctx.Err()
@@ -146,7 +146,7 @@ func TestUnknownOutcome_ServerStopsDuringCall(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		b, server := &ending{began: make(chan struct{})}, grpc.NewServer()
+		b, server := &blockingServer{began: make(chan struct{})}, grpc.NewServer()
 		apiv1.RegisterPlacementsServer(server, b)
 		go func() { _ = server.Serve(l) }()
 		defer server.Stop()

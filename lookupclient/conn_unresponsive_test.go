@@ -21,19 +21,19 @@ import (
 
 var errFound = errors.New("got a placement, want ErrNotPlaced")
 
-// pause is the delay between the calls of a client that calls continuously.
-var pause = time.Duration(longtest.Rounds(20, 50)) * time.Millisecond
+// callInterval is the delay between the calls of a client that calls continuously.
+var callInterval = time.Duration(longtest.Rounds(20, 50)) * time.Millisecond
 
 // longestGap makes calls for the given duration, and returns how long the slowest one took.
 func longestGap(t *testing.T, lasts time.Duration, call func(n int) error) (longest time.Duration) {
 	t.Helper()
 	for begin, n := time.Now(), 0; time.Since(begin) < lasts; n++ {
-		asked := time.Now()
+		start := time.Now()
 		if err := call(n); err != nil {
 			t.Errorf("call %d: %v", n, err)
 		}
-		longest = max(longest, time.Since(asked))
-		time.Sleep(pause)
+		longest = max(longest, time.Since(start))
+		time.Sleep(callInterval)
 	}
 	return longest
 }
@@ -122,7 +122,7 @@ func TestFailover_DuringLongCall(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			w.locking = append(w.locking, s)
+			w.sessions = append(w.sessions, s)
 			held, granted := acquire(t, holder, lock, lookupclient.LockOptions{}), make(chan struct{})
 			go func() {
 				defer close(granted)
@@ -278,12 +278,12 @@ func TestLookup_PrefersNearestServer(t *testing.T) {
 	})
 }
 
-// busy is a health service that never responds.
-type busy struct {
+// hangingHealth is a health service that never responds.
+type hangingHealth struct {
 	healthpb.UnimplementedHealthServer
 }
 
-func (busy) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+func (hangingHealth) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
@@ -292,7 +292,7 @@ func (busy) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthp
 // responses.
 func TestFailover_KeepsBusyServer(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		toldWith(t, busy{}, func(c *lookupclient.Config) { c.Timeout = 20 * time.Second }, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		withFakeHealthServers(t, hangingHealth{}, func(c *lookupclient.Config) { c.Timeout = 20 * time.Second }, []lookupHandler{respondAs("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 			connectAll(t, c, servers)
 			servers[0].takes = 8 * time.Second
 			done := make(chan error, 1)
@@ -310,7 +310,7 @@ func TestFailover_KeepsBusyServer(t *testing.T) {
 				}
 			}
 			err := <-done
-			if _, placed := times(servers); (placed > 1) != silent || err != nil && !silent {
+			if _, placed := totalCalls(servers); (placed > 1) != silent || err != nil && !silent {
 				t.Errorf("silent %t: %v after %d Place calls, want a retry only if the server is silent", silent, err, placed)
 			}
 			time.Sleep(9 * time.Second) // let its calls finish
@@ -318,14 +318,14 @@ func TestFailover_KeepsBusyServer(t *testing.T) {
 	}
 }
 
-// unready is a health service that reports the first probed server as not ready.
-type unready struct {
+// unreadyHealth is a health service that reports the first probed server as not ready.
+type unreadyHealth struct {
 	healthpb.UnimplementedHealthServer
-	asked atomic.Int64
+	checks atomic.Int64
 }
 
-func (u *unready) Check(context.Context, *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
-	if u.asked.Add(1)%2 == 1 {
+func (u *unreadyHealth) Check(context.Context, *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+	if u.checks.Add(1)%2 == 1 {
 		return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_NOT_SERVING}, nil
 	}
 	return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVING}, nil
@@ -334,13 +334,13 @@ func (u *unready) Check(context.Context, *healthpb.HealthCheckRequest) (*healthp
 // A call fails over from a server that is not ready, unless this is its last attempt.
 func TestFailover_NotOnLastAttempt(t *testing.T) {
 	for attempts, want := range map[int]int{1: 1, 2: 2} {
-		toldWith(t, &unready{}, func(c *lookupclient.Config) { c.Attempts = attempts }, []answer{found("s1", 0), found("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		withFakeHealthServers(t, &unreadyHealth{}, func(c *lookupclient.Config) { c.Attempts = attempts }, []lookupHandler{respondAs("s1", 0), respondAs("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 			connectAll(t, c, servers)
 			for _, s := range servers {
 				s.takes = 3 * time.Second
 			}
 			_, _, err := c.Place(context.Background(), cart(1))
-			if _, placed := times(servers); err != nil || placed != want {
+			if _, placed := totalCalls(servers); err != nil || placed != want {
 				t.Errorf("%d attempts: %v after %d Place calls, want nil after %d", attempts, err, placed, want)
 			}
 			time.Sleep(3 * time.Second) // let their calls finish
@@ -434,16 +434,16 @@ func TestClose_WhilePartitioned(t *testing.T) {
 	})
 }
 
-// stuck is a connection whose writes block, like one to a vanished machine once the send buffer is
+// stuckConn is a connection whose writes block, like one to a vanished machine once the send buffer is
 // full.
-type stuck struct {
+type stuckConn struct {
 	net.Conn
 	stuck  *atomic.Bool
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (c *stuck) Write(b []byte) (int, error) {
+func (c *stuckConn) Write(b []byte) (int, error) {
 	if c.stuck.Load() {
 		<-c.closed
 		return 0, net.ErrClosed
@@ -451,7 +451,7 @@ func (c *stuck) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-func (c *stuck) Close() error {
+func (c *stuckConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
@@ -468,10 +468,10 @@ func TestFailover_AfterTransparentRetry(t *testing.T) {
 			if err != nil || vanished.Load() {
 				return conn, err // the server is back
 			}
-			return &stuck{Conn: conn, stuck: &vanished, closed: make(chan struct{})}, nil
+			return &stuckConn{Conn: conn, stuck: &vanished, closed: make(chan struct{})}, nil
 		}
 	}
-	told(t, change, []answer{found("s1", 0), found("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	withFakeServers(t, change, []lookupHandler{respondAs("s1", 0), respondAs("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		connectAll(t, c, servers)
 		vanished.Store(true)
 		for range 10 { // from the second call on, nothing can be written to the stuck connection

@@ -37,32 +37,32 @@ func TestError_WrapsContextError(t *testing.T) {
 		_, err := apiv1.NewLocksClient(c.Conn()).AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "a"})
 		return err
 	}
-	long := found("s1", 10*time.Second)
+	long := respondAs("s1", 10*time.Second)
 	for _, tt := range []struct {
-		name   string
-		answer answer
-		cache  int
-		do     func(context.Context, *lookupclient.Client) error
-		want   error
-		ended  bool
+		name    string
+		handler lookupHandler
+		cache   int
+		do      func(context.Context, *lookupclient.Client) error
+		want    error
+		ended   bool
 	}{
 		{"lookup in flight", long, 0, lookup, lookupclient.ErrUnavailable, true},
 		{"shared lookup in flight", long, 10, shared, lookupclient.ErrUnavailable, true},
 		{"write in flight", long, 0, place, lookupclient.ErrUnknown, true},
 		{"idle stream", long, 0, stream, lookupclient.ErrUnavailable, true},
-		{"between two attempts", refused(apiv1.ReasonNoLeader, 0), 0, lookup, lookupclient.ErrUnavailable, true},
-		{"unsettled", refused(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
-		{"not placed", refused(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
+		{"between two attempts", rejectWith(apiv1.ReasonNoLeader, 0), 0, lookup, lookupclient.ErrUnavailable, true},
+		{"unsettled", rejectWith(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
+		{"not placed", rejectWith(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
 		{"unimplemented method", long, 0, acquire, nil, false},
 	} {
-		for _, cancelled := range []bool{true, false} {
+		for _, canceled := range []bool{true, false} {
 			change := func(c *lookupclient.Config) { c.Cache, c.HedgeAfter = tt.cache, -1 }
-			told(t, change, []answer{tt.answer}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+			withFakeServers(t, change, []lookupHandler{tt.handler}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 				servers[0].takes = 2 * time.Second
 				defer time.Sleep(servers[0].takes) // let the server finish
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 				want := context.DeadlineExceeded
-				if cancelled {
+				if canceled {
 					ctx, cancel = context.WithCancel(context.Background())
 					time.AfterFunc(time.Second, cancel)
 					want = context.Canceled
@@ -79,7 +79,7 @@ func TestError_WrapsContextError(t *testing.T) {
 
 // The timeout of one of a method's calls is not reported as the expiry of the caller's context.
 func TestError_CallTimeoutIsNotCallerDeadline(t *testing.T) {
-	told(t, nil, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	withFakeServers(t, nil, []lookupHandler{respondAs("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		servers[0].stop()
 		err := c.Remove(context.Background(), cart(1), 0, nil)
 		if _, moved := c.Move(context.Background(), lookupclient.MoveRequest{Identity: cart(1), To: "b"}); !errors.Is(err, lookupclient.ErrUnavailable) ||

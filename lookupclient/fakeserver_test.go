@@ -20,29 +20,29 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// answer is a fake server's Lookup handler.
-type answer func(context.Context, *apiv1.LookupRequest) (*apiv1.LookupResponse, error)
+// lookupHandler is a fake server's Lookup handler.
+type lookupHandler func(context.Context, *apiv1.LookupRequest) (*apiv1.LookupResponse, error)
 
-// teller is a fake server that serves lookups with a test's handler, and records its calls.
-type teller struct {
+// fakeServer serves lookups with a test's handler, and records its calls.
+type fakeServer struct {
 	apiv1.UnimplementedPlacementsServer
-	answer answer
+	handler lookupHandler
 
-	mu     sync.Mutex
-	asked  []*apiv1.LookupRequest
-	at     time.Time // time of the first lookup
-	placed int
-	takes  time.Duration // duration of Place
+	mu      sync.Mutex
+	lookups []*apiv1.LookupRequest
+	at      time.Time // time of the first lookup
+	placed  int
+	takes   time.Duration // duration of Place
 
 	apiv1.UnimplementedClusterServer
 	servers func() *apiv1.Servers // the result of Discover; nil if unimplemented
 	stop    func()                // stops the server
 
-	tell func(*apiv1.WatchRequest, grpc.ServerStreamingServer[apiv1.WatchResponse]) error // the Watch handler; nil sends nothing
+	onWatch func(*apiv1.WatchRequest, grpc.ServerStreamingServer[apiv1.WatchResponse]) error // the Watch handler; nil sends nothing
 }
 
 // Discover returns the server list as a server of cluster "c".
-func (s *teller) Discover(ctx context.Context, _ *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
+func (s *fakeServer) Discover(ctx context.Context, _ *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
 	if s.servers == nil {
 		return nil, status.Error(codes.Unimplemented, "no discovery")
 	}
@@ -50,42 +50,42 @@ func (s *teller) Discover(ctx context.Context, _ *apiv1.DiscoverRequest) (*apiv1
 	return &apiv1.DiscoverResponse{Servers: s.servers()}, nil
 }
 
-// forget replaces the handler and clears the recorded calls.
-func (s *teller) forget(a answer) {
+// reset replaces the handler and clears the recorded calls.
+func (s *fakeServer) reset(a lookupHandler) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.answer, s.asked, s.at = a, nil, time.Time{}
+	s.handler, s.lookups, s.at = a, nil, time.Time{}
 }
 
-func (s *teller) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
+func (s *fakeServer) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 	s.mu.Lock()
-	if len(s.asked) == 0 {
+	if len(s.lookups) == 0 {
 		s.at = time.Now()
 	}
-	s.asked = append(s.asked, proto.Clone(req).(*apiv1.LookupRequest))
-	a := s.answer
+	s.lookups = append(s.lookups, proto.Clone(req).(*apiv1.LookupRequest))
+	a := s.handler
 	s.mu.Unlock()
 	return a(ctx, req)
 }
 
-// times returns the numbers of Lookup and Place calls.
-func (s *teller) times() (asked, placed int) {
+// callCounts returns the numbers of Lookup and Place calls.
+func (s *fakeServer) callCounts() (lookups, placed int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.asked), s.placed
+	return len(s.lookups), s.placed
 }
 
-// times sums the calls of all servers.
-func times(servers []*teller) (asked, placed int) {
+// totalCalls sums the calls of all servers.
+func totalCalls(servers []*fakeServer) (lookups, placed int) {
 	for _, s := range servers {
-		a, p := s.times()
-		asked, placed = asked+a, placed+p
+		a, p := s.callCounts()
+		lookups, placed = lookups+a, placed+p
 	}
-	return asked, placed
+	return lookups, placed
 }
 
 // Place takes a fixed time, even if the call is canceled.
-func (s *teller) Place(context.Context, *apiv1.PlaceRequest) (*apiv1.PlaceResponse, error) {
+func (s *fakeServer) Place(context.Context, *apiv1.PlaceRequest) (*apiv1.PlaceResponse, error) {
 	s.mu.Lock()
 	s.placed++
 	takes := s.takes
@@ -94,7 +94,7 @@ func (s *teller) Place(context.Context, *apiv1.PlaceRequest) (*apiv1.PlaceRespon
 	return &apiv1.PlaceResponse{Placement: &apiv1.Placement{Kind: "cart", Key: "1", Epoch: 1}, Read: &apiv1.Read{}}, nil
 }
 
-func found(by string, after time.Duration) answer {
+func respondAs(by string, after time.Duration) lookupHandler {
 	return func(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 		select {
 		case <-time.After(after):
@@ -105,34 +105,34 @@ func found(by string, after time.Duration) answer {
 	}
 }
 
-func refused(why apiv1.Reason, after time.Duration) answer {
+func rejectWith(why apiv1.Reason, after time.Duration) lookupHandler {
 	return func(context.Context, *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 		time.Sleep(after)
 		return nil, apiv1.Status(why, "x", nil, 0).Err()
 	}
 }
 
-// told runs f with a client of fake servers, one for each of answers.
-func told(t *testing.T, change func(*lookupclient.Config), answers []answer, f func(t *testing.T, c *lookupclient.Client, servers []*teller)) {
+// withFakeServers runs f with a client of fake servers, one for each handler.
+func withFakeServers(t *testing.T, change func(*lookupclient.Config), handlers []lookupHandler, f func(t *testing.T, c *lookupclient.Client, servers []*fakeServer)) {
 	t.Helper()
-	toldWith(t, nil, change, answers, f)
+	withFakeHealthServers(t, nil, change, handlers, f)
 }
 
-// toldWith is like told, but the servers also serve health, unless it is nil.
-func toldWith(t *testing.T, health healthpb.HealthServer, change func(*lookupclient.Config), answers []answer, f func(t *testing.T, c *lookupclient.Client, servers []*teller)) {
+// withFakeHealthServers is like withFakeServers, but adds a health service unless it is nil.
+func withFakeHealthServers(t *testing.T, health healthpb.HealthServer, change func(*lookupclient.Config), handlers []lookupHandler, f func(t *testing.T, c *lookupclient.Client, servers []*fakeServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		network := raftnodetest.NewNetwork()
 		config := lookupclient.Config{Dial: network.Host("client").Dial}
-		var servers []*teller
-		for i, answer := range answers {
+		var servers []*fakeServer
+		for i, handler := range handlers {
 			host := fmt.Sprint("s", i+1)
 			l, err := network.Host(host).Listen(host + ":7420")
 			if err != nil {
 				t.Fatal(err)
 			}
 			server := grpc.NewServer()
-			s := &teller{answer: answer, stop: server.Stop}
+			s := &fakeServer{handler: handler, stop: server.Stop}
 			apiv1.RegisterPlacementsServer(server, s)
 			apiv1.RegisterClusterServer(server, s)
 			if health != nil {
@@ -155,14 +155,14 @@ func toldWith(t *testing.T, health healthpb.HealthServer, change func(*lookupcli
 }
 
 // connectAll makes lookups until each server has received one. A client connects on first use.
-func connectAll(t *testing.T, c *lookupclient.Client, servers []*teller) {
+func connectAll(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 	t.Helper()
 	for range 100 {
 		_, _ = c.Lookup(context.Background(), cart(0))
 		all := true
 		for _, s := range servers {
-			asked, _ := s.times()
-			all = all && asked > 0
+			lookups, _ := s.callCounts()
+			all = all && lookups > 0
 		}
 		if all {
 			return
@@ -173,9 +173,9 @@ func connectAll(t *testing.T, c *lookupclient.Client, servers []*teller) {
 }
 
 // Watch runs the test's handler, if there is one.
-func (s *teller) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
-	if s.tell != nil {
-		return s.tell(req, stream)
+func (s *fakeServer) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
+	if s.onWatch != nil {
+		return s.onWatch(req, stream)
 	}
 	<-stream.Context().Done()
 	return stream.Context().Err()

@@ -19,7 +19,7 @@ import (
 
 type activateFunc = func(context.Context, *lookupclient.Activation) error
 
-func (w *world) memberThat(name string, activate activateFunc) {
+func (w *world) memberWithActivate(name string, activate activateFunc) {
 	w.member(name, func(c *lookupclient.MemberConfig) { c.Kinds["cart"] = lookupclient.Kind{Activate: activate} })
 }
 
@@ -64,9 +64,9 @@ func TestHealth_SkipsAndProbes(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, w *world) {
 				var cured atomic.Bool
 				var calls atomic.Int32
-				w.memberThat("a", nil)
-				w.memberThat("b", nil)
-				w.memberThat("sick", func(ctx context.Context, a *lookupclient.Activation) error {
+				w.memberWithActivate("a", nil)
+				w.memberWithActivate("b", nil)
+				w.memberWithActivate("sick", func(ctx context.Context, a *lookupclient.Activation) error {
 					if calls.Add(1); cured.Load() {
 						return nil
 					}
@@ -147,8 +147,8 @@ func TestHealth_BlamesOnlyTheMember(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 1, func(t *testing.T, w *world) {
-				w.memberThat("a", activate[0])
-				w.memberThat("b", activate[1])
+				w.memberWithActivate("a", activate[0])
+				w.memberWithActivate("b", activate[1])
 				c, ids := w.clientWith("client", func(c *lookupclient.Config) { c.Timeout = 0 }), 0
 				for round := range 3 {
 					ids += 30 - w.placeRound(c, round)
@@ -166,8 +166,8 @@ func TestHealth_BlamesOnlyTheMember(t *testing.T) {
 
 func TestHealth_OffInMixedVersions(t *testing.T) {
 	bubbleWith(t, 1, func(c *raftnode.Config) { c.Seams.FeatureLevel = 2 }, func(t *testing.T, w *world) {
-		w.memberThat("a", nil)
-		w.memberThat("sick", fails)
+		w.memberWithActivate("a", nil)
+		w.memberWithActivate("sick", fails)
 		c := w.client("client")
 		if failed, got := w.placeRound(c, 0), w.unhealthy(c); failed > 0 || len(got) > 0 {
 			t.Errorf("%d calls failed, unhealthy: %v; want none of either", failed, got)
@@ -183,8 +183,8 @@ func TestHealth_OffUntilFinalized(t *testing.T) {
 		level = 0
 		w.c.Servers[0].Stop()
 		w.c.Servers[0].Start()
-		w.memberThat("a", nil)
-		w.memberThat("sick", fails)
+		w.memberWithActivate("a", nil)
+		w.memberWithActivate("sick", fails)
 		c := w.client("client")
 		failed, got := w.placeRound(c, 0), w.unhealthy(c)
 		if level := w.c.Save().Cluster.FeatureLevel; failed > 0 || len(got) > 0 || level != 1 {
@@ -233,7 +233,7 @@ func TestTimeouts_SecondCandidate(t *testing.T) {
 			bubble(t, 1, func(t *testing.T, w *world) {
 				var tried atomic.Bool
 				for _, name := range []string{"a", "b"} {
-					w.memberThat(name, func(ctx context.Context, a *lookupclient.Activation) error {
+					w.memberWithActivate(name, func(ctx context.Context, a *lookupclient.Activation) error {
 						if !tried.Swap(true) {
 							return hangs(ctx, a)
 						}

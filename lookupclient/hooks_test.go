@@ -28,7 +28,7 @@ func TestHooks_EventsAndThrottledWarnings(t *testing.T) {
 		var mu sync.Mutex
 		paths, retries, hedges := map[string]int{}, map[apiv1.Reason]int{}, 0
 		log := &lockedBuffer{}
-		c := w.caching("client", func(c *lookupclient.Config) {
+		c := w.cachingClient("client", func(c *lookupclient.Config) {
 			c.Hooks.Lookup = func(p lookupclient.Placement, err error, took time.Duration) {
 				mu.Lock()
 				defer mu.Unlock()

@@ -18,51 +18,51 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// scriptLocks is a fake lock server. Tests script its responses, including those that a real server
+// fakeLockServer lets tests script its responses, including those that a real server
 // sends only in races.
-type scriptLocks struct {
+type fakeLockServer struct {
 	apiv1.UnimplementedSessionsServer
 	apiv1.UnimplementedLocksServer
-	opens    time.Duration // how long OpenSession takes
-	keep     func(n int64) *apiv1.KeepSessionResponse
-	acquire  func(n int64) (*apiv1.AcquireLockResponse, error)
-	waits    func(ctx context.Context) // called before AcquireLock responds
-	release  time.Duration             // how long ReleaseLock takes
-	kept     atomic.Int64
-	asked    atomic.Int64
-	released atomic.Int64
-	open     sync.Map // acquire requests that no release has canceled
+	openDelay  time.Duration // how long OpenSession takes
+	keep       func(n int64) *apiv1.KeepSessionResponse
+	acquire    func(n int64) (*apiv1.AcquireLockResponse, error)
+	waits      func(ctx context.Context) // called before AcquireLock responds
+	release    time.Duration             // how long ReleaseLock takes
+	keepalives atomic.Int64
+	acquires   atomic.Int64
+	released   atomic.Int64
+	open       sync.Map // acquire requests that no release has canceled
 }
 
 const lockTTL = 4 * time.Second
 
-func (l *scriptLocks) OpenSession(context.Context, *apiv1.OpenSessionRequest) (*apiv1.OpenSessionResponse, error) {
-	time.Sleep(l.opens)
+func (l *fakeLockServer) OpenSession(context.Context, *apiv1.OpenSessionRequest) (*apiv1.OpenSessionResponse, error) {
+	time.Sleep(l.openDelay)
 	return &apiv1.OpenSessionResponse{Session: &apiv1.Session{Id: 7, Ttl: durationpb.New(lockTTL)}}, nil
 }
 
-func (l *scriptLocks) KeepSession(context.Context, *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
+func (l *fakeLockServer) KeepSession(context.Context, *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
 	resp := &apiv1.KeepSessionResponse{}
-	if n := l.kept.Add(1); l.keep != nil {
+	if n := l.keepalives.Add(1); l.keep != nil {
 		resp = l.keep(n)
 	}
 	resp.Ttl = durationpb.New(lockTTL)
 	return resp, nil
 }
 
-func (*scriptLocks) CloseSession(context.Context, *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
+func (*fakeLockServer) CloseSession(context.Context, *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
 	return &apiv1.CloseSessionResponse{}, nil
 }
 
-func (l *scriptLocks) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest) (*apiv1.AcquireLockResponse, error) {
+func (l *fakeLockServer) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest) (*apiv1.AcquireLockResponse, error) {
 	l.open.Store(req.Retry.RequestId, true)
 	if l.waits != nil {
 		l.waits(ctx)
 	}
-	return l.acquire(l.asked.Add(1))
+	return l.acquire(l.acquires.Add(1))
 }
 
-func (l *scriptLocks) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest) (*apiv1.ReleaseLockResponse, error) {
+func (l *fakeLockServer) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest) (*apiv1.ReleaseLockResponse, error) {
 	defer l.released.Add(1)
 	l.open.Delete(req.Cancels)
 	select {
@@ -73,8 +73,8 @@ func (l *scriptLocks) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockReq
 	}
 }
 
-// rehearseClient runs f with a client of the fake server.
-func rehearseClient(t *testing.T, l *scriptLocks, f func(t *testing.T, c *lookupclient.Client)) {
+// withFakeLockServer runs f with a client of the fake server.
+func withFakeLockServer(t *testing.T, l *fakeLockServer, f func(t *testing.T, c *lookupclient.Client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		network := raftnodetest.NewNetwork()
@@ -96,10 +96,10 @@ func rehearseClient(t *testing.T, l *scriptLocks, f func(t *testing.T, c *lookup
 	})
 }
 
-// rehearseLocks runs f with a session on the fake server.
-func rehearseLocks(t *testing.T, l *scriptLocks, now func() time.Duration, f func(t *testing.T, s *lookupclient.Session)) {
+// withFakeSession runs f with a session on the fake server.
+func withFakeSession(t *testing.T, l *fakeLockServer, now func() time.Duration, f func(t *testing.T, s *lookupclient.Session)) {
 	t.Helper()
-	rehearseClient(t, l, func(t *testing.T, c *lookupclient.Client) {
+	withFakeLockServer(t, l, func(t *testing.T, c *lookupclient.Client) {
 		s, err := c.OpenSession(t.Context(), lookupclient.SessionConfig{Holder: "m", TTL: lockTTL, Now: now})
 		if err != nil {
 			t.Fatal(err)
@@ -116,7 +116,7 @@ func granted(token uint64) (*apiv1.AcquireLockResponse, error) {
 // A server responds shortly before the deadline, so that the response arrives in time. The client
 // must not spend the remaining time on a burst of further calls.
 func TestAcquire_NoBurstNearDeadline(t *testing.T) {
-	l := &scriptLocks{
+	l := &fakeLockServer{
 		acquire: func(int64) (*apiv1.AcquireLockResponse, error) {
 			return &apiv1.AcquireLockResponse{Name: "nightly", Session: 7}, nil
 		},
@@ -126,15 +126,15 @@ func TestAcquire_NoBurstNearDeadline(t *testing.T) {
 			time.Sleep(left - min(50*time.Millisecond, left/4))
 		},
 	}
-	rehearseLocks(t, l, nil, func(t *testing.T, s *lookupclient.Session) {
+	withFakeSession(t, l, nil, func(t *testing.T, s *lookupclient.Session) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		begin := time.Now()
 		if _, err := s.Acquire(ctx, "nightly", lookupclient.LockOptions{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("acquire: %v, want DeadlineExceeded", err)
 		}
-		if took := time.Since(begin); took < time.Second || l.asked.Load() != 1 || l.released.Load() != 1 {
-			t.Errorf("%d AcquireLock calls in %v and %d releases, want 1 in at least 1s and 1", l.asked.Load(), took, l.released.Load())
+		if took := time.Since(begin); took < time.Second || l.acquires.Load() != 1 || l.released.Load() != 1 {
+			t.Errorf("%d AcquireLock calls in %v and %d releases, want 1 in at least 1s and 1", l.acquires.Load(), took, l.released.Load())
 		}
 	})
 }
@@ -142,24 +142,24 @@ func TestAcquire_NoBurstNearDeadline(t *testing.T) {
 // A grant that took longer than the TTL is outdated: the lock may have been broken and freed since.
 // The client requests it again.
 func TestAcquire_RetriesOutdatedGrant(t *testing.T) {
-	l := &scriptLocks{acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
+	l := &fakeLockServer{acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
 		if n == 1 {
 			time.Sleep(lockTTL)
 			return granted(5)
 		}
 		return granted(9)
 	}}
-	rehearseLocks(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
+	withFakeSession(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
 		lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{})
-		if err != nil || lock.Token != 9 || l.asked.Load() != 2 {
-			t.Errorf("Acquire = %+v, %v after %d calls; want token 9 after 2", lock, err, l.asked.Load())
+		if err != nil || lock.Token != 9 || l.acquires.Load() != 2 {
+			t.Errorf("Acquire = %+v, %v after %d calls; want token 9 after 2", lock, err, l.acquires.Load())
 		}
 	})
 }
 
 // A known loss applies even if the grant arrives after it. The lost claim is released.
 func TestAcquire_LossBeforeGrant(t *testing.T) {
-	l := &scriptLocks{
+	l := &fakeLockServer{
 		keep: func(int64) *apiv1.KeepSessionResponse {
 			return &apiv1.KeepSessionResponse{Lost: []*apiv1.LostLock{{Name: "nightly", Token: 5}}}
 		},
@@ -168,7 +168,7 @@ func TestAcquire_LossBeforeGrant(t *testing.T) {
 			return granted(5)
 		},
 	}
-	rehearseLocks(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
+	withFakeSession(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
 		if lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockLost) || l.released.Load() != 1 {
 			t.Errorf("Acquire = %+v, %v with %d releases; want ErrLockLost with 1", lock, err, l.released.Load())
 		}
@@ -179,7 +179,7 @@ func TestAcquire_LossBeforeGrant(t *testing.T) {
 // not been noticed yet. By then, a broken lock may have become free again.
 func TestSession_IgnoresKeepaliveAfterExpiry(t *testing.T) {
 	var jump atomic.Int64
-	l := &scriptLocks{
+	l := &fakeLockServer{
 		keep: func(n int64) *apiv1.KeepSessionResponse {
 			if n == 3 {
 				// the process was paused; over a TTL has passed since the second keepalive
@@ -189,15 +189,15 @@ func TestSession_IgnoresKeepaliveAfterExpiry(t *testing.T) {
 		},
 		acquire: func(int64) (*apiv1.AcquireLockResponse, error) { return granted(5) },
 	}
-	rehearseLocks(t, l, func() time.Duration { return memberNow() + time.Duration(jump.Load()) }, func(t *testing.T, s *lookupclient.Session) {
+	withFakeSession(t, l, func() time.Duration { return memberNow() + time.Duration(jump.Load()) }, func(t *testing.T, s *lookupclient.Session) {
 		lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		for l.kept.Load() < 3 {
+		for l.keepalives.Load() < 3 {
 			time.Sleep(10 * time.Millisecond)
-			if l.kept.Load() < 3 && lock.Check() != nil {
-				t.Fatalf("the lock was lost after %d keepalives, want 3", l.kept.Load())
+			if l.keepalives.Load() < 3 && lock.Check() != nil {
+				t.Fatalf("the lock was lost after %d keepalives, want 3", l.keepalives.Load())
 			}
 		}
 		synctest.Wait()
@@ -210,20 +210,20 @@ func TestSession_IgnoresKeepaliveAfterExpiry(t *testing.T) {
 // If the outcome of canceling a claim is unknown, the session cannot request that lock again. The
 // release has no token, so a late one would silently free a newer grant.
 func TestAcquire_RejectedAfterUnknownCancel(t *testing.T) {
-	l := &scriptLocks{release: 3 * time.Second, acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
+	l := &fakeLockServer{release: 3 * time.Second, acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
 		if n == 1 {
 			time.Sleep(time.Second) // longer than the caller waits
 		}
 		return granted(uint64(4 + n))
 	}}
-	rehearseLocks(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
+	withFakeSession(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
 		if lock, err := s.Acquire(ctx, "nightly", lookupclient.LockOptions{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("Acquire = %+v, %v; want DeadlineExceeded", lock, err)
 		}
-		if lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockHeld) || l.asked.Load() != 1 || !strings.Contains(err.Error(), "close it") {
-			t.Errorf("second Acquire = %+v, %v after %d calls; want ErrLockHeld with advice to close, after 1", lock, err, l.asked.Load())
+		if lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockHeld) || l.acquires.Load() != 1 || !strings.Contains(err.Error(), "close it") {
+			t.Errorf("second Acquire = %+v, %v after %d calls; want ErrLockHeld with advice to close, after 1", lock, err, l.acquires.Load())
 		}
 		if lock, err := s.Acquire(t.Context(), "other", lookupclient.LockOptions{}); err != nil {
 			t.Errorf("another lock: %+v, %v", lock, err)
@@ -233,12 +233,12 @@ func TestAcquire_RejectedAfterUnknownCancel(t *testing.T) {
 
 // An acquire that gives up before it has sent anything has no claim to cancel, and may be repeated.
 func TestAcquire_AllowedAfterUnsentCall(t *testing.T) {
-	l := &scriptLocks{release: 3 * time.Second, acquire: func(int64) (*apiv1.AcquireLockResponse, error) { return granted(5) }}
-	rehearseLocks(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
+	l := &fakeLockServer{release: 3 * time.Second, acquire: func(int64) (*apiv1.AcquireLockResponse, error) { return granted(5) }}
+	withFakeSession(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if lock, err := s.Acquire(ctx, "nightly", lookupclient.LockOptions{}); !errors.Is(err, context.Canceled) || l.asked.Load() != 0 {
-			t.Fatalf("Acquire = %+v, %v after %d calls; want Canceled after none", lock, err, l.asked.Load())
+		if lock, err := s.Acquire(ctx, "nightly", lookupclient.LockOptions{}); !errors.Is(err, context.Canceled) || l.acquires.Load() != 0 {
+			t.Fatalf("Acquire = %+v, %v after %d calls; want Canceled after none", lock, err, l.acquires.Load())
 		}
 		if lock, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{}); err != nil {
 			t.Errorf("second Acquire = %+v, %v; want the lock", lock, err)
@@ -265,21 +265,21 @@ func TestSession_CancelsAllAcquireRequests(t *testing.T) {
 	}
 	has := func() (*apiv1.AcquireLockResponse, error) { return granted(5) }
 	for name, tt := range map[string]struct {
-		answers []func() (*apiv1.AcquireLockResponse, error) // the last one repeats
-		within  time.Duration
-		want    error
+		responses []func() (*apiv1.AcquireLockResponse, error) // the last one repeats
+		within    time.Duration
+		want      error
 	}{
-		"held and released":      {answers: []func() (*apiv1.AcquireLockResponse, error){waits, waits, unknown, has}, within: time.Minute},
-		"timed out":              {answers: []func() (*apiv1.AcquireLockResponse, error){waits, unknown, waits}, within: 7 * time.Second, want: context.DeadlineExceeded},
-		"rejected":               {answers: []func() (*apiv1.AcquireLockResponse, error){unknown, held}, within: time.Minute, want: lookupclient.ErrLockHeld},
-		"rejected while waiting": {answers: []func() (*apiv1.AcquireLockResponse, error){waits, overloaded}, within: 2 * time.Minute, want: lookupclient.ErrOverloaded},
-		"unknown outcome":        {answers: []func() (*apiv1.AcquireLockResponse, error){unknown}, within: 2 * time.Minute, want: lookupclient.ErrUnknown},
+		"held and released":      {responses: []func() (*apiv1.AcquireLockResponse, error){waits, waits, unknown, has}, within: time.Minute},
+		"timed out":              {responses: []func() (*apiv1.AcquireLockResponse, error){waits, unknown, waits}, within: 7 * time.Second, want: context.DeadlineExceeded},
+		"rejected":               {responses: []func() (*apiv1.AcquireLockResponse, error){unknown, held}, within: time.Minute, want: lookupclient.ErrLockHeld},
+		"rejected while waiting": {responses: []func() (*apiv1.AcquireLockResponse, error){waits, overloaded}, within: 2 * time.Minute, want: lookupclient.ErrOverloaded},
+		"unknown outcome":        {responses: []func() (*apiv1.AcquireLockResponse, error){unknown}, within: 2 * time.Minute, want: lookupclient.ErrUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := &scriptLocks{acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
-				return tt.answers[min(n, int64(len(tt.answers)))-1]()
+			l := &fakeLockServer{acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
+				return tt.responses[min(n, int64(len(tt.responses)))-1]()
 			}}
-			rehearseLocks(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
+			withFakeSession(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
 				ctx, cancel := context.WithTimeout(t.Context(), tt.within)
 				defer cancel()
 				lock, err := s.Acquire(ctx, "nightly", lookupclient.LockOptions{})
@@ -289,7 +289,7 @@ func TestSession_CancelsAllAcquireRequests(t *testing.T) {
 				if err == nil {
 					err = lock.Release(t.Context())
 				}
-				t.Logf("%d AcquireLock calls: %v", l.asked.Load(), err)
+				t.Logf("%d AcquireLock calls: %v", l.acquires.Load(), err)
 				time.Sleep(lockTTL) // the server finishes abandoned calls
 				l.open.Range(func(request, _ any) bool {
 					t.Errorf("request %v may still be applied", request)
@@ -302,8 +302,8 @@ func TestSession_CancelsAllAcquireRequests(t *testing.T) {
 
 // OpenSession fails if the response takes longer than the TTL.
 func TestOpenSession_ResponseAfterTTL(t *testing.T) {
-	l := &scriptLocks{opens: lockTTL}
-	rehearseClient(t, l, func(t *testing.T, c *lookupclient.Client) {
+	l := &fakeLockServer{openDelay: lockTTL}
+	withFakeLockServer(t, l, func(t *testing.T, c *lookupclient.Client) {
 		if s, err := c.OpenSession(t.Context(), lookupclient.SessionConfig{Holder: "m", TTL: lockTTL, Now: memberNow}); !errors.Is(err, lookupclient.ErrLeaseLost) {
 			t.Errorf("OpenSession = %v, %v; want ErrLeaseLost", s, err)
 		}

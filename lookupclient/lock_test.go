@@ -21,10 +21,10 @@ import (
 // session opens a session on its own host.
 func (w *world) session(host string, ttl time.Duration) *lookupclient.Session {
 	w.t.Helper()
-	return w.sessionBy(host, ttl, memberNow)
+	return w.sessionWithClock(host, ttl, memberNow)
 }
 
-func (w *world) sessionBy(host string, ttl time.Duration, now func() time.Duration) *lookupclient.Session {
+func (w *world) sessionWithClock(host string, ttl time.Duration, now func() time.Duration) *lookupclient.Session {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -32,7 +32,7 @@ func (w *world) sessionBy(host string, ttl time.Duration, now func() time.Durati
 	if err != nil {
 		w.t.Fatalf("session of %s: %v", host, err)
 	}
-	w.locking = append(w.locking, s)
+	w.sessions = append(w.sessions, s)
 	return s
 }
 
@@ -96,7 +96,7 @@ func TestAcquire_ExclusiveAndFIFO(t *testing.T) {
 
 // A waiter keeps its place in the queue through any outage that its session survives.
 func TestAcquire_KeepsPositionAfterQuorumLoss(t *testing.T) {
-	outageWhileItWaits(t, func(w *world) {
+	testOutageWhileWaiting(t, func(w *world) {
 		for _, s := range w.c.Servers[:2] {
 			s.Kill()
 		}
@@ -113,7 +113,7 @@ func TestAcquire_KeepsPositionAfterPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	outageWhileItWaits(t, func(w *world) {
+	testOutageWhileWaiting(t, func(w *world) {
 		w.isolate("waits", true)
 		time.Sleep(time.Minute)
 		w.isolate("waits", false)
@@ -121,7 +121,7 @@ func TestAcquire_KeepsPositionAfterPartition(t *testing.T) {
 	})
 }
 
-func outageWhileItWaits(t *testing.T, outage func(w *world)) {
+func testOutageWhileWaiting(t *testing.T, outage func(w *world)) {
 	t.Helper()
 	bubble(t, 3, func(t *testing.T, w *world) {
 		holder, waits, later := w.session("holder", 2*time.Minute), w.session("waits", 2*time.Minute), w.session("later", 2*time.Minute)
@@ -211,10 +211,10 @@ func TestAcquire_CancelLeavesQueue(t *testing.T) {
 		acquire(t, a, "rw", lookupclient.LockOptions{Mode: placement.LockShared})
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second) // longer than one AcquireLock call waits
 		defer cancel()
-		cancelled, behind := make(chan error, 1), make(chan error, 1)
+		canceled, behind := make(chan error, 1), make(chan error, 1)
 		go func() {
 			_, err := b.Acquire(ctx, "rw", lookupclient.LockOptions{})
-			cancelled <- err
+			canceled <- err
 		}()
 		time.Sleep(time.Second)
 		go func() { behind <- acquire(t, c, "rw", lookupclient.LockOptions{Mode: placement.LockShared}).Check() }()
@@ -223,7 +223,7 @@ func TestAcquire_CancelLeavesQueue(t *testing.T) {
 			t.Fatalf("a later waiter overtook the queue: %v", err)
 		case <-time.After(10 * time.Second):
 		}
-		if err := <-cancelled; !errors.Is(err, context.DeadlineExceeded) {
+		if err := <-canceled; !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("canceled: %v, want DeadlineExceeded", err)
 		}
 		if err := <-behind; err != nil {
@@ -396,7 +396,7 @@ func TestSession_ExpiresBeforeNextGrant(t *testing.T) {
 		}
 		bubbleWith(t, 3, servers, func(t *testing.T, w *world) {
 			const ttl = 8 * time.Second
-			a := w.sessionBy("a", ttl, rate(tt.holder))
+			a := w.sessionWithClock("a", ttl, rate(tt.holder))
 			held := acquire(t, a, "nightly", lookupclient.LockOptions{})
 			b := w.session("b", ttl)
 			time.Sleep(3 * time.Second)
@@ -595,7 +595,7 @@ func TestSession_ExpiresOnClockJump(t *testing.T) {
 	for _, jump := range []time.Duration{time.Hour, -time.Hour} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			var skip atomic.Int64
-			s := w.sessionBy("a", 5*time.Second, func() time.Duration { return memberNow() + time.Duration(skip.Load()) })
+			s := w.sessionWithClock("a", 5*time.Second, func() time.Duration { return memberNow() + time.Duration(skip.Load()) })
 			other := acquire(t, w.session("b", 5*time.Second), "other", lookupclient.LockOptions{})
 			lock, second := acquire(t, s, "x", lookupclient.LockOptions{}), acquire(t, s, "y", lookupclient.LockOptions{})
 			skip.Store(int64(jump))

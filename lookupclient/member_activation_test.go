@@ -84,7 +84,7 @@ func TestActivation_ReachedWhileMembersChange(t *testing.T) {
 		join("a")
 		join("b")
 		c := w.clientWith("client", func(c *lookupclient.Config) { c.Cache = 1000 })
-		ask := func(ctx context.Context, p lookupclient.Placement) error {
+		call := func(ctx context.Context, p lookupclient.Placement) error {
 			mu.Lock()
 			m := members[p.Member]
 			mu.Unlock()
@@ -95,7 +95,7 @@ func TestActivation_ReachedWhileMembersChange(t *testing.T) {
 			return err
 		}
 		for n := range 200 {
-			if err := c.Reach(t.Context(), cart(n%20), ask); err != nil {
+			if err := c.Reach(t.Context(), cart(n%20), call); err != nil {
 				t.Fatal(err)
 			}
 			switch n {

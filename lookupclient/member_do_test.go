@@ -335,7 +335,7 @@ func TestDo_SettledOnPlace(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		return nil
 	}}, func(t *testing.T, h *cartHost) {
-		settledByPlacing(t, h.client)
+		setSettleOnPlace(t, h.client)
 		epoch := h.place(1)
 		other := h.w.member("b", nil)
 		for _, err := range []error{h.Do(t.Context(), cart(1), epoch+1, noWork), other.Do(t.Context(), cart(1), epoch, noWork)} {

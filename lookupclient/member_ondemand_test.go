@@ -14,9 +14,9 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// settledByPlacing makes carts settle on placement, so that their owner activates them on first
+// setSettleOnPlace makes carts settle on placement, so that their owner activates them on first
 // use.
-func settledByPlacing(t *testing.T, c *lookupclient.Client) {
+func setSettleOnPlace(t *testing.T, c *lookupclient.Client) {
 	t.Helper()
 	if _, err := apiv1.NewKindsClient(c.Conn()).SetKind(t.Context(), &apiv1.SetKindRequest{Name: "cart", Settle: "on-place", Strategy: "random-by-index"}); err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestActivate_RacesWithRemove(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		members := map[placement.MemberID]*lookupclient.Member{"a": w.member("a", nil), "b": w.member("b", nil)}
 		c := w.client("client")
-		settledByPlacing(t, c)
+		setSettleOnPlace(t, c)
 		for _, h := range []string{"a", "b", "client"} {
 			w.c.Network.Delay(h, "s1", time.Millisecond)
 			w.c.Network.Delay("s1", h, time.Millisecond)
@@ -77,7 +77,7 @@ func TestActivate_DuringLeave(t *testing.T) {
 				return errors.New("the connection to the database was lost")
 			}}
 		})
-		settledByPlacing(t, w.client("client"))
+		setSettleOnPlace(t, w.client("client"))
 		left := make(chan error, 1)
 		time.AfterFunc(time.Second, func() { left <- a.Leave(context.Background()) })
 		if _, err := a.Activate(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrLeaving) && !errors.Is(err, lookupclient.ErrClosed) { // it may have left by now
@@ -106,7 +106,7 @@ func TestActivate_AfterFailure(t *testing.T) {
 			}}
 		})
 		c := w.client("client")
-		settledByPlacing(t, c)
+		setSettleOnPlace(t, c)
 		p, _, err := c.Place(t.Context(), cart(1))
 		if err != nil {
 			t.Fatal(err)
@@ -137,7 +137,7 @@ func TestActivate_DuringStop(t *testing.T) {
 			}}
 		})
 		c := w.client("client")
-		settledByPlacing(t, c)
+		setSettleOnPlace(t, c)
 		x, err := a.Activate(t.Context(), cart(1))
 		if err != nil {
 			t.Fatal(err)
@@ -169,7 +169,7 @@ func TestActivate_DuringRelease(t *testing.T) {
 				}
 			}}
 		})
-		settledByPlacing(t, w.client("client"))
+		setSettleOnPlace(t, w.client("client"))
 		x, err := a.Activate(t.Context(), cart(1))
 		if err != nil {
 			t.Fatal(err)

@@ -33,19 +33,19 @@ var overlapRounds = flag.Int("overlap.rounds", 24, "how often TestOverlap stops 
 // the servers use TCP and disk. A round stops or kills one member that owns an identity.
 
 const (
-	overlapMembers    = 9
-	overlapAtOnce     = 3 // members that are stopped or dead at the same time
-	overlapIdentities = 36
-	overlapTTL        = time.Second
+	overlapMembers     = 9
+	overlapConcurrency = 3 // members that are stopped or dead at the same time
+	overlapIdentities  = 36
+	overlapTTL         = time.Second
 )
 
-// site holds the cluster and the member processes of one test.
-type site struct {
+// overlapFixture holds the cluster and the member processes of one test.
+type overlapFixture struct {
 	t       *testing.T
 	nodes   []*raftnode.Node
 	servers []string
 	client  *lookupclient.Client
-	blind   bool
+	pausing bool
 	seed    uint64
 	files   atomic.Int64
 
@@ -62,9 +62,9 @@ type child struct {
 	stdin io.Closer
 }
 
-func newSite(t *testing.T, blind bool) *site {
+func newOverlapFixture(t *testing.T, pausing bool) *overlapFixture {
 	t.Helper()
-	s := &site{t: t, blind: blind, seed: testseed.Get(t), owners: map[placement.Identity]placement.MemberID{}, busy: map[string]bool{}, procs: map[string]*child{}}
+	s := &overlapFixture{t: t, pausing: pausing, seed: testseed.Get(t), owners: map[placement.Identity]placement.MemberID{}, busy: map[string]bool{}, procs: map[string]*child{}}
 	t.Logf("seed %d", s.seed)
 	var configs []raftnode.Config
 	var join []string
@@ -93,7 +93,7 @@ func newSite(t *testing.T, blind bool) *site {
 }
 
 // close stops the remaining processes and the servers.
-func (s *site) close() {
+func (s *overlapFixture) close() {
 	for _, c := range s.procs {
 		_ = c.cmd.Process.Kill()
 		_ = c.cmd.Wait()
@@ -107,7 +107,7 @@ func (s *site) close() {
 }
 
 // start starts a member's process.
-func (s *site) start(name string) error {
+func (s *overlapFixture) start(name string) error {
 	file := filepath.Join(s.t.TempDir(), fmt.Sprint(name, "-", s.files.Add(1)))
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		return err
@@ -115,7 +115,7 @@ func (s *site) start(name string) error {
 	if err := os.Truncate(file, traceBytes); err != nil {
 		return err
 	}
-	given, err := json.Marshal(probe{Name: name, Servers: s.servers, File: file, Blind: s.blind})
+	given, err := json.Marshal(probe{Name: name, Servers: s.servers, File: file, Pausing: s.pausing})
 	if err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (s *site) start(name string) error {
 }
 
 // place keeps all identities placed and records their owners, until ctx is done.
-func (s *site) place(ctx context.Context, ids []placement.Identity) {
+func (s *overlapFixture) place(ctx context.Context, ids []placement.Identity) {
 	for ctx.Err() == nil {
 		call, cancel := context.WithTimeout(ctx, 5*time.Second)
 		results, _ := s.client.PlaceAll(call, ids)
@@ -158,7 +158,7 @@ func (s *site) place(ctx context.Context, ids []placement.Identity) {
 
 // victim picks a member that owns an identity and is not in another round. It returns "" if there
 // is none.
-func (s *site) victim(rng *rand.Rand) string {
+func (s *overlapFixture) victim(rng *rand.Rand) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var names []string
@@ -176,7 +176,7 @@ func (s *site) victim(rng *rand.Rand) string {
 	return name
 }
 
-func (s *site) free(name string) {
+func (s *overlapFixture) free(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.busy[name] = false
@@ -188,7 +188,7 @@ func (s *site) free(name string) {
 }
 
 // round stops a member process for a while, or kills and restarts it.
-func (s *site) round(n int, rng *rand.Rand) error {
+func (s *overlapFixture) round(n int, rng *rand.Rand) error {
 	name := s.victim(rng)
 	for name == "" {
 		time.Sleep(10 * time.Millisecond)
@@ -198,7 +198,7 @@ func (s *site) round(n int, rng *rand.Rand) error {
 	s.mu.Lock()
 	c := s.procs[name]
 	s.mu.Unlock()
-	if n%2 == 0 || s.blind {
+	if n%2 == 0 || s.pausing {
 		if err := c.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 			return err
 		}
@@ -224,14 +224,14 @@ func (s *site) round(n int, rng *rand.Rand) error {
 }
 
 // transfer moves the leadership to another server.
-func (s *site) transfer() {
+func (s *overlapFixture) transfer() {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
 	_, _ = apiv1.NewClusterClient(s.client.Conn()).TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{})
 }
 
 // rounds runs n rounds, and returns the activity of all members.
-func (s *site) rounds(n int) []acting {
+func (s *overlapFixture) rounds(n int) []activePeriod {
 	s.t.Helper()
 	for i := range overlapMembers {
 		if err := s.start(fmt.Sprint("m", i)); err != nil {
@@ -251,7 +251,7 @@ func (s *site) rounds(n int) []acting {
 		})
 	}
 	var next atomic.Int64
-	for worker := range overlapAtOnce {
+	for worker := range overlapConcurrency {
 		work.Go(func() {
 			rng := rand.New(rand.NewPCG(s.seed, uint64(worker)))
 			for {
@@ -270,7 +270,7 @@ func (s *site) rounds(n int) []acting {
 	time.Sleep(2 * overlapTTL) // until the last stopped member has been replaced
 	cancel()
 	placing.Wait()
-	var all []acting
+	var all []activePeriod
 	for _, file := range s.traces {
 		list, err := readTrace(file)
 		if err != nil {
@@ -289,11 +289,11 @@ type overlap struct {
 
 // overlaps finds the activations that could still act after one with a larger epoch had started.
 // last returns the last time at which an activation could act. handed is the number of handovers.
-func overlaps(all []acting, last func(acting) uint64) (found []overlap, handed int) {
-	slices.SortFunc(all, func(a, b acting) int {
+func overlaps(all []activePeriod, last func(activePeriod) uint64) (found []overlap, handovers int) {
+	slices.SortFunc(all, func(a, b activePeriod) int {
 		return cmp.Or(cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Epoch, b.Epoch))
 	})
-	var until acting // of this identity's activations so far, the one that could act last
+	var until activePeriod // of this identity's activations so far, the one that could act last
 	for _, a := range all {
 		if a.First == 0 {
 			continue // it never acted
@@ -302,7 +302,7 @@ func overlaps(all []acting, last func(acting) uint64) (found []overlap, handed i
 			until = a
 			continue
 		}
-		handed++
+		handovers++
 		if last(until) > a.First {
 			found = append(found, overlap{a.Identity, until.Epoch, a.Epoch, time.Duration(last(until) - a.First)})
 		}
@@ -310,31 +310,31 @@ func overlaps(all []acting, last func(acting) uint64) (found []overlap, handed i
 			until = a
 		}
 	}
-	return found, handed
+	return found, handovers
 }
 
-func byCheck(a acting) uint64   { return a.Last }
-func byContext(a acting) uint64 { return a.Open }
+func byCheck(a activePeriod) uint64   { return a.Last }
+func byContext(a activePeriod) uint64 { return a.Open }
 
 // report logs the results of the rounds.
-func (s *site) report(rounds int, all []acting) (found []overlap, handed int) {
-	found, handed = overlaps(all, byCheck)
+func (s *overlapFixture) report(rounds int, all []activePeriod) (found []overlap, handovers int) {
+	found, handovers = overlaps(all, byCheck)
 	open, _ := overlaps(all, byContext)
-	s.t.Logf("%d rounds, %d activations, %d handovers: %d overlaps by Check, %d by the context", rounds, len(all), handed, len(found), len(open))
-	return append(found, open...), handed
+	s.t.Logf("%d rounds, %d activations, %d handovers: %d overlaps by Check, %d by the context", rounds, len(all), handovers, len(found), len(open))
+	return append(found, open...), handovers
 }
 
 // Member processes are stopped and killed while they own identities. By a clock shared by all
 // processes, a previous owner never acts after the next one has started.
 func TestOverlap_StoppedAndKilledMembers(t *testing.T) {
 	longtest.Skip(t)
-	s := newSite(t, false)
-	found, handed := s.report(*overlapRounds, s.rounds(*overlapRounds))
+	s := newOverlapFixture(t, false)
+	found, handovers := s.report(*overlapRounds, s.rounds(*overlapRounds))
 	for _, o := range found[:min(len(found), 10)] {
 		t.Errorf("cart/%d: epoch %d acted %v after epoch %d had begun", o.identity, o.older, o.long, o.newer)
 	}
-	if handed < *overlapRounds/2 {
-		t.Errorf("%d handovers, want at least one for every two rounds", handed)
+	if handovers < *overlapRounds/2 {
+		t.Errorf("%d handovers, want at least one for every two rounds", handovers)
 	}
 }
 
@@ -343,24 +343,24 @@ func TestOverlap_StoppedAndKilledMembers(t *testing.T) {
 func TestOverlap_DetectedWithPausingClock(t *testing.T) {
 	longtest.Skip(t)
 	const rounds = 9
-	s := newSite(t, true)
-	if found, handed := s.report(rounds, s.rounds(rounds)); len(found) == 0 {
-		t.Errorf("no overlap was found in %d handovers", handed)
+	s := newOverlapFixture(t, true)
+	if found, handovers := s.report(rounds, s.rounds(rounds)); len(found) == 0 {
+		t.Errorf("no overlap was found in %d handovers", handovers)
 	}
 }
 
 // Examples of what counts as an overlap.
 func TestOverlaps_Examples(t *testing.T) {
 	for name, tt := range map[string]struct {
-		all  []acting
+		all  []activePeriod
 		want int
 	}{
-		"one after the other":           {[]acting{{1, 10, 100, 200, 0}, {1, 11, 201, 300, 0}}, 0},
-		"concurrent":                    {[]acting{{1, 10, 100, 202, 0}, {1, 11, 201, 300, 0}}, 1},
-		"two identities":                {[]acting{{1, 10, 100, 202, 0}, {2, 11, 201, 300, 0}}, 0},
-		"one that never acted":          {[]acting{{1, 10, 100, 200, 0}, {1, 11, 0, 0, 0}, {1, 12, 201, 300, 0}}, 0},
-		"one overlaps two successors":   {[]acting{{1, 10, 100, 500, 0}, {1, 11, 201, 300, 0}, {1, 12, 301, 600, 0}}, 2},
-		"the older file is read second": {[]acting{{1, 11, 201, 300, 0}, {1, 10, 100, 202, 0}}, 1},
+		"one after the other":           {[]activePeriod{{1, 10, 100, 200, 0}, {1, 11, 201, 300, 0}}, 0},
+		"concurrent":                    {[]activePeriod{{1, 10, 100, 202, 0}, {1, 11, 201, 300, 0}}, 1},
+		"two identities":                {[]activePeriod{{1, 10, 100, 202, 0}, {2, 11, 201, 300, 0}}, 0},
+		"one that never acted":          {[]activePeriod{{1, 10, 100, 200, 0}, {1, 11, 0, 0, 0}, {1, 12, 201, 300, 0}}, 0},
+		"one overlaps two successors":   {[]activePeriod{{1, 10, 100, 500, 0}, {1, 11, 201, 300, 0}, {1, 12, 301, 600, 0}}, 2},
+		"the older file is read second": {[]activePeriod{{1, 11, 201, 300, 0}, {1, 10, 100, 202, 0}}, 1},
 	} {
 		if got, _ := overlaps(tt.all, byCheck); len(got) != tt.want {
 			t.Errorf("%s: %+v, want %d", name, got, tt.want)

@@ -57,10 +57,10 @@ func TestDeclareStopped_AfterRestart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		stranger, m := w.member("b", nil), w.member("a", nil)
+		other, m := w.member("b", nil), w.member("a", nil)
 		synctest.Wait()
 		previous := old.State().Incarnation
-		for what, inc := range map[string]placement.Incarnation{"another name": stranger.State().Incarnation, "itself": m.State().Incarnation, "a later one": 1 << 60} {
+		for what, inc := range map[string]placement.Incarnation{"another name": other.State().Incarnation, "itself": m.State().Incarnation, "a later one": 1 << 60} {
 			if err := m.DeclareStopped(t.Context(), inc); !errors.Is(err, lookupclient.ErrInvalid) {
 				t.Errorf("%s: %v, want ErrInvalid", what, err)
 			}
@@ -87,25 +87,25 @@ func TestDeclareStopped_AfterRestart(t *testing.T) {
 // The member declares its own incarnation stopped only after that incarnation's callbacks return.
 func TestDeclareStopped_WaitsForCallbacks(t *testing.T) {
 	release := func(*lookupclient.Activation, lookupclient.Deactivation) { time.Sleep(3 * time.Second) }
-	rehearse(t, lookupclient.Kind{Deactivate: release}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, lookupclient.Kind{Deactivate: release}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
-		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
-		s.say(outcome(s.hear().GetConfirm().Held[0], true))
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
+		s.next()
+		s.send(welcome(1))
+		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
+		s.send(outcome(s.next().GetConfirm().Held[0], true))
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
 		begin := time.Now()
 		s = <-l.sessions
-		s.hear()
-		s.say(welcome(2))
+		s.next()
+		s.send(welcome(2))
 		m, result := joined(), make(chan error, 1)
 		go func() { result <- m.DeclareStopped(t.Context(), m.State().Previous) }()
 		for range 2 { // it is repeated until the leader responds
-			if got := s.hear(); got.GetDeclareStopped().GetIncarnation() != 1 || time.Since(begin) < 3*time.Second {
+			if got := s.next(); got.GetDeclareStopped().GetIncarnation() != 1 || time.Since(begin) < 3*time.Second {
 				t.Fatalf("after %v: %v, want DeclareStopped of incarnation 1 after at least 3s", time.Since(begin), got)
 			}
 		}
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_DeclaredStopped{DeclaredStopped: &apiv1.DeclaredStopped{Incarnation: 1}}})
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_DeclaredStopped{DeclaredStopped: &apiv1.DeclaredStopped{Incarnation: 1}}})
 		if err := <-result; err != nil {
 			t.Error(err)
 		}

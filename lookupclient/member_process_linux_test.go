@@ -28,20 +28,20 @@ type probe struct {
 	Name    string
 	Servers []string
 	File    string // the trace file, initially traceBytes of zeros
-	// Blind selects a clock that does not advance while the process is stopped, which defeats
+	// Pausing selects a clock that does not advance while the process is stopped, which defeats
 	// self-fencing.
-	Blind bool
+	Pausing bool
 }
 
-// acting records when one activation was allowed to act, in nanoseconds of CLOCK_BOOTTIME, which
+// activePeriod records when one activation was allowed to act, in nanoseconds of CLOCK_BOOTTIME, which
 // all processes share. It was allowed at some moment before First, and at some moment after Last.
 // Open is like Last, but for an activation that checks only its Context.
-type acting struct{ Identity, Epoch, First, Last, Open uint64 }
+type activePeriod struct{ Identity, Epoch, First, Last, Open uint64 }
 
 const (
-	actingWords = 5
-	actingsMax  = 1 << 14
-	traceBytes  = 8 * (1 + actingWords*actingsMax)
+	periodWords = 5
+	periodsMax  = 1 << 14
+	traceBytes  = 8 * (1 + periodWords*periodsMax)
 )
 
 func bootTime() uint64 {
@@ -53,7 +53,7 @@ func bootTime() uint64 {
 }
 
 // trace is a process's memory-mapped file, which survives a kill. It holds a count, followed by
-// acting records.
+// activePeriod records.
 type trace struct {
 	words []uint64
 	mu    sync.Mutex
@@ -77,37 +77,37 @@ func (t *trace) begin(identity, epoch uint64) []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := t.words[0]
-	if n == actingsMax {
+	if n == periodsMax {
 		panic("the trace is full")
 	}
-	at := 1 + actingWords*n
-	w := t.words[at : at+actingWords : at+actingWords]
+	at := 1 + periodWords*n
+	w := t.words[at : at+periodWords : at+periodWords]
 	w[0], w[1] = identity, epoch
 	t.words[0] = n + 1
 	return w
 }
 
 // readTrace reads the trace of a process, even one that was killed.
-func readTrace(file string) (list []acting, err error) {
+func readTrace(file string) (list []activePeriod, err error) {
 	b, err := os.ReadFile(file)
 	if err != nil || len(b) != traceBytes {
 		return nil, fmt.Errorf("%s: %d bytes, %v", file, len(b), err)
 	}
 	word := func(i uint64) uint64 { return binary.NativeEndian.Uint64(b[8*i:]) }
 	for n := range word(0) {
-		at := 1 + actingWords*n
-		list = append(list, acting{word(at), word(at + 1), word(at + 2), word(at + 3), word(at + 4)})
+		at := 1 + periodWords*n
+		list = append(list, activePeriod{word(at), word(at + 1), word(at + 2), word(at + 3), word(at + 4)})
 	}
 	return list, nil
 }
 
-// blindClock does not advance while the process is stopped.
-type blindClock struct {
+// pausingClock does not advance while the process is stopped.
+type pausingClock struct {
 	mu          sync.Mutex
 	last, shown uint64
 }
 
-func (c *blindClock) now() time.Duration {
+func (c *pausingClock) now() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := bootTime()
@@ -139,8 +139,8 @@ func probeProcess(given string) int {
 		Name: placement.MemberID(p.Name), Address: p.Name + ":1",
 		Kinds: map[string]lookupclient.Kind{"cart": {Run: func(a *lookupclient.Activation) { act(t, a) }}},
 	}
-	if p.Blind {
-		config.Now = (&blindClock{last: bootTime()}).now
+	if p.Pausing {
+		config.Now = (&pausingClock{last: bootTime()}).now
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

@@ -19,30 +19,30 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// scriptLeader is a fake leader. Tests script its messages, including those that a real leader
+// fakeLeader lets tests script its messages, including those that a real leader
 // sends only in races.
-type scriptLeader struct {
+type fakeLeader struct {
 	apiv1.UnimplementedMembersServer
 	t        *testing.T
-	sessions chan *script
+	sessions chan *leaderStream
 }
 
-// script is one stream to the member.
-type script struct {
-	t      *testing.T
-	stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]
-	heard  chan *apiv1.FromMember
-	late   atomic.Int64 // delay of keepalive responses; negative for no response
-	none   atomic.Bool  // keepalive responses grant no time
-	asked  atomic.Int64 // number of keepalives received
-	refuse chan error   // ends the stream with an error
+// leaderStream is one stream to the member.
+type leaderStream struct {
+	t              *testing.T
+	stream         grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]
+	inbox          chan *apiv1.FromMember
+	keepaliveDelay atomic.Int64 // delay of keepalive responses; negative for no response
+	grantNoTime    atomic.Bool  // keepalive responses grant no time
+	keepalives     atomic.Int64 // number of keepalives received
+	reject         chan error   // ends the stream with an error
 }
 
-const scriptTTL = 4 * time.Second
+const fakeTTL = 4 * time.Second
 
 // Session passes the stream to the test, and responds to keepalives.
-func (l *scriptLeader) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
-	s := &script{t: l.t, stream: stream, heard: make(chan *apiv1.FromMember, 100), refuse: make(chan error, 1)}
+func (l *fakeLeader) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
+	s := &leaderStream{t: l.t, stream: stream, inbox: make(chan *apiv1.FromMember, 100), reject: make(chan error, 1)}
 	select {
 	case l.sessions <- s:
 	case <-stream.Context().Done():
@@ -53,13 +53,13 @@ func (l *scriptLeader) Session(stream grpc.BidiStreamingServer[apiv1.FromMember,
 	select {
 	case err := <-received:
 		return err
-	case err := <-s.refuse:
+	case err := <-s.reject:
 		return err
 	}
 }
 
 // receive reads the member's messages until the stream ends.
-func (s *script) receive() error {
+func (s *leaderStream) receive() error {
 	for {
 		m, err := s.stream.Recv()
 		if err != nil {
@@ -70,32 +70,32 @@ func (s *script) receive() error {
 		}
 		k := m.GetKeepalive()
 		if k == nil {
-			s.heard <- m
+			s.inbox <- m
 			continue
 		}
-		s.asked.Add(1)
-		if s.none.Load() {
-			s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Alive{Alive: &apiv1.Alive{Nonce: k.Nonce, Ttl: durationpb.New(0)}}})
+		s.keepalives.Add(1)
+		if s.grantNoTime.Load() {
+			s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Alive{Alive: &apiv1.Alive{Nonce: k.Nonce, Ttl: durationpb.New(0)}}})
 			continue
 		}
-		if late := time.Duration(s.late.Load()); late >= 0 {
+		if late := time.Duration(s.keepaliveDelay.Load()); late >= 0 {
 			time.Sleep(late)
-			s.say(alive(k.Nonce))
+			s.send(alive(k.Nonce))
 		}
 	}
 }
 
-func (s *script) say(m *apiv1.ToMember) {
+func (s *leaderStream) send(m *apiv1.ToMember) {
 	if err := s.stream.Send(m); err != nil && s.stream.Context().Err() == nil {
 		s.t.Errorf("send %v: %v", m, err)
 	}
 }
 
-// hear returns the member's next message, ignoring keepalives and Started.
-func (s *script) hear() *apiv1.FromMember {
+// next returns the member's next message, ignoring keepalives and Started.
+func (s *leaderStream) next() *apiv1.FromMember {
 	s.t.Helper()
 	select {
-	case m := <-s.heard:
+	case m := <-s.inbox:
 		return m
 	case <-time.After(time.Minute):
 		s.t.Fatal("the member sent nothing")
@@ -103,23 +103,23 @@ func (s *script) hear() *apiv1.FromMember {
 	}
 }
 
-// silent checks that the member has sent nothing.
-func (s *script) silent() {
+// wantNoMessage checks that the member has sent nothing.
+func (s *leaderStream) wantNoMessage() {
 	s.t.Helper()
 	synctest.Wait()
 	select {
-	case m := <-s.heard:
+	case m := <-s.inbox:
 		s.t.Errorf("the member sent %v, want nothing", m)
 	default:
 	}
 }
 
 func alive(nonce uint64) *apiv1.ToMember {
-	return &apiv1.ToMember{Message: &apiv1.ToMember_Alive{Alive: &apiv1.Alive{Nonce: nonce, Ttl: durationpb.New(scriptTTL)}}}
+	return &apiv1.ToMember{Message: &apiv1.ToMember_Alive{Alive: &apiv1.Alive{Nonce: nonce, Ttl: durationpb.New(fakeTTL)}}}
 }
 
 func welcome(inc uint64) *apiv1.ToMember {
-	return &apiv1.ToMember{Message: &apiv1.ToMember_Welcome{Welcome: &apiv1.Welcome{Incarnation: inc, Ttl: durationpb.New(scriptTTL), Server: "s1"}}}
+	return &apiv1.ToMember{Message: &apiv1.ToMember_Welcome{Welcome: &apiv1.Welcome{Incarnation: inc, Ttl: durationpb.New(fakeTTL), Server: "s1"}}}
 }
 
 func activate(h ...*apiv1.Held) *apiv1.ToMember {
@@ -130,9 +130,9 @@ func outcome(h *apiv1.Held, ok bool) *apiv1.ToMember {
 	return &apiv1.ToMember{Message: &apiv1.ToMember_Outcome{Outcome: &apiv1.Outcome{Outcomes: []*apiv1.HeldOutcome{{Held: h, Ok: ok}}}}}
 }
 
-// rehearse runs f with a member that hosts carts and a fake leader. The member has not received its
+// withFakeLeader runs f with a member that hosts carts and a fake leader. The member has not received its
 // Welcome yet.
-func rehearse(t *testing.T, kind lookupclient.Kind, f func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member)) {
+func withFakeLeader(t *testing.T, kind lookupclient.Kind, f func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		network := raftnodetest.NewNetwork()
@@ -140,7 +140,7 @@ func rehearse(t *testing.T, kind lookupclient.Kind, f func(t *testing.T, l *scri
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, server := &scriptLeader{t: t, sessions: make(chan *script, 10)}, grpc.NewServer()
+		l, server := &fakeLeader{t: t, sessions: make(chan *leaderStream, 10)}, grpc.NewServer()
 		apiv1.RegisterMembersServer(server, l)
 		go func() { _ = server.Serve(listener) }()
 		defer server.Stop()
@@ -184,37 +184,37 @@ func TestMember_ActsOnlyAfterConfirmation(t *testing.T) {
 			<-a.Context().Done()
 		},
 	}
-	rehearse(t, kind, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		if s.hear().GetJoin() == nil {
+		if s.next().GetJoin() == nil {
 			t.Fatal("the first message is not a Join")
 		}
-		s.say(welcome(1))
+		s.send(welcome(1))
 		m := joined()
 		h, other := &apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}, &apiv1.Held{Kind: "cart", Key: "1", Epoch: 6}
-		s.say(activate(h))
-		c := s.hear().GetConfirm()
+		s.send(activate(h))
+		c := s.next().GetConfirm()
 		if c == nil || c.Held[0].Epoch != 7 {
 			t.Fatalf("confirmed %v, want epoch 7", c)
 		}
 		h, other.Nonce = c.Held[0], c.Held[0].Nonce
 		a := <-ready
-		s.say(outcome(other, true)) // for an earlier epoch
+		s.send(outcome(other, true)) // for an earlier epoch
 		synctest.Wait()
 		if len(acts) != 0 || a.Context().Err() != nil || a.Check() == nil || a.LeaseLeft() != 0 {
 			t.Fatalf("after an outcome for another epoch: %d running, context error %v, Check = %v, %v left; want it still unconfirmed", len(acts), a.Context().Err(), a.Check(), a.LeaseLeft())
 		}
-		s.say(outcome(h, false))
+		s.send(outcome(h, false))
 		synctest.Wait()
 		if len(acts) != 0 || !errors.Is(a.Check(), lookupclient.ErrNotOwner) || m.State().Held != 0 {
 			t.Errorf("after the rejection: %d running, %d held, Check = %v; want 0, 0 and ErrNotOwner", len(acts), m.State().Held, a.Check())
 		}
-		s.silent()
-		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 9}))
-		if c = s.hear().GetConfirm(); c == nil || c.Held[0].Epoch != 9 {
+		s.wantNoMessage()
+		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 9}))
+		if c = s.next().GetConfirm(); c == nil || c.Held[0].Epoch != 9 {
 			t.Fatalf("confirmed %v, want epoch 9", c)
 		}
-		s.say(outcome(c.Held[0], true))
+		s.send(outcome(c.Held[0], true))
 		synctest.Wait()
 		if len(acts) != 1 || <-acts != 9 || (<-ready).Epoch != 9 || m.State().Held != 1 {
 			t.Errorf("after the confirmation: state %+v, want only epoch 9 running", m.State())
@@ -226,28 +226,28 @@ func TestMember_ActsOnlyAfterConfirmation(t *testing.T) {
 // activation has ended, and must not be mistaken for the response to the release, which is resent
 // until it is acknowledged.
 func TestMember_ResendsReleaseAfterLateConfirm(t *testing.T) {
-	rehearse(t, lookupclient.Kind{Run: func(*lookupclient.Activation) {}}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, lookupclient.Kind{Run: func(*lookupclient.Activation) {}}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
+		s.next()
+		s.send(welcome(1))
 		joined()
-		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
-		first, second := s.hear().GetConfirm(), s.hear().GetConfirm()
+		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
+		first, second := s.next().GetConfirm(), s.next().GetConfirm()
 		if first == nil || second == nil {
 			t.Fatalf("the member sent %v and %v, want two confirmations", first, second)
 		}
-		s.say(outcome(first.Held[0], true))
-		if r := s.hear().GetReleased(); r == nil || r.Held[0].Epoch != 7 {
+		s.send(outcome(first.Held[0], true))
+		if r := s.next().GetReleased(); r == nil || r.Held[0].Epoch != 7 {
 			t.Fatalf("the member sent %v, want a release", r)
 		}
-		s.say(outcome(second.Held[0], true))
-		r := s.hear().GetReleased() // the first one was lost
+		s.send(outcome(second.Held[0], true))
+		r := s.next().GetReleased() // the first one was lost
 		if r == nil || r.Held[0].Epoch != 7 {
 			t.Fatalf("the member sent %v, want the release again", r)
 		}
-		s.say(outcome(r.Held[0], true))
+		s.send(outcome(r.Held[0], true))
 		time.Sleep(time.Minute)
-		s.silent()
+		s.wantNoMessage()
 	})
 }
 
@@ -268,29 +268,29 @@ func TestMember_ReportsGoexit(t *testing.T) {
 			runtime.Goexit()
 		},
 	}
-	rehearse(t, kind, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
+		s.next()
+		s.send(welcome(1))
 		m := joined()
-		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
-		f := s.hear().GetFailed().GetFailures()
+		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
+		f := s.next().GetFailed().GetFailures()
 		if len(f) != 1 || f[0].Held.Epoch != 7 || f[0].Refused || !strings.Contains(f[0].Reason, "did not return") {
 			t.Fatalf("failures = %v, want one for epoch 7 whose callback did not return", f)
 		}
-		s.say(outcome(f[0].Held, true))
+		s.send(outcome(f[0].Held, true))
 		for epoch := uint64(8); epoch <= 9; epoch++ {
-			s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: epoch}))
-			h := s.hear().GetConfirm().Held[0]
-			s.say(outcome(h, true))
+			s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: epoch}))
+			h := s.next().GetConfirm().Held[0]
+			s.send(outcome(h, true))
 			if epoch == 9 {
-				s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: []*apiv1.Held{h}}}})
+				s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: []*apiv1.Held{h}}}})
 			}
-			r := s.hear().GetReleased().GetHeld()
+			r := s.next().GetReleased().GetHeld()
 			if len(r) != 1 || r[0].Epoch != epoch {
 				t.Fatalf("releases = %v, want one for epoch %d", r, epoch)
 			}
-			s.say(outcome(r[0], true))
+			s.send(outcome(r[0], true))
 		}
 		synctest.Wait()
 		if held := m.State().Held; held != 0 {
@@ -312,18 +312,18 @@ func TestMember_ReportsAnyErrorText(t *testing.T) {
 			},
 			Run: func(a *lookupclient.Activation) { a.Fail(errors.New(text)) },
 		}
-		rehearse(t, kind, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+		withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 			s := <-l.sessions
-			s.hear()
-			s.say(welcome(1))
+			s.next()
+			s.send(welcome(1))
 			joined()
-			s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
-			if f := s.hear().GetFailed().GetFailures(); len(f) != 1 || f[0].Reason == "" {
+			s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
+			if f := s.next().GetFailed().GetFailures(); len(f) != 1 || f[0].Reason == "" {
 				t.Errorf("%s: failures = %v, want one with a reason", name, f)
 			}
-			s.say(activate(&apiv1.Held{Kind: "cart", Key: "2", Epoch: 8}))
-			s.say(outcome(s.hear().GetConfirm().Held[0], true))
-			if f := s.hear().GetReleased().GetCrashed(); len(f) != 1 || f[0].Reason == "" {
+			s.send(activate(&apiv1.Held{Kind: "cart", Key: "2", Epoch: 8}))
+			s.send(outcome(s.next().GetConfirm().Held[0], true))
+			if f := s.next().GetReleased().GetCrashed(); len(f) != 1 || f[0].Reason == "" {
 				t.Errorf("%s: crashes = %v, want one with a reason", name, f)
 			}
 		})
@@ -333,7 +333,7 @@ func TestMember_ReportsAnyErrorText(t *testing.T) {
 // However late a response is, the lease runs from the time of the request, for Join, Keepalive and
 // Resume.
 func TestMember_LeaseStartsAtRequest(t *testing.T) {
-	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		left := func(m *lookupclient.Member, when string, want time.Duration) {
 			t.Helper()
 			synctest.Wait()
@@ -344,39 +344,39 @@ func TestMember_LeaseStartsAtRequest(t *testing.T) {
 			}
 		}
 		s := <-l.sessions
-		s.late.Store(int64(1500 * time.Millisecond))
-		s.hear()
+		s.keepaliveDelay.Store(int64(1500 * time.Millisecond))
+		s.next()
 		time.Sleep(time.Second)
-		s.say(welcome(1))
+		s.send(welcome(1))
 		m := joined()
-		left(m, "after a Join that took a second", scriptTTL-time.Second)
+		left(m, "after a Join that took a second", fakeTTL-time.Second)
 
 		// The member sends a keepalive immediately. This response has the wrong nonce.
-		s.say(alive(1))
-		left(m, "after an unsolicited response", scriptTTL-time.Second)
+		s.send(alive(1))
+		left(m, "after an unsolicited response", fakeTTL-time.Second)
 		began := m.State().Incarnation
 		for before, n := m.State().LeaseLeft, 0; m.State().LeaseLeft <= before && n < 3000; n++ {
 			before = m.State().LeaseLeft
 			time.Sleep(time.Millisecond)
 		}
-		left(m, "after a keepalive that took 1.5s", scriptTTL-1500*time.Millisecond)
+		left(m, "after a keepalive that took 1.5s", fakeTTL-1500*time.Millisecond)
 
 		// The stream breaks, and the response on the next one is late too.
-		s.late.Store(-1)
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Redirect{Redirect: &apiv1.Redirect{}}})
+		s.keepaliveDelay.Store(-1)
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Redirect{Redirect: &apiv1.Redirect{}}})
 		s = <-l.sessions
-		s.late.Store(-1)
-		if r := s.hear().GetResume(); r == nil || r.Incarnation != uint64(began) {
+		s.keepaliveDelay.Store(-1)
+		if r := s.next().GetResume(); r == nil || r.Incarnation != uint64(began) {
 			t.Fatalf("the member resumes with %v, want incarnation 1", r)
 		}
-		asked := time.Now()
+		resumed := time.Now()
 		time.Sleep(1500 * time.Millisecond)
-		s.say(welcome(uint64(began)))
-		left(m, "after a Resume that took 1.5s", scriptTTL-1500*time.Millisecond)
-		for m.State().Incarnation == began && time.Since(asked) < time.Minute {
+		s.send(welcome(uint64(began)))
+		left(m, "after a Resume that took 1.5s", fakeTTL-1500*time.Millisecond)
+		for m.State().Incarnation == began && time.Since(resumed) < time.Minute {
 			time.Sleep(time.Millisecond)
 		}
-		if took := time.Since(asked); took > scriptTTL+100*time.Millisecond {
+		if took := time.Since(resumed); took > fakeTTL+100*time.Millisecond {
 			t.Errorf("without another response, the lease expired %v after the Resume, want at most one TTL", took)
 		}
 	})
@@ -386,32 +386,32 @@ func TestMember_LeaseStartsAtRequest(t *testing.T) {
 // incarnation. Its activations have stopped, and would otherwise stay placed on a live incarnation
 // that does not serve them.
 func TestMember_RejoinsAfterLateResume(t *testing.T) {
-	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		s.late.Store(-1)
-		s.hear()
-		s.say(welcome(1))
+		s.keepaliveDelay.Store(-1)
+		s.next()
+		s.send(welcome(1))
 		m := joined()
 		h := &apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}
-		s.say(activate(h))
-		s.say(outcome(s.hear().GetConfirm().Held[0], true))
+		s.send(activate(h))
+		s.send(outcome(s.next().GetConfirm().Held[0], true))
 		s = <-l.sessions // no keepalive got a response
-		if r := s.hear().GetResume(); r == nil || r.Incarnation != 1 {
+		if r := s.next().GetResume(); r == nil || r.Incarnation != 1 {
 			t.Fatalf("the member resumes with %v, want incarnation 1", r)
 		}
-		for begin := time.Now(); m.State().Lost == 0 && time.Since(begin) < scriptTTL; {
+		for begin := time.Now(); m.State().Lost == 0 && time.Since(begin) < fakeTTL; {
 			time.Sleep(time.Millisecond)
 		}
-		s.say(welcome(1))
+		s.send(welcome(1))
 		select {
 		case s = <-l.sessions:
-		case <-time.After(scriptTTL):
+		case <-time.After(fakeTTL):
 			t.Fatalf("the incarnation was resumed after its lease expired: %+v", m.State())
 		}
-		if first := s.hear(); first.GetJoin() == nil {
+		if first := s.next(); first.GetJoin() == nil {
 			t.Errorf("first message = %v, want a Join", first)
 		}
-		s.say(welcome(2))
+		s.send(welcome(2))
 		time.Sleep(100 * time.Millisecond)
 		if x := m.State(); x.Incarnation != 2 || x.Lost != 1 || x.Held != 0 {
 			t.Errorf("after it joined again: %+v; want incarnation 2, one lost lease and no activation", x)
@@ -426,30 +426,30 @@ func TestLeave_RejectsNewOrders(t *testing.T) {
 		activated.Add(1)
 		return nil
 	}}
-	rehearse(t, kind, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
+		s.next()
+		s.send(welcome(1))
 		m := joined()
 		left := make(chan error, 1)
 		go func() { left <- m.Leave(context.Background()) }()
-		if s.hear().GetDrain() == nil {
+		if s.next().GetDrain() == nil {
 			t.Error("the next message is not a Drain")
 		}
-		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7})) // sent before the leader saw the Drain
-		f := s.hear().GetFailed()
+		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7})) // sent before the leader saw the Drain
+		f := s.next().GetFailed()
 		if f == nil || len(f.Failures) != 1 || f.Failures[0].Held.Epoch != 7 || !strings.Contains(f.Failures[0].Reason, "leaves") {
 			t.Fatalf("the member sent %v, want a failure for epoch 7 because it leaves", f)
 		}
 		if n := activated.Load(); n != 0 {
 			t.Errorf("%d were activated, want 0", n)
 		}
-		s.say(outcome(f.Failures[0].Held, true))
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
-		if s.hear().GetLeave() == nil {
+		s.send(outcome(f.Failures[0].Held, true))
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
+		if s.next().GetLeave() == nil {
 			t.Error("the next message is not a Leave")
 		}
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
 		if err := <-left; err != nil {
 			t.Errorf("leave: %v", err)
 		}
@@ -459,25 +459,25 @@ func TestLeave_RejectsNewOrders(t *testing.T) {
 // A leader with a full queue drops a member's messages without a response. The member resends its
 // Leave until it is acknowledged.
 func TestLeave_ResendsUntilAcknowledged(t *testing.T) {
-	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
+		s.next()
+		s.send(welcome(1))
 		m := joined()
 		left := make(chan error, 1)
 		go func() { left <- m.Leave(context.Background()) }()
 		for range 2 {
-			if x := s.hear(); x.GetDrain() == nil {
+			if x := s.next(); x.GetDrain() == nil {
 				t.Errorf("the member sent %v, want a Drain", x)
 			}
 		}
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
 		for range 2 {
-			if x := s.hear(); x.GetLeave() == nil {
+			if x := s.next(); x.GetLeave() == nil {
 				t.Errorf("the member sent %v, want a Leave", x)
 			}
 		}
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
 		if err := <-left; err != nil {
 			t.Errorf("leave: %v", err)
 		}
@@ -489,15 +489,15 @@ func TestLeave_ResendsUntilAcknowledged(t *testing.T) {
 // member holds nothing.
 func TestLeave_DuringRejoin(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Minute, 3 * time.Second, time.Second} {
-		answered := timeout == time.Minute
-		rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+		responds := timeout == time.Minute
+		withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 			s := <-l.sessions
-			s.hear()
-			s.say(welcome(1))
+			s.next()
+			s.send(welcome(1))
 			m := joined()
-			s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
+			s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
 			s = <-l.sessions
-			if s.hear().GetJoin() == nil {
+			if s.next().GetJoin() == nil {
 				t.Error("the first message on the new stream is not a Join")
 			}
 			begin, left := time.Now(), make(chan error, 1)
@@ -505,19 +505,19 @@ func TestLeave_DuringRejoin(t *testing.T) {
 			defer cancel()
 			go func() { left <- m.Leave(ctx) }()
 			synctest.Wait()
-			if answered {
-				s.say(welcome(2))
-				if s.hear().GetDrain() == nil {
+			if responds {
+				s.send(welcome(2))
+				if s.next().GetDrain() == nil {
 					t.Error("the next message is not a Drain")
 				}
-				s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
-				if s.hear().GetLeave() == nil {
+				s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
+				if s.next().GetLeave() == nil {
 					t.Error("the next message is not a Leave")
 				}
-				s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
+				s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
 			}
 			if err, took := <-left, time.Since(begin); err != nil || took > min(timeout, 3*time.Second)+100*time.Millisecond {
-				t.Errorf("answered: %t: leave: %v after %v, want nil within the timeout and 3s", answered, err, took)
+				t.Errorf("answered: %t: leave: %v after %v, want nil within the timeout and 3s", responds, err, took)
 			}
 		})
 	}
@@ -530,26 +530,26 @@ func TestLeave_DuringActivation(t *testing.T) {
 		<-ctx.Done()
 		return errors.New("the connection to the database was lost")
 	}}
-	rehearse(t, kind, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
+		s.next()
+		s.send(welcome(1))
 		m := joined()
-		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
+		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 		synctest.Wait()
 		left := make(chan error, 1)
 		go func() { left <- m.Leave(context.Background()) }()
-		if s.hear().GetDrain() == nil {
+		if s.next().GetDrain() == nil {
 			t.Error("the next message is not a Drain")
 		}
-		f := s.hear().GetFailed()
+		f := s.next().GetFailed()
 		if f == nil || len(f.Failures) != 1 || !f.Failures[0].Refused || !strings.Contains(f.Failures[0].Reason, "leaves") {
 			t.Fatalf("the member sent %v, want one failure that is marked as not attempted", f)
 		}
-		s.say(outcome(f.Failures[0].Held, true))
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
-		s.hear()
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
+		s.send(outcome(f.Failures[0].Held, true))
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: true}}})
+		s.next()
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{}}})
 		if err := <-left; err != nil {
 			t.Errorf("leave: %v", err)
 		}
@@ -559,14 +559,14 @@ func TestLeave_DuringActivation(t *testing.T) {
 // An order for a kind that the member does not host is rejected, or the identity would wait in
 // vain.
 func TestMember_RejectsUnknownKind(t *testing.T) {
-	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
+		s.next()
+		s.send(welcome(1))
 		joined()
 		cart, room := &apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}, &apiv1.Held{Kind: "room", Key: "1", Epoch: 8}
-		s.say(activate(room, cart))
-		confirmed, failed := s.hear().GetConfirm(), s.hear().GetFailed()
+		s.send(activate(room, cart))
+		confirmed, failed := s.next().GetConfirm(), s.next().GetFailed()
 		if confirmed == nil || len(confirmed.Held) != 1 || confirmed.Held[0].Epoch != 7 {
 			t.Errorf("confirmed %v, want the cart", confirmed)
 		}
@@ -579,27 +579,27 @@ func TestMember_RejectsUnknownKind(t *testing.T) {
 // A member whose keepalives grant no time keeps its stream and its keepalive rate, follows stop
 // orders, and stops when its lease expires.
 func TestMember_ExpiresWithoutRenewal(t *testing.T) {
-	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
+		s.next()
+		s.send(welcome(1))
 		m := joined()
 		h := &apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}
-		s.say(activate(h))
-		s.say(outcome(s.hear().GetConfirm().Held[0], true))
-		s.none.Store(true)
-		time.Sleep(scriptTTL / 2)
-		if n := s.asked.Load(); n == 0 || n > 3 {
+		s.send(activate(h))
+		s.send(outcome(s.next().GetConfirm().Held[0], true))
+		s.grantNoTime.Store(true)
+		time.Sleep(fakeTTL / 2)
+		if n := s.keepalives.Load(); n == 0 || n > 3 {
 			t.Errorf("%d keepalives in half a lease, want 1 to 3", n)
 		}
 		if st := m.State(); st.Held != 1 || st.LeaseLeft <= 0 || st.Server == "" {
 			t.Errorf("in the middle of its lease: %+v; want one activation, a lease and a stream", st)
 		}
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: []*apiv1.Held{h}}}})
-		if r := s.hear().GetReleased(); r == nil || r.Held[0].Epoch != 7 {
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: []*apiv1.Held{h}}}})
+		if r := s.next().GetReleased(); r == nil || r.Held[0].Epoch != 7 {
 			t.Errorf("response to a stop order = %v, want the release of epoch 7", r)
 		}
-		time.Sleep(scriptTTL/2 + time.Second)
+		time.Sleep(fakeTTL/2 + time.Second)
 		if st := m.State(); st.Incarnation != 0 || st.Lost != 1 {
 			t.Errorf("after its lease: %+v, want no incarnation and one lost lease", st)
 		}
@@ -609,31 +609,31 @@ func TestMember_ExpiresWithoutRenewal(t *testing.T) {
 // If a Join was applied long ago and its incarnation has ended, the member uses a new request ID
 // instead of retrying forever.
 func TestJoin_NewRequestIDAfterGone(t *testing.T) {
-	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
-		first := s.hear().GetJoin().GetRetry()
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
+		first := s.next().GetJoin().GetRetry()
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
 		s = <-l.sessions
-		next := s.hear().GetJoin().GetRetry()
+		next := s.next().GetJoin().GetRetry()
 		if first.GetRequestId() == "" || next.GetRequestId() == first.GetRequestId() || next.GetAgain() {
 			t.Errorf("Join with %v was followed by %v, want a new request ID", first, next)
 		}
-		s.say(welcome(1))
+		s.send(welcome(1))
 		joined()
 	})
 }
 
 // A cluster at its member limit has room again when members end, so Join keeps retrying.
 func TestJoin_RetriesAtMemberLimit(t *testing.T) {
-	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 		for range 3 {
 			s := <-l.sessions
-			s.hear()
-			s.refuse <- apiv1.Status(apiv1.ReasonLimitReached, "a table of the cluster is full", nil, 0).Err()
+			s.next()
+			s.reject <- apiv1.Status(apiv1.ReasonLimitReached, "a table of the cluster is full", nil, 0).Err()
 		}
 		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
+		s.next()
+		s.send(welcome(1))
 		joined()
 	})
 }

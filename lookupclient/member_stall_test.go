@@ -44,8 +44,8 @@ func (g *gate) pass() {
 	}
 }
 
-// endsInTime checks that the contexts are canceled no later than the expiry of a 5s lease.
-func endsInTime(t *testing.T, what string, begin time.Time, list ...context.Context) {
+// wantCanceledInTime checks that the contexts are canceled no later than the expiry of a 5s lease.
+func wantCanceledInTime(t *testing.T, what string, begin time.Time, list ...context.Context) {
 	t.Helper()
 	for _, ctx := range list {
 		<-ctx.Done()
@@ -80,7 +80,7 @@ func TestMember_FencesOnServerDiskStall(t *testing.T) {
 		ends = append(ends, acquire(t, w.session("b", 5*time.Second), "x", lookupclient.LockOptions{}).Context())
 		disks.close()
 		defer disks.open()
-		endsInTime(t, "the servers' disks stall", time.Now(), ends...)
+		wantCanceledInTime(t, "the servers' disks stall", time.Now(), ends...)
 	})
 }
 
@@ -126,7 +126,7 @@ func TestMember_FencesOnOwnDiskStall(t *testing.T) {
 		disk.close()
 		defer disk.open()
 		w.isolate("a", true)
-		endsInTime(t, "its own disk stalls", time.Now(), ends...)
+		wantCanceledInTime(t, "its own disk stalls", time.Now(), ends...)
 		w.isolate("a", false)
 	})
 }

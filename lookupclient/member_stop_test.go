@@ -20,29 +20,29 @@ func TestDeactivate_NeverConfirmed(t *testing.T) {
 	stop := &apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: []*apiv1.Held{held}}}}
 	for name, c := range map[string]struct {
 		result error
-		play   func(*script, *lookupclient.Member)
+		play   func(*leaderStream, *lookupclient.Member)
 		want   int32
 	}{
-		"rejected":               {nil, func(s *script, _ *lookupclient.Member) { s.say(outcome(s.hear().GetConfirm().Held[0], false)) }, 1},
-		"stopped while starting": {nil, func(s *script, _ *lookupclient.Member) { s.say(stop); s.hear() }, 1},
-		"closed while starting":  {nil, func(_ *script, m *lookupclient.Member) { m.Close() }, 1},
-		"closed when ready":      {nil, func(s *script, m *lookupclient.Member) { s.hear(); m.Close() }, 1},
-		"failed":                 {errors.New("no disk"), func(s *script, _ *lookupclient.Member) { s.hear() }, 0},
+		"rejected":               {nil, func(s *leaderStream, _ *lookupclient.Member) { s.send(outcome(s.next().GetConfirm().Held[0], false)) }, 1},
+		"stopped while starting": {nil, func(s *leaderStream, _ *lookupclient.Member) { s.send(stop); s.next() }, 1},
+		"closed while starting":  {nil, func(_ *leaderStream, m *lookupclient.Member) { m.Close() }, 1},
+		"closed when ready":      {nil, func(s *leaderStream, m *lookupclient.Member) { s.next(); m.Close() }, 1},
+		"failed":                 {errors.New("no disk"), func(s *leaderStream, _ *lookupclient.Member) { s.next() }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var calls atomic.Int32
-			rehearse(t, lookupclient.Kind{
+			withFakeLeader(t, lookupclient.Kind{
 				Activate: func(context.Context, *lookupclient.Activation) error { time.Sleep(time.Second); return c.result },
 				Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
 					if calls.Add(1); d.LeaseHeld || d.Cause == nil || d.Context().Err() == nil || a.Check() == nil {
 						t.Errorf("it may act: %+v, Check %v; want no lease, a cause and a failing Check", d, a.Check())
 					}
 				},
-			}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+			}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
 				s := <-l.sessions
-				s.hear()
-				s.say(welcome(1))
-				s.say(activate(held))
+				s.next()
+				s.send(welcome(1))
+				s.send(activate(held))
 				synctest.Wait()
 				c.play(s, joined())
 				synctest.Wait()

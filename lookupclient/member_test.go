@@ -376,8 +376,8 @@ func TestMember_NewLeaderWaitsOutLease(t *testing.T) {
 func TestActivation_CheckFailsAfterPause(t *testing.T) {
 	check := func(a *lookupclient.Activation) error { return a.Check() }
 	for name, tt := range map[string]struct {
-		jump time.Duration
-		ask  func(*lookupclient.Activation) error
+		jump  time.Duration
+		check func(*lookupclient.Activation) error
 	}{
 		"Check": {6 * time.Second, check},
 		"Err of the context": {6 * time.Second, func(a *lookupclient.Activation) error {
@@ -403,14 +403,14 @@ func TestActivation_CheckFailsAfterPause(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 			a := got.Load()
-			if err := tt.ask(a); err != nil || a.LeaseLeft() <= 0 {
+			if err := tt.check(a); err != nil || a.LeaseLeft() <= 0 {
 				t.Fatalf("%s: before the jump: %v, %v left; want nil and a lease", name, err, a.LeaseLeft())
 			}
 			skip.Store(int64(tt.jump)) // simulate a pause: only the clock advances
 			if s := m.State(); s.Held != 0 {
 				t.Errorf("%s: state after a jump of %v = %+v, want no activation", name, tt.jump, s)
 			}
-			if err := tt.ask(a); !errors.Is(err, lookupclient.ErrLeaseLost) || a.LeaseLeft() != 0 {
+			if err := tt.check(a); !errors.Is(err, lookupclient.ErrLeaseLost) || a.LeaseLeft() != 0 {
 				t.Errorf("%s: after %v: %v, %v left; want ErrLeaseLost and 0", name, tt.jump, err, a.LeaseLeft())
 			}
 			time.Sleep(100 * time.Millisecond)
@@ -590,8 +590,8 @@ func TestMember_CancelsSkippedActivationOnResume(t *testing.T) {
 // A chosen member expires before it confirms, shortly after it failed to activate the same identity.
 // The call must not fail for that, because another member can take the identity.
 func TestPlace_IgnoresEarlierFailureAfterDeath(t *testing.T) {
-	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
-	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
+	longTimeout := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
+	bubbleWith(t, 3, longTimeout, func(t *testing.T, w *world) {
 		var refused atomic.Bool
 		w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
@@ -622,8 +622,8 @@ func TestPlace_IgnoresEarlierFailureAfterDeath(t *testing.T) {
 // Two clients wait for one placement, whose owner dies before it confirms. Exactly one of them
 // reports that it created the replacement.
 func TestPlace_OneCreatorAfterDeath(t *testing.T) {
-	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
-	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
+	longTimeout := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
+	bubbleWith(t, 3, longTimeout, func(t *testing.T, w *world) {
 		w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 				<-ctx.Done()
@@ -670,8 +670,8 @@ func TestPlace_OneCreatorAfterDeath(t *testing.T) {
 // A retried Place waits for the placement of its first attempt, and replaces it if the owner dies
 // before it confirms. If that placement ended in any other way, the request is not applied again.
 func TestPlace_RetryReplacesDeadOwner(t *testing.T) {
-	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
-	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
+	longTimeout := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
+	bubbleWith(t, 3, longTimeout, func(t *testing.T, w *world) {
 		w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 				<-ctx.Done()
@@ -1084,7 +1084,7 @@ func TestMember_OneOwnerUnderPartitions(t *testing.T) {
 		// converge.
 		var faults []error
 		for range 120 {
-			if faults = w.atRest(ctx, c, 12); faults == nil {
+			if faults = w.ownerMismatches(ctx, c, 12); faults == nil {
 				return
 			}
 			time.Sleep(time.Second)
@@ -1128,8 +1128,8 @@ func (w *world) runnerOf(id placement.Identity) string {
 	return w.owner[id]
 }
 
-// atRest returns an error for each cart that is not placed on the member that runs it.
-func (w *world) atRest(ctx context.Context, c *lookupclient.Client, n int) (faults []error) {
+// ownerMismatches returns an error for each cart that is not placed on the member that runs it.
+func (w *world) ownerMismatches(ctx context.Context, c *lookupclient.Client, n int) (faults []error) {
 	results, err := c.PlaceAll(ctx, carts(n))
 	if err != nil {
 		return []error{err}
@@ -1231,7 +1231,7 @@ func TestMember_CrashLoopBackoff(t *testing.T) {
 		}
 		// The watch reported each backoff with its duration.
 		var got, want []string
-		for _, e := range watching.reach(t, w.index()).told() {
+		for _, e := range watching.reach(t, w.index()).events() {
 			line := fmt.Sprint(e.Index, " ", e.Type, " ", e.Kind, "/", e.Key)
 			if e.Type == apiv1.Event_RETRY_THROTTLED {
 				line += fmt.Sprint(" ", e.Cause, " ", e.Crashes, " ", e.Until.AsTime().Sub(e.Time.AsTime()))

@@ -151,13 +151,13 @@ func TestConfig_ClusterID(t *testing.T) {
 	})
 }
 
-// stranger is a fake server of another cluster.
-type stranger struct {
+// foreignServer is a fake server of another cluster.
+type foreignServer struct {
 	apiv1.UnimplementedMembersServer
 }
 
 // Session rejects the member.
-func (stranger) Session(grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
+func (foreignServer) Session(grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
 	return apiv1.Status(apiv1.ReasonClusterMismatch, "this is another cluster", nil, 0).Err()
 }
 
@@ -173,7 +173,7 @@ func TestMember_ToleratesOneForeignAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		server := grpc.NewServer()
-		apiv1.RegisterMembersServer(server, stranger{})
+		apiv1.RegisterMembersServer(server, foreignServer{})
 		go func() { _ = server.Serve(l) }()
 		defer server.Stop()
 

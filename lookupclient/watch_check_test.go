@@ -27,14 +27,14 @@ import (
 //
 // The reference is the list of all events since the first index.
 
-// observed holds the updates that one watcher received.
-type observed struct {
+// watchHistory holds the updates that one watcher received.
+type watchHistory struct {
 	config  lookupclient.WatchConfig
 	updates []lookupclient.Update
 }
 
-// wanted reports whether e matches the filter. It is independent of the server's implementation.
-func wanted(c *lookupclient.WatchConfig, e *apiv1.Event) bool {
+// matchesFilter reports whether e matches the filter. It is independent of the server's implementation.
+func matchesFilter(c *lookupclient.WatchConfig, e *apiv1.Event) bool {
 	return (c.Kind == "" || e.Kind == c.Kind) && (c.Prefix == "" || strings.HasPrefix(e.Key, c.Prefix)) &&
 		(c.Member == "" || e.Member == string(c.Member)) && (len(c.Types) == 0 || slices.Contains(c.Types, e.Type))
 }
@@ -55,7 +55,7 @@ func sorted(events []*apiv1.Event) []*apiv1.Event {
 }
 
 // violations returns one line for each way in which a guarantee was violated.
-func (o *observed) violations(reference []*apiv1.Event) (list []string) {
+func (o *watchHistory) violations(reference []*apiv1.Event) (list []string) {
 	broken := map[string]bool{}
 	report := func(guarantee, format string, args ...any) {
 		if !broken[guarantee] {
@@ -74,7 +74,7 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 		}
 		last := uint64(0)
 		for _, e := range u.Events {
-			if !wanted(&o.config, e) {
+			if !matchesFilter(&o.config, e) {
 				report("filter", "update %d has %s", n, eventKey(e))
 			}
 			if e.Index < last || at != nil && e.Index <= at.Index || e.Index > u.Position.Index {
@@ -108,11 +108,11 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 
 // between compares update n with the reference events after the given index, up to the update's
 // position.
-func (o *observed) between(reference []*apiv1.Event, n int, after uint64, report func(guarantee, format string, args ...any)) {
+func (o *watchHistory) between(reference []*apiv1.Event, n int, after uint64, report func(guarantee, format string, args ...any)) {
 	u := &o.updates[n]
 	var want []*apiv1.Event
 	for _, e := range reference {
-		if e.Index > after && e.Index <= u.Position.Index && wanted(&o.config, e) {
+		if e.Index > after && e.Index <= u.Position.Index && matchesFilter(&o.config, e) {
 			want = append(want, e)
 		}
 	}
@@ -140,32 +140,32 @@ func (o *observed) between(reference []*apiv1.Event, n int, after uint64, report
 }
 
 // check reports every violation as a test error.
-func (o *observed) check(t *testing.T, who string, reference []*apiv1.Event) {
+func (o *watchHistory) check(t *testing.T, who string, reference []*apiv1.Event) {
 	t.Helper()
 	for _, v := range o.violations(reference) {
 		t.Errorf("%s violates %s", who, v)
 	}
 }
 
-// told returns all received events.
-func (o *observed) told() (list []*apiv1.Event) {
+// events returns all received events.
+func (o *watchHistory) events() (list []*apiv1.Event) {
 	for _, u := range o.updates {
 		list = append(list, u.Events...)
 	}
 	return list
 }
 
-// picture is the set of placements that a watcher reconstructs from its updates.
-type picture map[placement.Identity]string
+// replayedState is the set of placements that a watcher reconstructs from its updates.
+type replayedState map[placement.Identity]string
 
-// take applies an update, and returns any inconsistencies.
-func (p picture) take(u *lookupclient.Update) (faults []string) {
+// apply applies an update, and returns any inconsistencies.
+func (p replayedState) apply(u *lookupclient.Update) (faults []string) {
 	if u.Reset != 0 {
 		clear(p)
 	}
 	for _, r := range u.Records {
 		if x := r.Placement; x != nil {
-			p[placement.Identity{Kind: x.Kind, Key: x.Key}] = pictured(x)
+			p[placement.Identity{Kind: x.Kind, Key: x.Key}] = describePlacement(x)
 		}
 	}
 	for _, e := range u.Events {
@@ -202,7 +202,7 @@ func (p picture) take(u *lookupclient.Update) (faults []string) {
 	return faults
 }
 
-func pictured(x *apiv1.Placement) string {
+func describePlacement(x *apiv1.Placement) string {
 	if x.Phase == apiv1.Placement_TOMBSTONE {
 		return "gone"
 	}
@@ -243,7 +243,7 @@ func TestWatchCheck_DetectsViolations(t *testing.T) {
 		{"a hole", "reliable", []lookupclient.Update{up(4, a, b), up(9, d)}},
 		{"nothing", "reliable", nil},
 	} {
-		o := &observed{config: lookupclient.WatchConfig{Kind: "cart", Since: &zero}, updates: tt.updates}
+		o := &watchHistory{config: lookupclient.WatchConfig{Kind: "cart", Since: &zero}, updates: tt.updates}
 		if tt.updates == nil {
 			o.config.Since = nil
 		}

@@ -23,20 +23,20 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// watching is a watch that runs in the background.
-type watching struct {
+// backgroundWatch is a watch that runs in the background.
+type backgroundWatch struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 
 	mu  sync.Mutex
-	o   observed
+	o   watchHistory
 	err error
 }
 
 // watch starts a watch that runs until the test stops it.
-func (w *world) watch(c *lookupclient.Client, config lookupclient.WatchConfig) *watching {
+func (w *world) watch(c *lookupclient.Client, config lookupclient.WatchConfig) *backgroundWatch {
 	ctx, cancel := context.WithCancel(context.Background())
-	x := &watching{cancel: cancel, done: make(chan struct{}), o: observed{config: config}}
+	x := &backgroundWatch{cancel: cancel, done: make(chan struct{}), o: watchHistory{config: config}}
 	go func() {
 		defer close(x.done)
 		for u, err := range c.Watch(ctx, config) {
@@ -51,7 +51,7 @@ func (w *world) watch(c *lookupclient.Client, config lookupclient.WatchConfig) *
 }
 
 // at returns the latest position.
-func (x *watching) at() lookupclient.Position {
+func (x *backgroundWatch) at() lookupclient.Position {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for i := len(x.o.updates) - 1; i >= 0; i-- {
@@ -63,7 +63,7 @@ func (x *watching) at() lookupclient.Position {
 }
 
 // reach waits until the watch has reached index, and stops it.
-func (x *watching) reach(t *testing.T, index uint64) *observed {
+func (x *backgroundWatch) reach(t *testing.T, index uint64) *watchHistory {
 	t.Helper()
 	for range 6000 {
 		if x.at().Index >= index {
@@ -111,16 +111,16 @@ func (w *world) only(host string, s *raftnodetest.Server) *lookupclient.Client {
 func (w *world) all(s *raftnodetest.Server) []*apiv1.Event {
 	w.t.Helper()
 	o := w.watch(w.only("reader", s), lookupclient.WatchConfig{Since: &lookupclient.Position{}}).reach(w.t, w.index())
-	for _, v := range o.violations(o.told()) { // check it against itself for order, uniqueness and positions
+	for _, v := range o.violations(o.events()) { // check it against itself for order, uniqueness and positions
 		w.t.Errorf("%s: %s", s.Name, v)
 	}
-	return o.told()
+	return o.events()
 }
 
-// turmoil runs a mixed workload for a while, and kills and partitions servers.
-func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
+// runFaultWorkload runs a mixed workload for a while, and kills and partitions servers.
+func (w *world) runFaultWorkload(ctx context.Context, c *lookupclient.Client) {
 	t := w.t
-	sometimes := func(err error) {
+	tolerate := func(err error) {
 		if err != nil && ctx.Err() == nil && !errors.Is(err, lookupclient.ErrUnsettled) && !errors.Is(err, lookupclient.ErrUnavailable) &&
 			!errors.Is(err, lookupclient.ErrNotPlaced) && !errors.Is(err, lookupclient.ErrFenced) && !errors.Is(err, lookupclient.ErrBlocked) &&
 			!errors.Is(err, lookupclient.ErrUnknown) && !errors.Is(err, lookupclient.ErrNoMember) && !errors.Is(err, context.DeadlineExceeded) {
@@ -131,7 +131,7 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.locking = append(w.locking, s)
+	w.sessions = append(w.sessions, s)
 	blocks := apiv1.NewBlocksClient(c.Conn())
 	kinds := apiv1.NewKindsClient(c.Conn())
 	for round := range 12 {
@@ -140,24 +140,24 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 			ids = append(ids, placement.Identity{Kind: []string{"cart", "room"}[i%2], Key: fmt.Sprintf("%d/%d", round%3, i)})
 		}
 		_, err := c.PlaceAll(ctx, ids)
-		sometimes(err)
+		tolerate(err)
 		short, cancel := context.WithTimeout(ctx, 3*time.Second)
 		for _, id := range ids[:4] {
-			sometimes(c.Remove(short, id, 0, nil))
+			tolerate(c.Remove(short, id, 0, nil))
 		}
 		_, err = c.Move(short, lookupclient.MoveRequest{Identity: ids[5], To: "b"})
-		sometimes(err)
+		tolerate(err)
 		if l, err := s.Acquire(short, fmt.Sprint("lock", round%2), lookupclient.LockOptions{}); err == nil {
-			sometimes(l.Release(short))
+			tolerate(l.Release(short))
 		}
 		_, err = blocks.Block(short, &apiv1.BlockRequest{Kind: "cart", Key: "0/0", Reason: fmt.Sprint("round ", round)})
-		sometimes(err)
+		tolerate(err)
 		_, err = blocks.Unblock(short, &apiv1.UnblockRequest{Kind: "cart", Key: "0/0"})
-		sometimes(err)
+		tolerate(err)
 		_, _, err = c.Place(short, placement.Identity{Kind: "broken", Key: "1"})
-		sometimes(err)
+		tolerate(err)
 		_, err = kinds.SetKind(short, &apiv1.SetKindRequest{Name: "room", Attempts: uint32(1 + round%3), Settle: []string{"on-confirm", "on-place"}[round/6]})
-		sometimes(err)
+		tolerate(err)
 		cancel()
 		switch round {
 		case 2, 8:
@@ -167,7 +167,7 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 			lead.Start()
 		case 3: // so that one index, and a member's end, have more events than fit in a message
 			_, err := c.PlaceAll(ctx, carts(1000))
-			sometimes(err)
+			tolerate(err)
 		case 4:
 			cut := w.c.Leader(nil)
 			cut.Isolate(true)
@@ -208,7 +208,7 @@ func TestWatch_GuaranteesUnderFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 		ends := []apiv1.Event_Type{apiv1.Event_REMOVED, apiv1.Event_UNSETTLED}
-		watchers := map[string]*watching{}
+		watchers := map[string]*backgroundWatch{}
 		for name, config := range map[string]lookupclient.WatchConfig{
 			"all":                      {},
 			"from the start":           {Since: &lookupclient.Position{}},
@@ -227,7 +227,7 @@ func TestWatch_GuaranteesUnderFaults(t *testing.T) {
 			watchers[name] = w.watch(w.client("watcher"), config)
 		}
 		time.Sleep(time.Second)
-		w.turmoil(ctx, c)
+		w.runFaultWorkload(ctx, c)
 		time.Sleep(2 * time.Second)
 		reference := w.all(w.c.Servers[0])
 		counts := map[apiv1.Event_Type]int{}
@@ -259,7 +259,7 @@ func TestWatch_GuaranteesUnderFaults(t *testing.T) {
 			if want := map[bool]int{true: 1}[o.config.Snapshot]; resets != want {
 				t.Errorf("%s got %d snapshots, want %d", name, resets, want)
 			}
-			if n := len(o.told()); (n == 0) != (o.config.Kind == "unused") {
+			if n := len(o.events()); (n == 0) != (o.config.Kind == "unused") {
 				t.Errorf("%s got %d events, want none only for the unused kind", name, n)
 			}
 		}
@@ -277,15 +277,15 @@ func TestWatch_GuaranteesUnderFaults(t *testing.T) {
 			}
 		}
 		for _, name := range []string{"from the start", "with a snapshot"} {
-			p := picture{}
+			p := replayedState{}
 			for _, u := range watchers[name].o.updates {
-				for _, fault := range p.take(&u) {
+				for _, fault := range p.apply(&u) {
 					t.Errorf("%s: %s", name, fault)
 				}
 			}
-			want := picture{}
+			want := replayedState{}
 			for x := range w.c.Save().Placements() {
-				want[x.Identity] = pictured(&apiv1.Placement{
+				want[x.Identity] = describePlacement(&apiv1.Placement{
 					Phase: apiv1.Placement_Phase(x.Entry.Phase) + apiv1.Placement_ABSENT, Draining: x.Entry.Draining, Epoch: uint64(x.Entry.Epoch), Member: ownerOf(x.Owner),
 				})
 			}
@@ -403,7 +403,7 @@ func TestWatch_AllEventTypes(t *testing.T) {
 		must(broken.Leave(ctx))
 		o := x.reach(t, w.index())
 		seen := map[apiv1.Event_Type]*apiv1.Event{}
-		for _, e := range o.told() {
+		for _, e := range o.events() {
 			if seen[e.Type] == nil {
 				seen[e.Type] = e
 			}
@@ -452,7 +452,7 @@ func TestWatch_AllEventTypes(t *testing.T) {
 			t.Errorf("the block counts %d placements, want 3: %v", e.Placements, e)
 		}
 		// The failure, the block and the throttling event appear in this order, at one log index.
-		list := o.told()
+		list := o.events()
 		i := slices.IndexFunc(list, func(e *apiv1.Event) bool { return e.Type == apiv1.Event_RETRY_THROTTLED })
 		crash, block, e := list[i-2], list[i-1], list[i]
 		if crash.Type != apiv1.Event_FAILED || block.Type != apiv1.Event_BLOCK_ADDED || crash.Index != e.Index || block.Index != e.Index ||
@@ -463,8 +463,8 @@ func TestWatch_AllEventTypes(t *testing.T) {
 	})
 }
 
-// long returns an identity so long that a few thousand of them overflow a server's event buffer.
-func long(i int) placement.Identity {
+// longIdentity returns an identity so long that a few thousand of them overflow a server's event buffer.
+func longIdentity(i int) placement.Identity {
 	return placement.Identity{Kind: "cart", Key: fmt.Sprintf("%d-%s", i, strings.Repeat("x", 490))}
 }
 
@@ -480,12 +480,12 @@ func TestWatch_SlowReaderGetsSnapshot(t *testing.T) {
 		w.member("b", nil)
 		c := w.client("client")
 		blocked, resume := make(chan struct{}), make(chan struct{})
-		done := make(chan picture)
+		done := make(chan replayedState)
 		var why apiv1.WatchReset_Why
 		var faults []string
 		end := make(chan uint64, 1)
 		go func() {
-			p, last, until := picture{}, uint64(0), uint64(1<<60)
+			p, last, until := replayedState{}, uint64(0), uint64(1<<60)
 			defer func() { done <- p }()
 			for u, err := range w.only("slow", w.c.Servers[0]).Watch(ctx, lookupclient.WatchConfig{}) {
 				if err != nil {
@@ -495,7 +495,7 @@ func TestWatch_SlowReaderGetsSnapshot(t *testing.T) {
 				if u.Reset != 0 {
 					why = u.Reset
 				}
-				faults = append(faults, p.take(&u)...)
+				faults = append(faults, p.apply(&u)...)
 				if !u.Partial && u.Position.Index < last {
 					t.Errorf("index %d was followed by position %v, want no decrease", last, u.Position)
 				}
@@ -517,7 +517,7 @@ func TestWatch_SlowReaderGetsSnapshot(t *testing.T) {
 		for i := range 10 {
 			var ids []placement.Identity
 			for j := range 1000 {
-				ids = append(ids, long(i*1000+j))
+				ids = append(ids, longIdentity(i*1000+j))
 			}
 			results, err := c.PlaceAll(ctx, ids)
 			if err != nil {
@@ -565,7 +565,7 @@ func TestWatch_StalledReadersUseLittleMemory(t *testing.T) {
 			for i := range 4 {
 				var ids []placement.Identity
 				for j := range 1000 {
-					ids = append(ids, long(from+i*1000+j))
+					ids = append(ids, longIdentity(from+i*1000+j))
 				}
 				if _, err := c.PlaceAll(ctx, ids); err != nil {
 					t.Fatal(err)
@@ -784,7 +784,7 @@ func TestWatch_AfterRestore(t *testing.T) {
 				t.Errorf("Watch since %v = %v, want INDEX_COMPACTED with the next generation", at, e)
 			}
 			begin, first := time.Now(), true
-			p := picture{}
+			p := replayedState{}
 			for u, err := range fresh.Watch(ctx, lookupclient.WatchConfig{Since: &at, Snapshot: true}) {
 				if err != nil {
 					t.Fatal(err)
@@ -793,7 +793,7 @@ func TestWatch_AfterRestore(t *testing.T) {
 					t.Errorf("reset reason = %v, want RESTORED in the first update only", u.Reset)
 				}
 				first = false
-				p.take(&u)
+				p.apply(&u)
 				if !u.Partial {
 					if u.Position.Generation != at.Generation+1 {
 						t.Errorf("new position = %v, want the generation after %v", u.Position, at)

@@ -46,7 +46,7 @@ func TestDataDir_Parents(t *testing.T) {
 				}
 				script += fmt.Sprintf("exec %s serve --name s1 --data-dir %s --grpc-addr 127.0.0.1:%d --raft-addr 127.0.0.1:%d --http-addr 127.0.0.1:%d",
 					berth, tt.dir, ports.First, ports.First+1, ports.First+2)
-				ctx, cancel := context.WithTimeout(t.Context(), scriptPatience)
+				ctx, cancel := context.WithTimeout(t.Context(), scriptTimeout)
 				defer cancel()
 				var stderr strings.Builder
 				c := exec.CommandContext(ctx, "sh", "-c", script)

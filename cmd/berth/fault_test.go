@@ -17,11 +17,11 @@ func TestFaultProcesses_LogErrorAfterSignal(t *testing.T) {
 	cancel()
 	noFolder := filepath.Join(os.DevNull, "histories")
 	for _, process := range []string{"member", "locker", "asker"} {
-		var said bytes.Buffer
-		a := &cli.App{Out: io.Discard, Err: &said}
+		var stderr bytes.Buffer
+		a := &cli.App{Out: io.Discard, Err: &stderr}
 		status := run(ctx, a, []string{"fault", process, "--name", "p1", "--dir", noFolder})
-		if status != cli.ExitOther || !bytes.Contains(said.Bytes(), []byte(os.DevNull)) {
-			t.Errorf("%s: got status %d and %q, want a failure that names the directory", process, status, &said)
+		if status != cli.ExitOther || !bytes.Contains(stderr.Bytes(), []byte(os.DevNull)) {
+			t.Errorf("%s: got status %d and %q, want a failure that names the directory", process, status, &stderr)
 		}
 	}
 }

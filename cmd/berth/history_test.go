@@ -13,12 +13,12 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// eventful is a server that always has more events than it returns.
-type eventful struct {
+// endlessHistory is a server that always has more events than it returns.
+type endlessHistory struct {
 	apiv1.UnimplementedPlacementsServer
 }
 
-func (eventful) History(_ context.Context, req *apiv1.HistoryRequest) (*apiv1.HistoryResponse, error) {
+func (endlessHistory) History(_ context.Context, req *apiv1.HistoryRequest) (*apiv1.HistoryResponse, error) {
 	n := req.Limit
 	if n == 0 {
 		n = 50
@@ -32,7 +32,7 @@ func TestHistory_SuggestsLargerLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := grpc.NewServer()
-	apiv1.RegisterPlacementsServer(s, eventful{})
+	apiv1.RegisterPlacementsServer(s, endlessHistory{})
 	go func() { _ = s.Serve(l) }() // returns after Stop
 	defer s.Stop()
 	for limit, want := range map[string]string{
@@ -41,12 +41,12 @@ func TestHistory_SuggestsLargerLimit(t *testing.T) {
 		"600":  "older events exist: --limit 1000 shows more than these 600",
 		"1000": "older events exist, but at most 1000 can be shown",
 	} {
-		var said bytes.Buffer
-		a := &cli.App{In: strings.NewReader(""), Out: &bytes.Buffer{}, Err: &said}
+		var stderr bytes.Buffer
+		a := &cli.App{In: strings.NewReader(""), Out: &bytes.Buffer{}, Err: &stderr}
 		if status := run(t.Context(), a, []string{"lookup", "cart/1", "--history", "--limit", limit, "--server", l.Addr().String()}); status != 0 {
-			t.Fatalf("got exit status %d, want 0: %s", status, said.String())
+			t.Fatalf("got exit status %d, want 0: %s", status, stderr.String())
 		}
-		if got := strings.TrimSpace(said.String()); got != want {
+		if got := strings.TrimSpace(stderr.String()); got != want {
 			t.Errorf("--limit %s: %q, want %q", limit, got, want)
 		}
 	}

@@ -30,7 +30,7 @@ while [ -e worker ]; do sleep 0.05; done
 
 // lockJob is a berth lock run in a process of its own, and the server that it talks to.
 type lockJob struct {
-	lending
+	renewingLockServer
 	t      *testing.T
 	cmd    *exec.Cmd
 	exited chan struct{}
@@ -89,7 +89,7 @@ func (j *lockJob) start() *lockJob {
 }
 
 func (j *lockJob) KeepSession(ctx context.Context, req *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
-	resp, err := j.lending.KeepSession(ctx, req)
+	resp, err := j.renewingLockServer.KeepSession(ctx, req)
 	resp.Ttl = durationpb.New(j.ttl)
 	if j.broken.Load() {
 		resp.Lost = []*apiv1.LostLock{{Name: "outer", Token: 5}}
@@ -101,7 +101,7 @@ func (j *lockJob) CloseSession(ctx context.Context, req *apiv1.CloseSessionReque
 	if pid := j.pid("worker"); pid != 0 && runs(pid) {
 		j.overlap.Add(1)
 	}
-	return j.lending.CloseSession(ctx, req)
+	return j.renewingLockServer.CloseSession(ctx, req)
 }
 
 func (j *lockJob) path(name string) string { return filepath.Join(j.cmd.Dir, name) }
@@ -121,7 +121,7 @@ func (j *lockJob) signal(sig syscall.Signal) { _ = j.cmd.Process.Signal(sig) }
 
 func (j *lockJob) await(what string, done func() bool) {
 	j.t.Helper()
-	for deadline := time.Now().Add(scriptPatience); !done(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(scriptTimeout); !done(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			j.t.Fatalf("timeout waiting until %s", what)
 		}

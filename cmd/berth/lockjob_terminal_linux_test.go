@@ -32,17 +32,17 @@ func pipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// lending is a lender that renews sessions and counts the closed ones.
-type lending struct {
-	deaf
+// renewingLockServer is a fakeLockServer that renews sessions and counts the closed ones.
+type renewingLockServer struct {
+	hangingLockServer
 	closed atomic.Int32
 }
 
-func (*lending) KeepSession(context.Context, *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
+func (*renewingLockServer) KeepSession(context.Context, *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
 	return &apiv1.KeepSessionResponse{Ttl: durationpb.New(time.Minute)}, nil
 }
 
-func (l *lending) CloseSession(context.Context, *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
+func (l *renewingLockServer) CloseSession(context.Context, *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
 	l.closed.Add(1)
 	return &apiv1.CloseSessionResponse{}, nil
 }
@@ -56,7 +56,7 @@ func TestLockRun_TerminalInterrupt(t *testing.T) {
 
 func testInterruptKey(t *testing.T, signal, key string) {
 	keyboard, terminal := openTerminal(t)
-	c := exec.Command(executable, "lock", "run", "nightly", "--server", serveLocks(t, &lending{}), "--", "sh", "-c",
+	c := exec.Command(executable, "lock", "run", "nightly", "--server", serveLocks(t, &renewingLockServer{}), "--", "sh", "-c",
 		`ulimit -c 0; trap "sleep 0.2; echo cleaned; exit 3" `+signal+`; echo ready; while :; do sleep 0.01; done`)
 	c.Stdin, c.Stdout, c.Stderr = terminal, terminal, terminal
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
@@ -64,31 +64,31 @@ func testInterruptKey(t *testing.T, signal, key string) {
 		t.Fatal(err)
 	}
 	_ = terminal.Close()
-	var said []string
+	var printed []string
 	for lines := bufio.NewScanner(keyboard); lines.Scan(); { // until all processes have closed the terminal
-		said = append(said, strings.TrimSpace(lines.Text()))
-		if said[len(said)-1] == "ready" {
+		printed = append(printed, strings.TrimSpace(lines.Text()))
+		if printed[len(printed)-1] == "ready" {
 			if _, err := keyboard.WriteString(key); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	_ = c.Wait()
-	if all := strings.Join(said, "\n"); !strings.Contains(all, "cleaned\n") || c.ProcessState.ExitCode() != 3 {
+	if all := strings.Join(printed, "\n"); !strings.Contains(all, "cleaned\n") || c.ProcessState.ExitCode() != 3 {
 		t.Errorf("got exit status %d, want 3 after the cleanup; output:\n%s", c.ProcessState.ExitCode(), all)
 	}
 }
 
-// giving is a lending server that records the marked processes when a session is closed.
-type giving struct {
-	lending
-	mark  string
-	still chan []int
+// markingLockServer records the marked processes when a session is closed.
+type markingLockServer struct {
+	renewingLockServer
+	mark    string
+	running chan []int
 }
 
-func (g *giving) CloseSession(ctx context.Context, req *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
-	g.still <- marked(g.mark)
-	return g.lending.CloseSession(ctx, req)
+func (g *markingLockServer) CloseSession(ctx context.Context, req *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
+	g.running <- marked(g.mark)
+	return g.renewingLockServer.CloseSession(ctx, req)
 }
 
 // Closing the terminal stops the whole job before the lock is released. A process that received the
@@ -105,7 +105,7 @@ func TestLockRun_TerminalHangup(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			keyboard, terminal := openTerminal(t)
-			server := &giving{mark: "BERTH_TEST=" + rand.Text(), still: make(chan []int, 1)}
+			server := &markingLockServer{mark: "BERTH_TEST=" + rand.Text(), running: make(chan []int, 1)}
 			c := exec.Command("sh", "-c", script)
 			c.Dir, c.Env = t.TempDir(), append(os.Environ(), server.mark, "BERTH="+executable, "BERTH_SERVER="+serveLocks(t, server))
 			c.Stdin, c.Stdout, c.Stderr = terminal, terminal, terminal
@@ -123,11 +123,11 @@ func TestLockRun_TerminalHangup(t *testing.T) {
 			for lines := bufio.NewScanner(keyboard); lines.Scan() && strings.TrimSpace(lines.Text()) != "ready"; {
 			}
 			_ = keyboard.Close()
-			for over := time.After(scriptPatience); ; {
+			for over := time.After(scriptTimeout); ; {
 				select {
-				case still := <-server.still:
-					if len(still) != 1 { // berth itself
-						t.Errorf("lock released while still running: %v", still)
+				case running := <-server.running:
+					if len(running) != 1 { // berth itself
+						t.Errorf("lock released while still running: %v", running)
 					}
 					if _, err := os.Stat(filepath.Join(c.Dir, "cleaned")); err != nil {
 						t.Errorf("the command did not clean up: %v", err)
@@ -148,7 +148,7 @@ func TestLockRun_TerminalHangup(t *testing.T) {
 // Under nohup, a job outlives its terminal.
 func TestLockRun_Nohup(t *testing.T) {
 	c := exec.Command("sh", "-c", `trap "" HUP; exec "$0" lock run nightly -- sh -c "echo ready; read x; exit 7"`, executable)
-	c.Env = append(os.Environ(), "BERTH_SERVER="+serveLocks(t, &lending{}))
+	c.Env = append(os.Environ(), "BERTH_SERVER="+serveLocks(t, &renewingLockServer{}))
 	begun, out := pipe(t)
 	in, finish := pipe(t)
 	c.Stdin, c.Stdout = in, out

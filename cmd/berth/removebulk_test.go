@@ -53,9 +53,9 @@ func TestBulkRemoval(t *testing.T) {
 	} {
 		s := &removeServerByKind{}
 		register := func(g *grpc.Server) { apiv1.RegisterPlacementsServer(g, s) }
-		status, out, said, took := timeAgainst(t, register, append([]string{"remove", "--wait", "1s", "-o", "json"}, tt.args...)...)
+		status, out, stderr, took := timeAgainst(t, register, append([]string{"remove", "--wait", "1s", "-o", "json"}, tt.args...)...)
 		if status != tt.status || took > 5*time.Second {
-			t.Errorf("%s: status %d after %v, want %d: %s", tt.name, status, took, tt.status, said)
+			t.Errorf("%s: status %d after %v, want %d: %s", tt.name, status, took, tt.status, stderr)
 		}
 		type name struct{ Kind, Key string }
 		var doc struct {
@@ -83,8 +83,8 @@ func TestBulkRemoval(t *testing.T) {
 				t.Errorf("%s: result %d is %+v, want %s with reason %q", tt.name, i, r, tt.args[i], reason)
 			}
 		}
-		if strings.Count(said, "waiting for host-1") > 1 {
-			t.Errorf("%s: stderr = %q, want the wait reported at most once", tt.name, said)
+		if strings.Count(stderr, "waiting for host-1") > 1 {
+			t.Errorf("%s: stderr = %q, want the wait reported at most once", tt.name, stderr)
 		}
 	}
 }

@@ -75,7 +75,7 @@ func TestRestore_AtomicWhenKilled(t *testing.T) {
 		time.Sleep(delay)
 		_ = c.Process.Signal(syscall.SIGKILL)
 		_ = c.Wait()
-		what := leftBehind(t, dir, placed)
+		what := classifyDataDir(t, dir, placed)
 		if outcomes[what]++; what == "complete" {
 			delay = delay * 9 / 10
 			continue
@@ -87,16 +87,16 @@ func TestRestore_AtomicWhenKilled(t *testing.T) {
 		if outcomes[what] > 1 {
 			continue
 		}
-		if what := leftBehind(t, dir, placed); what != "complete" {
+		if what := classifyDataDir(t, dir, placed); what != "complete" {
 			t.Fatalf("outcome of the second restore = %s, want complete", what)
 		}
 	}
 	t.Logf("a restore takes %v; killed: %v", total, outcomes)
 }
 
-// leftBehind classifies a data directory: "nothing", "rejected" if a server rejects it, or "complete"
+// classifyDataDir classifies a data directory: "nothing", "rejected" if a server rejects it, or "complete"
 // if a server serves the complete state from it.
-func leftBehind(t *testing.T, dir string, placed int) string {
+func classifyDataDir(t *testing.T, dir string, placed int) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -114,7 +114,7 @@ func leftBehind(t *testing.T, dir string, placed int) string {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Wait() }()
-	for deadline := time.Now().Add(scriptPatience); ; {
+	for deadline := time.Now().Add(scriptTimeout); ; {
 		select {
 		case <-ended:
 			if !strings.Contains(log.String(), "was not finished") || !strings.Contains(log.String(), "berth snapshot restore") {

@@ -37,8 +37,8 @@ var scriptCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"history": historyScript,
 }
 
-// scriptPatience is the timeout of the commands that wait for something.
-const scriptPatience = 30 * time.Second
+// scriptTimeout is the timeout of the commands that wait for something.
+const scriptTimeout = 30 * time.Second
 
 // wantArgs fails the script if the command is negated or has fewer than n arguments.
 func wantArgs(ts *testscript.TestScript, neg bool, args []string, n int, usage string) {
@@ -88,7 +88,7 @@ func clusterScript(ts *testscript.TestScript, neg bool, args []string) {
 // the body. With "!" it sends one request and expects another status.
 func getScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, false, args, 2, "get STATUS URL")
-	for deadline := time.Now().Add(scriptPatience); ; time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(scriptTimeout); ; time.Sleep(20 * time.Millisecond) {
 		resp, err := http.Get(args[1])
 		ts.Check(err)
 		b, err := io.ReadAll(resp.Body)
@@ -147,9 +147,9 @@ func signalScript(ts *testscript.TestScript, neg bool, args []string) {
 		// otherwise a failing script would wait for the process forever
 		ts.Defer(func() { _ = syscall.Kill(pid, syscall.SIGCONT) })
 	}
-	for deadline := time.Now().Add(scriptPatience); number == syscall.SIGSTOP && !stopped(pid); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(scriptTimeout); number == syscall.SIGSTOP && !stopped(pid); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			ts.Fatalf("process %d has not stopped after %v", pid, scriptPatience)
+			ts.Fatalf("process %d has not stopped after %v", pid, scriptTimeout)
 		}
 	}
 }
@@ -217,7 +217,7 @@ func untilScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 3, "until STATUS REGEXP ARGS…")
 	want, err := regexp.Compile("(?m)" + args[1])
 	ts.Check(err)
-	for deadline := time.Now().Add(scriptPatience); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(scriptTimeout); ; time.Sleep(50 * time.Millisecond) {
 		status := 0
 		err := ts.Exec("berth", args[2:]...)
 		var exit *exec.ExitError
@@ -228,7 +228,7 @@ func untilScript(ts *testscript.TestScript, neg bool, args []string) {
 			return
 		}
 		if time.Now().After(deadline) {
-			ts.Fatalf("timed out after %v waiting for status %s and output %q", scriptPatience, args[0], args[1])
+			ts.Fatalf("timed out after %v waiting for status %s and output %q", scriptTimeout, args[0], args[1])
 		}
 	}
 }
@@ -254,9 +254,9 @@ func goneScript(ts *testscript.TestScript, neg bool, args []string) {
 	for _, a := range args {
 		pid, err := strconv.Atoi(a)
 		ts.Check(err)
-		for deadline := time.Now().Add(scriptPatience); runs(pid); time.Sleep(20 * time.Millisecond) {
+		for deadline := time.Now().Add(scriptTimeout); runs(pid); time.Sleep(20 * time.Millisecond) {
 			if time.Now().After(deadline) {
-				ts.Fatalf("process %d still runs after %v", pid, scriptPatience)
+				ts.Fatalf("process %d still runs after %v", pid, scriptTimeout)
 			}
 		}
 	}

@@ -50,7 +50,7 @@ func startServer(t *testing.T, out *os.File, terminal bool, args ...string) *ser
 }
 
 func (s *serverProcess) get(path string) string {
-	resp, err := (&http.Client{Timeout: scriptPatience}).Get("http://" + s.http + path)
+	resp, err := (&http.Client{Timeout: scriptTimeout}).Get("http://" + s.http + path)
 	if err != nil {
 		return err.Error()
 	}
@@ -63,7 +63,7 @@ func (s *serverProcess) ready() bool { return strings.Contains(s.get("/readyz"),
 
 func (s *serverProcess) await(what string, done func() bool) {
 	s.t.Helper()
-	for deadline := time.After(scriptPatience); !done(); {
+	for deadline := time.After(scriptTimeout); !done(); {
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-s.exited:
@@ -81,7 +81,7 @@ func (s *serverProcess) wantCleanExit() {
 		if !s.ProcessState.Success() {
 			s.t.Errorf("the server ended with %v, want status 0", s.ProcessState)
 		}
-	case <-time.After(scriptPatience):
+	case <-time.After(scriptTimeout):
 		s.t.Error("the server does not exit")
 	}
 }

@@ -15,22 +15,22 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// saver is a server that calls before and then sends its state.
-type saver struct {
+// hookedSaver is a server that calls before and then sends its state.
+type hookedSaver struct {
 	apiv1.UnimplementedSnapshotsServer
 	state  []byte
 	before func() error
 }
 
-func (s *saver) Save(_ *apiv1.SaveRequest, stream grpc.ServerStreamingServer[apiv1.SaveResponse]) error {
+func (s *hookedSaver) Save(_ *apiv1.SaveRequest, stream grpc.ServerStreamingServer[apiv1.SaveResponse]) error {
 	if err := s.before(); err != nil {
 		return err
 	}
 	return stream.Send(&apiv1.SaveResponse{Data: s.state})
 }
 
-// saving starts a saver and returns a function that runs snapshot save against it.
-func saving(t *testing.T, path string, before func() error) (save func(more ...string) (status int, said string)) {
+// startSaver starts a hookedSaver and returns a function that runs snapshot save against it.
+func startSaver(t *testing.T, path string, before func() error) (save func(more ...string) (status int, stderr string)) {
 	t.Helper()
 	source := filepath.Join(t.TempDir(), "source.berth")
 	writeSnapshot(t, source, 10)
@@ -43,11 +43,11 @@ func saving(t *testing.T, path string, before func() error) (save func(more ...s
 		t.Fatal(err)
 	}
 	s := grpc.NewServer()
-	server := &saver{state: state, before: before}
+	server := &hookedSaver{state: state, before: before}
 	apiv1.RegisterSnapshotsServer(s, server)
 	go func() { _ = s.Serve(l) }() // returns after Stop
 	t.Cleanup(s.Stop)
-	return func(more ...string) (status int, said string) {
+	return func(more ...string) (status int, stderr string) {
 		var err bytes.Buffer
 		a := &cli.App{In: strings.NewReader(""), Out: io.Discard, Err: &err}
 		return run(t.Context(), a, append([]string{"snapshot", "save", path, "--server", l.Addr().String()}, more...)), err.String()
@@ -56,13 +56,13 @@ func saving(t *testing.T, path string, before func() error) (save func(more ...s
 
 func TestSave_ReplacesNewFileOnlyWithForce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.berth")
-	save := saving(t, path, func() error { return os.WriteFile(path, []byte("another's"), 0o600) })
-	status, said := save()
+	save := startSaver(t, path, func() error { return os.WriteFile(path, []byte("another's"), 0o600) })
+	status, stderr := save()
 	if b, err := os.ReadFile(path); status != cli.ExitUsage || err != nil || string(b) != "another's" {
-		t.Errorf("got exit status %d, %q and a file of %d bytes (%v); want a usage error and the other file's 9", status, said, len(b), err)
+		t.Errorf("got exit status %d, %q and a file of %d bytes (%v); want a usage error and the other file's 9", status, stderr, len(b), err)
 	}
-	if status, said := save("--force"); status != 0 {
-		t.Errorf("--force: got exit status %d and %q, want 0", status, said)
+	if status, stderr := save("--force"); status != 0 {
+		t.Errorf("--force: got exit status %d and %q, want 0", status, stderr)
 	}
 	if list, err := os.ReadDir(filepath.Dir(path)); err != nil || len(list) != 1 {
 		t.Errorf("the directory has %v (%v), want only the file", list, err)
@@ -75,8 +75,8 @@ func TestSave_ForceRejectsSpecialFile(t *testing.T) {
 	if err := os.Symlink(os.DevNull, path); err != nil {
 		t.Fatal(err)
 	}
-	status, said := saving(t, path, func() error { return nil })("--force")
+	status, stderr := startSaver(t, path, func() error { return nil })("--force")
 	if i, err := os.Lstat(path); status != cli.ExitUsage || err != nil || i.Mode().IsRegular() {
-		t.Errorf("got exit status %d, %q and mode %v (%v); want a usage error and the link intact", status, said, i.Mode(), err)
+		t.Errorf("got exit status %d, %q and mode %v (%v); want a usage error and the link intact", status, stderr, i.Mode(), err)
 	}
 }

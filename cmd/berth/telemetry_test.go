@@ -38,12 +38,12 @@ type collector struct {
 	endpoint string
 
 	mu      sync.Mutex
-	spans   []arrived
+	spans   []receivedSpan
 	metrics map[string]map[string]bool // names by instance
 }
 
-// arrived is a span and the instance that sent it.
-type arrived struct {
+// receivedSpan is a span and the instance that sent it.
+type receivedSpan struct {
 	*tracev1.Span
 	instance string
 }
@@ -79,7 +79,7 @@ func (c *collector) Export(_ context.Context, req *traceservice.ExportTraceServi
 	for _, r := range req.ResourceSpans {
 		for _, s := range r.ScopeSpans {
 			for _, x := range s.Spans {
-				c.spans = append(c.spans, arrived{x, instance(r.Resource)})
+				c.spans = append(c.spans, receivedSpan{x, instance(r.Resource)})
 			}
 		}
 	}
@@ -112,21 +112,21 @@ func (m metrics) Export(_ context.Context, req *metricservice.ExportMetricsServi
 func (c *collector) trace(root string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at := slices.IndexFunc(c.spans, func(s arrived) bool { return s.Name == root })
+	at := slices.IndexFunc(c.spans, func(s receivedSpan) bool { return s.Name == root })
 	if at < 0 {
 		return ""
 	}
 	var b strings.Builder
-	var draw func(s arrived, depth int)
-	draw = func(s arrived, depth int) {
+	var draw func(s receivedSpan, depth int)
+	draw = func(s receivedSpan, depth int) {
 		fmt.Fprintf(&b, "%s%s %s\n", strings.Repeat("  ", depth), s.instance, s.Name)
-		var below []arrived
+		var below []receivedSpan
 		for _, x := range c.spans {
 			if bytes.Equal(x.ParentSpanId, s.SpanId) && bytes.Equal(x.TraceId, s.TraceId) {
 				below = append(below, x)
 			}
 		}
-		slices.SortFunc(below, func(a, b arrived) int { return int(int64(a.StartTimeUnixNano) - int64(b.StartTimeUnixNano)) })
+		slices.SortFunc(below, func(a, b receivedSpan) int { return int(int64(a.StartTimeUnixNano) - int64(b.StartTimeUnixNano)) })
 		for _, x := range below {
 			draw(x, depth+1)
 		}
@@ -156,12 +156,12 @@ func (c *collector) missing(instance string, names []string) (out []string) {
 func eventually(t *testing.T, wrong func() string) {
 	t.Helper()
 	var last string
-	for deadline := time.Now().Add(scriptPatience); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(scriptTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		if last = wrong(); last == "" {
 			return
 		}
 	}
-	t.Fatalf("after %v: %s", scriptPatience, last)
+	t.Fatalf("after %v: %s", scriptTimeout, last)
 }
 
 // A Place call through a follower produces one trace across real processes, from the client to the
@@ -285,7 +285,7 @@ func TestServe_UnresponsiveCollector(t *testing.T) {
 		}
 	}()
 	address := freeport.Address(t)
-	var log logged
+	var log lockedBuffer
 	server := exec.Command(executable, "serve", "--name", "s1", "--data-dir", t.TempDir(), "--raft-addr", "127.0.0.1:0", "--grpc-addr", address, "--http-addr", "127.0.0.1:0")
 	server.Env = append(os.Environ(), "BERTH_OTLP_ENDPOINT=http://"+l.Addr().String(), "OTEL_BSP_SCHEDULE_DELAY=100", "OTEL_METRIC_EXPORT_INTERVAL=100", "OTEL_EXPORTER_OTLP_TIMEOUT=500")
 	server.Stderr = &log
@@ -332,7 +332,7 @@ func TestServe_UnresponsiveCollector(t *testing.T) {
 		if err != nil {
 			t.Errorf("the server exited with %v, want status 0:\n%s", err, log.String())
 		}
-	case <-time.After(scriptPatience):
+	case <-time.After(scriptTimeout):
 		t.Fatalf("the server did not exit:\n%s", log.String())
 	}
 	if n := strings.Count(log.String(), trouble); n != 1 {
@@ -340,20 +340,20 @@ func TestServe_UnresponsiveCollector(t *testing.T) {
 	}
 }
 
-// logged is a buffer that can be read while a process writes to it.
-type logged struct {
+// lockedBuffer is a buffer that can be read while a process writes to it.
+type lockedBuffer struct {
 	mu sync.Mutex
 	b  strings.Builder
 }
 
 // Write implements io.Writer.
-func (l *logged) Write(p []byte) (int, error) {
+func (l *lockedBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
 }
 
-func (l *logged) String() string {
+func (l *lockedBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()

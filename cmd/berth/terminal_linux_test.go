@@ -20,7 +20,7 @@ import (
 func TestProgress_RealTerminal(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "slow.berth")
 	writeSnapshot(t, path, 100_000)
-	showAll, err := os.ReadFile(path)
+	remaining, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,18 +55,18 @@ func TestProgress_RealTerminal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for text == "" && len(showAll) > 1024 && time.Since(begin) < scriptPatience {
-		if _, err := file.Write(showAll[:1024]); err != nil {
+	for text == "" && len(remaining) > 1024 && time.Since(begin) < scriptTimeout {
+		if _, err := file.Write(remaining[:1024]); err != nil {
 			t.Fatal(err)
 		}
-		showAll = showAll[1024:]
+		remaining = remaining[1024:]
 		select {
 		case text = <-shown:
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 	took := time.Since(begin)
-	if _, err := file.Write(showAll); err != nil {
+	if _, err := file.Write(remaining); err != nil {
 		t.Error(err)
 	}
 	if err := errors.Join(file.Close(), verify.Wait(), terminal.Close()); err != nil {

@@ -15,13 +15,13 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// exportErrorLogger is a server that sends one event to watchers of its type.
-type exportErrorLogger struct {
+// oneEventServer is a server that sends one event to watchers of its type.
+type oneEventServer struct {
 	apiv1.UnimplementedPlacementsServer
 	event *apiv1.Event
 }
 
-func (s *exportErrorLogger) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
+func (s *oneEventServer) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
 	m := &apiv1.WatchResponse{Mark: &apiv1.WatchMark{Index: s.event.Index, ServedBy: "s1"}}
 	if len(req.Types) == 1 && req.Types[0] == s.event.Type {
 		m.Events = []*apiv1.Event{s.event}
@@ -46,7 +46,7 @@ func TestWatch_ReconnectsAfterOutage(t *testing.T) {
 		go func() { _ = s.Serve(l) }() // returns after Stop
 		return s
 	}
-	first := serve(l, &exportErrorLogger{event: event})
+	first := serve(l, &oneEventServer{event: event})
 	seen := make(chan struct{})
 	go func() {
 		<-seen
@@ -59,11 +59,11 @@ func TestWatch_ReconnectsAfterOutage(t *testing.T) {
 		}
 		t.Cleanup(serve(again, apiv1.UnimplementedPlacementsServer{}).Stop)
 	}()
-	out, said := &until{text: "settled", end: sync.OnceFunc(func() { close(seen) })}, bytes.Buffer{}
-	a := &cli.App{In: strings.NewReader(""), Out: out, Err: &said}
+	out, stderr := &cancelOnText{text: "settled", end: sync.OnceFunc(func() { close(seen) })}, bytes.Buffer{}
+	a := &cli.App{In: strings.NewReader(""), Out: out, Err: &stderr}
 	status := run(t.Context(), a, []string{"watch", "--server", l.Addr().String(), "--type", "settled"})
-	if !strings.Contains(said.String(), "resume with: --since 77\nerror: UNSUPPORTED_VERSION") {
-		t.Errorf("got status %d, want the resume position before the error in:\n%s", status, &said)
+	if !strings.Contains(stderr.String(), "resume with: --since 77\nerror: UNSUPPORTED_VERSION") {
+		t.Errorf("got status %d, want the resume position before the error in:\n%s", status, &stderr)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestWatch_PrintsRetryThrottled(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := grpc.NewServer()
-	apiv1.RegisterPlacementsServer(s, &exportErrorLogger{event: &apiv1.Event{
+	apiv1.RegisterPlacementsServer(s, &oneEventServer{event: &apiv1.Event{
 		Index: 77, Time: timestamppb.New(begin), Type: apiv1.Event_RETRY_THROTTLED, Kind: "cart", Key: "1", Member: "m1", Incarnation: 4, Epoch: 9, Cause: "release",
 		Reason: "crash 4 in a row on m1: crashed: nil map", Failure: "crashed: nil map", Crashes: 4, Until: timestamppb.New(begin.Add(2 * time.Second)),
 	}})
@@ -88,10 +88,10 @@ func TestWatch_PrintsRetryThrottled(t *testing.T) {
 		"jsonl": `{"index":"77","time":"2026-03-01T12:00:00Z","type":"RETRY_THROTTLED","kind":"cart","key":"1","member":"m1","incarnation":"4","epoch":"9",` +
 			`"cause":"release","reason":"crash 4 in a row on m1: crashed: nil map","failure":"crashed: nil map","crashes":4,"until":"2026-03-01T12:00:02Z"}`,
 	} {
-		var out, said bytes.Buffer
-		a := &cli.App{In: strings.NewReader(""), Out: &out, Err: &said}
+		var out, stderr bytes.Buffer
+		a := &cli.App{In: strings.NewReader(""), Out: &out, Err: &stderr}
 		if status := run(t.Context(), a, []string{"watch", "--server", l.Addr().String(), "--type", "retry-throttled", "--count", "1", "-o", format}); status != 0 {
-			t.Fatalf("got exit status %d, want 0: %s", status, said.String())
+			t.Fatalf("got exit status %d, want 0: %s", status, stderr.String())
 		}
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
 		if got := lines[len(lines)-1]; strings.Join(strings.Fields(got), " ") != strings.Join(strings.Fields(want), " ") {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func answering(ips ...string) Lookup {
+func resolvingTo(ips ...string) Lookup {
 	return func(context.Context, string) ([]string, error) { return ips, nil }
 }
 
@@ -19,10 +19,10 @@ func TestExpand(t *testing.T) {
 		want          []string
 		several       bool
 	}{
-		{"sorted", "b:1", answering("10.0.0.10", "::1", "10.0.0.2"), []string{"b:1/10.0.0.2", "b:1/10.0.0.10", "b:1/::1"}, true},
-		{"one machine", "b:1", answering("::1", "127.0.0.1"), []string{"b:1/127.0.0.1", "b:1/::1"}, false},
-		{"repeats and garbage", "b:1", answering("10.0.0.1", "::ffff:10.0.0.1", "x"), []string{"b:1/10.0.0.1"}, false},
-		{"IP address", "[::1]:1", answering("10.0.0.1"), nil, false},
+		{"sorted", "b:1", resolvingTo("10.0.0.10", "::1", "10.0.0.2"), []string{"b:1/10.0.0.2", "b:1/10.0.0.10", "b:1/::1"}, true},
+		{"one machine", "b:1", resolvingTo("::1", "127.0.0.1"), []string{"b:1/127.0.0.1", "b:1/::1"}, false},
+		{"repeats and garbage", "b:1", resolvingTo("10.0.0.1", "::ffff:10.0.0.1", "x"), []string{"b:1/10.0.0.1"}, false},
+		{"IP address", "[::1]:1", resolvingTo("10.0.0.1"), nil, false},
 		{"no lookup", "b:1", nil, nil, false},
 		{"failure", "b:1", func(context.Context, string) ([]string, error) { return nil, errors.New("no such host") }, nil, false},
 	} {
@@ -34,7 +34,7 @@ func TestExpand(t *testing.T) {
 	for i := range 2 * AddressesMax {
 		many = append(many, fmt.Sprint("10.0.0.", i))
 	}
-	if got, _ := answering(many...).Expand(t.Context(), "b:1"); len(got) != AddressesMax {
+	if got, _ := resolvingTo(many...).Expand(t.Context(), "b:1"); len(got) != AddressesMax {
 		t.Errorf("%d endpoints, want %v", len(got), AddressesMax)
 	}
 }

@@ -77,10 +77,10 @@ func TestCRL_Files(t *testing.T) {
 				return
 			}
 			wantError(t, "IncompleteCRL", server.Status().IncompleteCRL, tt.incomplete)
-			if err, _ := meet(t, server, alice, Members, "s1:1"); !errors.Is(err, ErrRevoked) || !Failed(err) {
+			if err, _ := handshake(t, server, alice, Members, "s1:1"); !errors.Is(err, ErrRevoked) || !Failed(err) {
 				t.Errorf("revoked client: got %v, want ErrRevoked", err)
 			}
-			if err, _ := meet(t, server, bob, Members, "s1:1"); err != nil {
+			if err, _ := handshake(t, server, bob, Members, "s1:1"); err != nil {
 				t.Errorf("other client: got %v, want no error", err)
 			}
 		})
@@ -110,7 +110,7 @@ func TestCRL_ReloadsIndependently(t *testing.T) {
 		if err := errors.Join(err, os.Truncate(broken, 0)); err != nil {
 			t.Fatal(err)
 		}
-		if err, _ := meet(t, server, alice, Members, "s1:1"); !errors.Is(err, ErrRevoked) {
+		if err, _ := handshake(t, server, alice, Members, "s1:1"); !errors.Is(err, ErrRevoked) {
 			t.Errorf("with %s empty: got %v, want ErrRevoked", broken, err)
 		}
 	}
@@ -143,10 +143,10 @@ func TestCRL_OlderList(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantError(t, "IncompleteCRL", server.Status().IncompleteCRL, tt.incomplete)
-		if err, _ := meet(t, server, alice, Members, "s1:1"); errors.Is(err, ErrRevoked) != (tt.incomplete != "") {
+		if err, _ := handshake(t, server, alice, Members, "s1:1"); errors.Is(err, ErrRevoked) != (tt.incomplete != "") {
 			t.Errorf("list %d: got %v for the client that list 5 revoked, want ErrRevoked until a newer list", tt.number, err)
 		}
-		if err, _ := meet(t, server, bob, Members, "s1:1"); !errors.Is(err, ErrRevoked) {
+		if err, _ := handshake(t, server, bob, Members, "s1:1"); !errors.Is(err, ErrRevoked) {
 			t.Errorf("list %d: got %v for the client in it, want ErrRevoked", tt.number, err)
 		}
 	}

@@ -37,8 +37,8 @@ func open(t *testing.T, a *Authority, name string, hosts ...string) *Keys {
 	return k
 }
 
-// meet connects a client to a listener, exchanges a message, and returns the errors of both ends.
-func meet(t *testing.T, server, client *Keys, from Callers, address string) (ofServer, ofClient error) {
+// handshake connects a client to a listener, exchanges a message, and returns the errors of both ends.
+func handshake(t *testing.T, server, client *Keys, from Callers, address string) (serverErr, clientErr error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -91,11 +91,11 @@ func TestKeys_Admission(t *testing.T) {
 		{"no encryption on either side", nil, nil, Servers, "s1.berth:7421", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			ofServer, ofClient := meet(t, tt.server, tt.client, tt.from, tt.address)
-			if err := errors.Join(ofServer, ofClient); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
-				t.Errorf("server: %v; client: %v; want %q", ofServer, ofClient, tt.want)
-			} else if Failed(ofServer) != (err != nil) {
-				t.Errorf("Failed = %v for %v, want true only for an error", Failed(ofServer), ofServer)
+			serverErr, clientErr := handshake(t, tt.server, tt.client, tt.from, tt.address)
+			if err := errors.Join(serverErr, clientErr); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+				t.Errorf("server: %v; client: %v; want %q", serverErr, clientErr, tt.want)
+			} else if Failed(serverErr) != (err != nil) {
+				t.Errorf("Failed = %v for %v, want true only for an error", Failed(serverErr), serverErr)
 			}
 		})
 	}

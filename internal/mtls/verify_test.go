@@ -97,8 +97,8 @@ func TestListener_NoExtendedKeyUsage(t *testing.T) {
 		{"listed host with clientAuth only", keys("s2", clientAuth), Servers, ErrNotAServer},
 		{"unlisted server with both usages", keys("s3", serverAuth, clientAuth), Servers, nil},
 	} {
-		if ofServer, ofClient := meet(t, keys("s1"), tt.client, tt.from, "s1:7421"); !errors.Is(ofServer, tt.want) || (ofClient == nil) != (tt.want == nil) {
-			t.Errorf("%s: server: %v; client: %v; want %v", tt.name, ofServer, ofClient, tt.want)
+		if serverErr, clientErr := handshake(t, keys("s1"), tt.client, tt.from, "s1:7421"); !errors.Is(serverErr, tt.want) || (clientErr == nil) != (tt.want == nil) {
+			t.Errorf("%s: server: %v; client: %v; want %v", tt.name, serverErr, clientErr, tt.want)
 		}
 	}
 }

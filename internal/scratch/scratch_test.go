@@ -16,9 +16,9 @@ func TestNew_RemovesOrphanedDirs(t *testing.T) {
 		t.Fatal(err)
 	}
 	dead := filepath.Join(dir, fmt.Sprintf("berth-fault-%d-1", gone.Process.Pid))
-	living := filepath.Join(dir, fmt.Sprintf("berth-fault-%d-1", os.Getppid()))
+	live := filepath.Join(dir, fmt.Sprintf("berth-fault-%d-1", os.Getppid()))
 	other := filepath.Join(dir, "berth-fault-else")
-	for _, path := range []string{dead, living, other} {
+	for _, path := range []string{dead, live, other} {
 		if err := os.Mkdir(path, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -39,11 +39,11 @@ func TestNew_RemovesOrphanedDirs(t *testing.T) {
 		t.Errorf("the orphaned process exited with %v, want it killed", err)
 	}
 	for _, x := range []struct {
-		path  string
-		there bool
-	}{{dead, false}, {living, true}, {other, true}, {mine, true}} {
-		if _, err := os.Stat(x.path); (err == nil) != x.there {
-			t.Errorf("%s exists: %t, want %t", x.path, err == nil, x.there)
+		path   string
+		exists bool
+	}{{dead, false}, {live, true}, {other, true}, {mine, true}} {
+		if _, err := os.Stat(x.path); (err == nil) != x.exists {
+			t.Errorf("%s exists: %t, want %t", x.path, err == nil, x.exists)
 		}
 	}
 }

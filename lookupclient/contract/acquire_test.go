@@ -14,13 +14,13 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// refusing is a fake lock service that reports each of holders in turn and then grants the lock.
-type refusing struct {
+// contendedLocks is a fake lock service that reports each of holders in turn and then grants the lock.
+type contendedLocks struct {
 	apiv1.LocksClient
 	holders []string // an empty name is a holder that has since released the lock
 }
 
-func (r *refusing) AcquireLock(context.Context, *apiv1.AcquireLockRequest, ...grpc.CallOption) (*apiv1.AcquireLockResponse, error) {
+func (r *contendedLocks) AcquireLock(context.Context, *apiv1.AcquireLockRequest, ...grpc.CallOption) (*apiv1.AcquireLockResponse, error) {
 	if len(r.holders) == 0 {
 		return &apiv1.AcquireLockResponse{Session: 7, Token: 8}, nil
 	}
@@ -40,7 +40,7 @@ func TestStorage_AcquireContention(t *testing.T) {
 		{nil, true}, {[]string{holderWaits + "k", holderWaits + "k"}, true}, {[]string{"", holderWaits + "k", ""}, true}, {[]string{holderStore + "k"}, false}, {[]string{"", holderStore + "k"}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &Storage{locks: &refusing{holders: tt.holders}}
+			s := &Storage{locks: &contendedLocks{holders: tt.holders}}
 			begin := time.Now()
 			c, err := s.acquire(t.Context(), "k")
 			if (err == nil) != tt.free || tt.free && c != (claim{7, 8}) {
@@ -53,34 +53,34 @@ func TestStorage_AcquireContention(t *testing.T) {
 	}
 }
 
-// granting is a fake lock service that grants every request. Its session has ended by the first
+// grantingLocks is a fake lock service that grants every request. Its session has ended by the first
 // renewal.
-type granting struct {
+type grantingLocks struct {
 	apiv1.LocksClient
 	apiv1.SessionsClient
 	stored string
 }
 
-func (g *granting) GetLock(_ context.Context, r *apiv1.GetLockRequest, _ ...grpc.CallOption) (*apiv1.GetLockResponse, error) {
+func (g *grantingLocks) GetLock(_ context.Context, r *apiv1.GetLockRequest, _ ...grpc.CallOption) (*apiv1.GetLockResponse, error) {
 	return &apiv1.GetLockResponse{Lock: &apiv1.Lock{Name: r.Name, Claims: []*apiv1.LockClaim{{Session: 7, Token: 8, Held: true}}}}, nil
 }
 
-func (g *granting) AcquireLock(_ context.Context, r *apiv1.AcquireLockRequest, _ ...grpc.CallOption) (*apiv1.AcquireLockResponse, error) {
+func (g *grantingLocks) AcquireLock(_ context.Context, r *apiv1.AcquireLockRequest, _ ...grpc.CallOption) (*apiv1.AcquireLockResponse, error) {
 	if strings.Contains(r.Name, "/stored/") {
 		g.stored = r.Name
 	}
 	return &apiv1.AcquireLockResponse{Session: 7, Token: 9, Held: true}, nil
 }
 
-func (g *granting) ListLocks(context.Context, *apiv1.ListLocksRequest, ...grpc.CallOption) (*apiv1.ListLocksResponse, error) {
+func (g *grantingLocks) ListLocks(context.Context, *apiv1.ListLocksRequest, ...grpc.CallOption) (*apiv1.ListLocksResponse, error) {
 	return &apiv1.ListLocksResponse{Locks: []*apiv1.Lock{{Name: g.stored, Claims: []*apiv1.LockClaim{{Session: 7, Token: 9, Held: true}}}}}, nil
 }
 
-func (g *granting) ReleaseLock(context.Context, *apiv1.ReleaseLockRequest, ...grpc.CallOption) (*apiv1.ReleaseLockResponse, error) {
+func (g *grantingLocks) ReleaseLock(context.Context, *apiv1.ReleaseLockRequest, ...grpc.CallOption) (*apiv1.ReleaseLockResponse, error) {
 	return &apiv1.ReleaseLockResponse{}, nil
 }
 
-func (g *granting) KeepSession(context.Context, *apiv1.KeepSessionRequest, ...grpc.CallOption) (*apiv1.KeepSessionResponse, error) {
+func (g *grantingLocks) KeepSession(context.Context, *apiv1.KeepSessionRequest, ...grpc.CallOption) (*apiv1.KeepSessionResponse, error) {
 	time.Sleep(time.Second) // an unresponsive server
 	return nil, &lookupclient.Error{Reason: apiv1.ReasonLockLost}
 }
@@ -89,7 +89,7 @@ func (g *granting) KeepSession(context.Context, *apiv1.KeepSessionRequest, ...gr
 // because another process may already store.
 func TestStorage_SessionExpiresDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, lost, begin := &granting{}, make(chan time.Duration, 1), time.Now()
+		g, lost, begin := &grantingLocks{}, make(chan time.Duration, 1), time.Now()
 		c := Config{Now: func() time.Duration { return time.Since(begin) }}
 		c.OnLost = func(placement.Identity, placement.StoredActivation) { lost <- c.Now() }
 		s := &Storage{config: c.withDefaults(), locks: g, sessions: g, closed: make(chan struct{}), limit: 1, activations: map[uint64]*leasedActivation{}}

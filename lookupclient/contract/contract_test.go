@@ -112,10 +112,10 @@ func TestContracts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	placementtest.Run(t, ofCluster)
+	placementtest.Run(t, clusterFactory)
 }
 
-var ofCluster = placementtest.Factory{
+var clusterFactory = placementtest.Factory{
 	New: func(t testing.TB) placementtest.Place {
 		w := newWorld(t)
 		return placementtest.Place{Open: w.open, Host: w.host}
@@ -128,7 +128,7 @@ func TestContracts_CallsFail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	placementtest.Run(t, placementtest.Failing(ofCluster, 1))
+	placementtest.Run(t, placementtest.Failing(clusterFactory, 1))
 }
 
 func within(t testing.TB) context.Context {
@@ -138,8 +138,8 @@ func within(t testing.TB) context.Context {
 }
 
 var (
-	cart = placement.Identity{Kind: "cart", Key: "1"}
-	here = placement.StoredActivation{Member: "member-1", Ref: "pid-1"}
+	cart             = placement.Identity{Kind: "cart", Key: "1"}
+	sampleActivation = placement.StoredActivation{Member: "member-1", Ref: "pid-1"}
 )
 
 func store(t testing.TB, s *contract.Storage, id placement.Identity, a placement.StoredActivation) {
@@ -155,12 +155,12 @@ func store(t testing.TB, s *contract.Storage, id placement.Identity, a placement
 
 // A partitioned Storage detects the loss by its own clock before another one can store.
 func TestStorage_LostOnPartition(t *testing.T) {
-	toldBeforeAnotherStores(t, func(*world) {})
+	testLostBeforeNextStore(t, func(*world) {})
 }
 
 // The same holds if the activation's lock is broken during the partition.
 func TestStorage_LostOnPartitionAndBreak(t *testing.T) {
-	toldBeforeAnotherStores(t, func(w *world) {
+	testLostBeforeNextStore(t, func(w *world) {
 		api := apiv1.NewLocksClient(w.client("operator").Conn())
 		list, err := api.ListLocks(within(w.t), &apiv1.ListLocksRequest{PageToken: "berth.storage/default/stored/"})
 		if err != nil || len(list.Locks) != 1 {
@@ -172,17 +172,17 @@ func TestStorage_LostOnPartitionAndBreak(t *testing.T) {
 	})
 }
 
-func toldBeforeAnotherStores(t *testing.T, meanwhile func(*world)) {
+func testLostBeforeNextStore(t *testing.T, meanwhile func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		lost := make(chan time.Time, 1)
 		s, host := w.storage(contract.Config{OnLost: func(id placement.Identity, a placement.StoredActivation) {
-			if id != cart || a != here {
-				t.Errorf("OnLost(%v, %v), want %v, %v", id, a, cart, here)
+			if id != cart || a != sampleActivation {
+				t.Errorf("OnLost(%v, %v), want %v, %v", id, a, cart, sampleActivation)
 			}
 			lost <- time.Now()
 		}})
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		other, _ := w.storage(contract.Config{})
 		w.c.Network.Isolate(host, true, "s1", "s2", "s3")
 		meanwhile(w)
@@ -222,7 +222,7 @@ func TestStorage_LostOnClockJump(t *testing.T) {
 					OnLost: func(id placement.Identity, _ placement.StoredActivation) { lost <- id },
 					Now:    func() time.Duration { return now() + time.Duration(skip.Load()) },
 				})
-				store(t, s, cart, here)
+				store(t, s, cart, sampleActivation)
 				time.Sleep(3 * time.Second)
 				w.c.Network.Isolate(host, cut, "s1", "s2", "s3")
 				time.Sleep(2 * time.Second)
@@ -247,12 +247,12 @@ func TestStorage_LostOnRemoteRemove(t *testing.T) {
 		s, _ := w.storage(contract.Config{OnLost: func(id placement.Identity, _ placement.StoredActivation) { lost <- id }})
 		other, _ := w.storage(contract.Config{})
 		second := placement.Identity{Kind: "cart", Key: "2"}
-		store(t, s, cart, here)
-		store(t, s, second, here)
-		if err := other.Remove(within(t), cart, here); err != nil {
+		store(t, s, cart, sampleActivation)
+		store(t, s, second, sampleActivation)
+		if err := other.Remove(within(t), cart, sampleActivation); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Remove(within(t), second, here); err != nil {
+		if err := s.Remove(within(t), second, sampleActivation); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second) // a renewal is sent after 1.25 s and completes within half a second
@@ -273,12 +273,12 @@ func TestStorage_SurvivesFailover(t *testing.T) {
 		}
 		lost := 0
 		s, _ := w.storage(contract.Config{OnLost: func(placement.Identity, placement.StoredActivation) { lost++ }})
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		l.Kill()
 		w.c.Leader(l)
 		time.Sleep(20 * time.Second)
-		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != here {
-			t.Errorf("after a failover Load = %v, %t, %v; want %v", a, ok, err, here)
+		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != sampleActivation {
+			t.Errorf("after a failover Load = %v, %t, %v; want %v", a, ok, err, sampleActivation)
 		}
 		for w.c.Servers[w.clients%3] == l {
 			w.clients++
@@ -307,7 +307,7 @@ func TestStorage_CloseHonorsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, host := w.storage(contract.Config{Stale: 8 * time.Second})
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		w.c.Network.Isolate(host, true, "s1")
 		time.Sleep(3 * time.Second) // a renewal is now in flight
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -339,7 +339,7 @@ func TestStorage_CloseDuringStore(t *testing.T) {
 				t.Fatalf("%d ms: %v", i, err)
 			}
 			stored := make(chan error, 1)
-			go func() { stored <- s.Store(within(t), l, here) }()
+			go func() { stored <- s.Store(within(t), l, sampleActivation) }()
 			time.Sleep(time.Duration(i+1) * time.Millisecond)
 			if err := s.Close(within(t)); err != nil {
 				t.Error(err)
@@ -365,13 +365,13 @@ func TestStorage_SpacesAreIsolated(t *testing.T) {
 		w := newWorld(t)
 		a, _ := w.storage(contract.Config{Space: "a"})
 		b, _ := w.storage(contract.Config{Space: "b"})
-		store(t, a, cart, here)
+		store(t, a, cart, sampleActivation)
 		store(t, b, cart, placement.StoredActivation{Member: "member-2", Ref: "pid-2"})
-		if err := b.RemoveMember(within(t), here.Member); err != nil {
+		if err := b.RemoveMember(within(t), sampleActivation.Member); err != nil {
 			t.Fatal(err)
 		}
-		if got, ok, err := a.Load(within(t), cart); err != nil || !ok || got != here {
-			t.Errorf("Load = %v, %t, %v; want %v", got, ok, err, here)
+		if got, ok, err := a.Load(within(t), cart); err != nil || !ok || got != sampleActivation {
+			t.Errorf("Load = %v, %t, %v; want %v", got, ok, err, sampleActivation)
 		}
 	})
 }
@@ -395,10 +395,10 @@ func TestStorage_InterruptedStoreIsAtomic(t *testing.T) {
 				t.Fatal(err)
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(i)*time.Millisecond)
-			err = s.Store(ctx, l, here)
+			err = s.Store(ctx, l, sampleActivation)
 			cancel()
 			a, ok, loadErr := s.Load(within(t), id)
-			if loadErr != nil || ok != (err == nil) || ok && a != here {
+			if loadErr != nil || ok != (err == nil) || ok && a != sampleActivation {
 				t.Errorf("Store within %d ms: %v; Load = %v, %t, %v; want it stored exactly if Store succeeded", i, err, a, ok, loadErr)
 			}
 			if !ok {
@@ -406,7 +406,7 @@ func TestStorage_InterruptedStoreIsAtomic(t *testing.T) {
 				continue
 			}
 			done++
-			if err := s.Remove(within(t), id, here); err != nil {
+			if err := s.Remove(within(t), id, sampleActivation); err != nil {
 				t.Error(err)
 			}
 		}
@@ -417,9 +417,9 @@ func TestStorage_InterruptedStoreIsAtomic(t *testing.T) {
 	})
 }
 
-// part acquires the spawn lock of cart and a shared claim to a member's lock, like a Store whose
+// beginStore acquires the spawn lock of cart and a shared claim to a member's lock, like a Store whose
 // process then dies.
-func (w *world) part(s *contract.Storage, member string) placement.SpawnLock {
+func (w *world) beginStore(s *contract.Storage, member string) placement.SpawnLock {
 	w.t.Helper()
 	l, err := s.TryAcquire(within(w.t), cart)
 	if err != nil {
@@ -445,15 +445,15 @@ func TestStorage_RemoveMemberSparesOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
-		l := w.part(s, "member-2")
-		if err := s.Store(within(t), l, here); err != nil {
+		l := w.beginStore(s, "member-2")
+		if err := s.Store(within(t), l, sampleActivation); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.RemoveMember(within(t), "member-2"); err != nil {
 			t.Fatal(err)
 		}
-		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != here {
-			t.Errorf("Load = %v, %t, %v; want %v", a, ok, err, here)
+		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != sampleActivation {
+			t.Errorf("Load = %v, %t, %v; want %v", a, ok, err, sampleActivation)
 		}
 	})
 }
@@ -463,8 +463,8 @@ func TestStorage_RemoveMemberDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
-		l := w.part(s, string(here.Member))
-		if err := s.RemoveMember(within(t), here.Member); err != nil {
+		l := w.beginStore(s, string(sampleActivation.Member))
+		if err := s.RemoveMember(within(t), sampleActivation.Member); err != nil {
 			t.Fatal(err)
 		}
 		other := placement.StoredActivation{Member: "member-2", Ref: "pid-2"}
@@ -484,7 +484,7 @@ func TestStorage_RemoveMemberRestartsBar(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, _ := w.storage(contract.Config{})
 		for range 2 {
-			if err := s.RemoveMember(within(t), here.Member); err != nil {
+			if err := s.RemoveMember(within(t), sampleActivation.Member); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(placement.MemberBarredMin - 10*time.Second)
@@ -493,11 +493,11 @@ func TestStorage_RemoveMemberRestartsBar(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Store(within(t), l, here); !errors.Is(err, placement.ErrMemberBarred) {
+		if err := s.Store(within(t), l, sampleActivation); !errors.Is(err, placement.ErrMemberBarred) {
 			t.Errorf("Store: %v, want ErrMemberBarred", err)
 		}
 		time.Sleep(placement.MemberBarredMin * 5 / 4)
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 	})
 }
 
@@ -517,8 +517,8 @@ func TestStorage_ReleaseDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
-		l := w.part(s, string(here.Member))
-		name := strings.Replace(w.spawnName(), "/spawn/", "/stored/", 1) + "/0/" + string(here.Member) + "/" + here.Ref
+		l := w.beginStore(s, string(sampleActivation.Member))
+		name := strings.Replace(w.spawnName(), "/spawn/", "/stored/", 1) + "/0/" + string(sampleActivation.Member) + "/" + sampleActivation.Ref
 		session, _, _ := strings.Cut(l.ID, ".")
 		number, _ := strconv.ParseUint(session, 36, 64)
 		if _, err := apiv1.NewLocksClient(w.client("stores").Conn()).AcquireLock(within(t), &apiv1.AcquireLockRequest{Name: name, Session: number}); err != nil {
@@ -527,8 +527,8 @@ func TestStorage_ReleaseDuringStore(t *testing.T) {
 		if err := s.Release(within(t), l); err != nil {
 			t.Fatal(err)
 		}
-		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != here {
-			t.Errorf("Load = %v, %t, %v; want %v", a, ok, err, here)
+		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != sampleActivation {
+			t.Errorf("Load = %v, %t, %v; want %v", a, ok, err, sampleActivation)
 		}
 	})
 }
@@ -705,7 +705,7 @@ func TestStorage_LostOnBreak(t *testing.T) {
 		w := newWorld(t)
 		lost := make(chan placement.Identity, 10)
 		s, _ := w.storage(contract.Config{OnLost: func(id placement.Identity, _ placement.StoredActivation) { lost <- id }})
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		api := apiv1.NewLocksClient(w.client("operator").Conn())
 		if _, err := api.BreakLock(within(t), &apiv1.BreakLockRequest{Name: "berth.storage/default/member/member-1"}); err != nil {
 			t.Fatal(err)
@@ -726,22 +726,22 @@ func TestStorage_RejectsWhenFull(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
 		s.Limit(1)
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		l, err := s.TryAcquire(within(t), placement.Identity{Kind: "cart", Key: "2"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Store(within(t), l, here); !errors.Is(err, contract.ErrFull) {
+		if err := s.Store(within(t), l, sampleActivation); !errors.Is(err, contract.ErrFull) {
 			t.Errorf("one more than the limit: %v, want ErrFull", err)
 		}
 		other, _ := w.storage(contract.Config{})
-		if err := other.Store(within(t), l, here); err != nil {
+		if err := other.Store(within(t), l, sampleActivation); err != nil {
 			t.Error(err)
 		}
-		if err := s.Remove(within(t), cart, here); err != nil {
+		if err := s.Remove(within(t), cart, sampleActivation); err != nil {
 			t.Fatal(err)
 		}
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 	})
 }
 
@@ -779,7 +779,7 @@ func TestStorage_LimitUnderConcurrency(t *testing.T) {
 				t.Fatal(err)
 			}
 			all.Go(func() {
-				switch err := s.Store(within(t), l, here); {
+				switch err := s.Store(within(t), l, sampleActivation); {
 				case err == nil:
 					stored.Add(1)
 				case errors.Is(err, contract.ErrFull):

@@ -23,8 +23,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// mover is a server that performs and counts moves.
-type mover struct {
+// fakeMoveServer is a server that performs and counts moves.
+type fakeMoveServer struct {
 	apiv1.UnimplementedPlacementsServer
 	takes     time.Duration
 	onRequest func() // called for each request, if not nil
@@ -34,7 +34,7 @@ type mover struct {
 	responses      map[string]func() (*apiv1.MoveResponse, error) // by key; all other moves succeed
 }
 
-func (m *mover) Move(_ context.Context, req *apiv1.MoveRequest) (*apiv1.MoveResponse, error) {
+func (m *fakeMoveServer) Move(_ context.Context, req *apiv1.MoveRequest) (*apiv1.MoveResponse, error) {
 	m.mu.Lock()
 	m.now++
 	m.all++
@@ -53,8 +53,8 @@ func (m *mover) Move(_ context.Context, req *apiv1.MoveRequest) (*apiv1.MoveResp
 	return &apiv1.MoveResponse{Done: true, Placement: &apiv1.Placement{Kind: req.Kind, Key: req.Key, Phase: apiv1.Placement_SETTLED, Member: req.To, Epoch: req.Epoch + 1}}, nil
 }
 
-// rebalances executes n moves against m, and returns standard error and the result.
-func (m *mover) rebalances(ctx context.Context, t *testing.T, r *rebalanceCmd, n int) (said string, err error) {
+// runRebalance executes n moves against m, and returns standard error and the result.
+func (m *fakeMoveServer) runRebalance(ctx context.Context, t *testing.T, r *rebalanceCmd, n int) (stderr string, err error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -86,16 +86,16 @@ func (m *mover) rebalances(ctx context.Context, t *testing.T, r *rebalanceCmd, n
 
 // The moves respect --at-once and --rate.
 func TestRebalance_ConcurrencyAndRate(t *testing.T) {
-	m := &mover{takes: 20 * time.Millisecond}
+	m := &fakeMoveServer{takes: 20 * time.Millisecond}
 	r := &rebalanceCmd{parallel: 5}
-	if said, err := m.rebalances(t.Context(), t, r, 40); err != nil || r.result.Moved != 40 || m.most != 5 {
-		t.Errorf("%d moved, %d concurrently, %v; want 40 and 5\n%s", r.result.Moved, m.most, err, said)
+	if stderr, err := m.runRebalance(t.Context(), t, r, 40); err != nil || r.result.Moved != 40 || m.most != 5 {
+		t.Errorf("%d moved, %d concurrently, %v; want 40 and 5\n%s", r.result.Moved, m.most, err, stderr)
 	}
-	m, r = &mover{}, &rebalanceCmd{parallel: 5, rate: 100}
+	m, r = &fakeMoveServer{}, &rebalanceCmd{parallel: 5, rate: 100}
 	begin := time.Now()
-	said, err := m.rebalances(t.Context(), t, r, 30)
+	stderr, err := m.runRebalance(t.Context(), t, r, 30)
 	if took := time.Since(begin); err != nil || r.result.Moved != 30 || took < 290*time.Millisecond {
-		t.Errorf("%d moved in %v, %v; want 30 at 100 per second\n%s", r.result.Moved, took, err, said)
+		t.Errorf("%d moved in %v, %v; want 30 at 100 per second\n%s", r.result.Moved, took, err, stderr)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestRebalance_ReportsOutcomes(t *testing.T) {
 	rejects := func(r apiv1.Reason) func() (*apiv1.MoveResponse, error) {
 		return func() (*apiv1.MoveResponse, error) { return nil, apiv1.Status(r, "details", nil, 0).Err() }
 	}
-	m := &mover{responses: map[string]func() (*apiv1.MoveResponse, error){
+	m := &fakeMoveServer{responses: map[string]func() (*apiv1.MoveResponse, error){
 		"0": rejects(apiv1.ReasonNotPlaced), "1": rejects(apiv1.ReasonEpochMismatch), "2": rejects(apiv1.ReasonNoEligibleMember),
 		"3": func() (*apiv1.MoveResponse, error) {
 			return &apiv1.MoveResponse{Done: true, Placement: &apiv1.Placement{Kind: "cart", Key: "3", Member: "m3", Epoch: 9}}, nil
@@ -112,7 +112,7 @@ func TestRebalance_ReportsOutcomes(t *testing.T) {
 		"4": func() (*apiv1.MoveResponse, error) { return &apiv1.MoveResponse{WaitsFor: "m1 to stop it"}, nil },
 	}}
 	r := &rebalanceCmd{parallel: 3, wait: 2 * time.Second}
-	said, err := m.rebalances(t.Context(), t, r, 10)
+	stderr, err := m.runRebalance(t.Context(), t, r, 10)
 	var status *cli.ExitError
 	if !errors.As(err, &status) {
 		t.Errorf("got %v, want an ExitError", err)
@@ -125,8 +125,8 @@ func TestRebalance_ReportsOutcomes(t *testing.T) {
 		"cart/4 to m2: still in progress: move of cart/4 is still in progress, waiting for m1 to stop it",
 		"moved 5 of 10 in ", "; 1 placed elsewhere; 2 no longer needed; 1 still in progress; 1 rejected\n",
 	} {
-		if !strings.Contains(said, want) {
-			t.Errorf("want %q in the output:\n%s", want, said)
+		if !strings.Contains(stderr, want) {
+			t.Errorf("want %q in the output:\n%s", want, stderr)
 		}
 	}
 }
@@ -136,14 +136,14 @@ func TestRebalance_StopsWithoutLeader(t *testing.T) {
 	none := func() (*apiv1.MoveResponse, error) {
 		return nil, apiv1.Status(apiv1.ReasonNoLeader, "an election", nil, 0).Err()
 	}
-	m := &mover{responses: map[string]func() (*apiv1.MoveResponse, error){}}
+	m := &fakeMoveServer{responses: map[string]func() (*apiv1.MoveResponse, error){}}
 	for i := 5; i < 1000; i++ {
 		m.responses[fmt.Sprint(i)] = none
 	}
 	r := &rebalanceCmd{parallel: 2, wait: 2 * time.Second}
-	said, err := m.rebalances(t.Context(), t, r, 1000)
-	if !errors.Is(err, lookupclient.ErrUnavailable) || r.result.Moved != 5 || r.result.Refused > 4 || !strings.Contains(said, " not started") {
-		t.Errorf("got %v, %v; want 5 moved, the rest not started, and ErrUnavailable\n%s", &r.result, err, said)
+	stderr, err := m.runRebalance(t.Context(), t, r, 1000)
+	if !errors.Is(err, lookupclient.ErrUnavailable) || r.result.Moved != 5 || r.result.Refused > 4 || !strings.Contains(stderr, " not started") {
+		t.Errorf("got %v, %v; want 5 moved, the rest not started, and ErrUnavailable\n%s", &r.result, err, stderr)
 	}
 }
 
@@ -151,11 +151,11 @@ func TestRebalance_StopsWithoutLeader(t *testing.T) {
 func TestRebalance_InterruptFinishesMoves(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	m := &mover{takes: 300 * time.Millisecond, onRequest: cancel}
+	m := &fakeMoveServer{takes: 300 * time.Millisecond, onRequest: cancel}
 	r := &rebalanceCmd{parallel: 4}
-	said, err := m.rebalances(ctx, t, r, 100)
-	if !errors.Is(err, context.Canceled) || r.result.Moved != uint64(m.all) || m.all == 0 || m.all > 8 || !strings.Contains(said, "run the command again to continue") {
-		t.Errorf("%d moves started, result %v, %v; want 1 to 8, all finished, and Canceled\n%s", m.all, &r.result, err, said)
+	stderr, err := m.runRebalance(ctx, t, r, 100)
+	if !errors.Is(err, context.Canceled) || r.result.Moved != uint64(m.all) || m.all == 0 || m.all > 8 || !strings.Contains(stderr, "run the command again to continue") {
+		t.Errorf("%d moves started, result %v, %v; want 1 to 8, all finished, and Canceled\n%s", m.all, &r.result, err, stderr)
 	}
 }
 

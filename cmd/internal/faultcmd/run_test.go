@@ -17,27 +17,27 @@ import (
 // Scenarios that cannot be run appear in the results and affect the exit status. The others are
 // run.
 func TestFaultRun_CustomBinarySkipsClockScenarios(t *testing.T) {
-	var said bytes.Buffer
-	f := runCmd{App: &cli.App{Err: &said}, all: true}
+	var stderr bytes.Buffer
+	f := runCmd{App: &cli.App{Err: &stderr}, all: true}
 	all, err := f.selectScenarios(nil)
 	if err != nil || len(all) != len(runner.Scenarios()) {
 		t.Fatalf("selectScenarios = %d scenarios, %v; want all", len(all), err)
 	}
-	if rest, refused := f.skipUnsupported(all); len(rest) != len(all) || refused != nil || said.Len() > 0 {
-		t.Errorf("%d of %d scenarios run, %v are skipped, output %q; want all to run silently", len(rest), len(all), refused, &said)
+	if rest, skipped := f.skipUnsupported(all); len(rest) != len(all) || skipped != nil || stderr.Len() > 0 {
+		t.Errorf("%d of %d scenarios run, %v are skipped, output %q; want all to run silently", len(rest), len(all), skipped, &stderr)
 	}
 	f.customBinary, f.config.Binary = true, "./other"
-	rest, refused := f.skipUnsupported(all)
+	rest, skipped := f.skipUnsupported(all)
 	for _, s := range all {
 		runs := slices.ContainsFunc(rest, func(r runner.Scenario) bool { return r.Name == s.Name })
-		cannot := slices.ContainsFunc(refused, func(r runResult) bool { return r.Scenario == s.Name && r.Verdict == verdictUnavailable })
-		if said := bytes.Contains(said.Bytes(), []byte(s.Name+": "+verdictUnavailable)); runs == s.Clocks() || cannot != s.Clocks() || said != s.Clocks() {
-			t.Errorf("%s: uses clocks %t, runs %t, skipped %t, reported %t; want it skipped and reported only if it uses clocks", s.Name, s.Clocks(), runs, cannot, said)
+		cannot := slices.ContainsFunc(skipped, func(r runResult) bool { return r.Scenario == s.Name && r.Verdict == verdictUnavailable })
+		if stderr := bytes.Contains(stderr.Bytes(), []byte(s.Name+": "+verdictUnavailable)); runs == s.Clocks() || cannot != s.Clocks() || stderr != s.Clocks() {
+			t.Errorf("%s: uses clocks %t, runs %t, skipped %t, reported %t; want it skipped and reported only if it uses clocks", s.Name, s.Clocks(), runs, cannot, stderr)
 		}
 	}
 	var status *cli.ExitError
 	f.Printer.Out = io.Discard
-	if err := f.printSummary(append(refused, runResult{Verdict: verdictPassed})); !errors.As(err, &status) || status.Status != cli.ExitOther {
+	if err := f.printSummary(append(skipped, runResult{Verdict: verdictPassed})); !errors.As(err, &status) || status.Status != cli.ExitOther {
 		t.Errorf("the others passed: %v, want status %d", err, cli.ExitOther)
 	}
 }
@@ -54,7 +54,7 @@ func TestFaultRun_LowDiskRemovesPassedRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	there := func() (names []string) {
+	remaining := func() (names []string) {
 		list, err := os.ReadDir(root)
 		if err != nil {
 			t.Fatal(err)
@@ -64,11 +64,11 @@ func TestFaultRun_LowDiskRemovesPassedRuns(t *testing.T) {
 		}
 		return names
 	}
-	if f.freeDiskSpace(results, 1); len(there()) != 3 {
-		t.Errorf("with enough space, %v remain, want all 3", there())
+	if f.freeDiskSpace(results, 1); len(remaining()) != 3 {
+		t.Errorf("with enough space, %v remain, want all 3", remaining())
 	}
-	if f.freeDiskSpace(results, 1<<62); !slices.Equal(there(), []string{"1"}) || results[0].Folder+results[2].Folder != "" {
-		t.Errorf("with low space, %v remain, results %v; want only the failed run", there(), results)
+	if f.freeDiskSpace(results, 1<<62); !slices.Equal(remaining(), []string{"1"}) || results[0].Folder+results[2].Folder != "" {
+		t.Errorf("with low space, %v remain, results %v; want only the failed run", remaining(), results)
 	}
 }
 

@@ -21,9 +21,9 @@ func TestHost_DoesNotCleanPaths(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		said, err := io.ReadAll(resp.Body)
-		if want := strings.ReplaceAll(id, "%2F", "/") + " is not active"; err != nil || !strings.Contains(string(said), " "+want) {
-			t.Errorf("%s: got %q, %v; want %q", id, said, err, want)
+		body, err := io.ReadAll(resp.Body)
+		if want := strings.ReplaceAll(id, "%2F", "/") + " is not active"; err != nil || !strings.Contains(string(body), " "+want) {
+			t.Errorf("%s: got %q, %v; want %q", id, body, err, want)
 		}
 		_ = resp.Body.Close()
 	}

@@ -94,8 +94,8 @@ func TestStart_InvalidVariables(t *testing.T) {
 	} {
 		t.Run(env, func(t *testing.T) {
 			setVariables(t, env)
-			var log said
-			s, err := Start(Config{Endpoint: silent(t), Warn: log.say})
+			var log warningLog
+			s, err := Start(Config{Endpoint: unresponsiveCollector(t), Warn: log.warn})
 			if s == nil || err != nil {
 				t.Fatalf("Start = %v, %v; want it started", s, err)
 			}

@@ -17,26 +17,26 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// said collects warnings.
-type said struct {
+// warningLog collects warnings.
+type warningLog struct {
 	mu   sync.Mutex
 	list []string
 }
 
-func (s *said) say(text string) {
+func (s *warningLog) warn(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.list = append(s.list, text)
 }
 
-func (s *said) all() []string {
+func (s *warningLog) all() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]string(nil), s.list...)
 }
 
-// silent starts a collector that accepts connections but never responds.
-func silent(t *testing.T) (endpoint string) {
+// unresponsiveCollector starts a collector that accepts connections but never responds.
+func unresponsiveCollector(t *testing.T) (endpoint string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -88,7 +88,7 @@ func TestStart_HonorsEnvironment(t *testing.T) {
 	t.Setenv("OTEL_TRACES_SAMPLER_ARG", "0")
 	t.Setenv("OTEL_SERVICE_NAME", "shop")
 	t.Setenv("OTEL_RESOURCE_ATTRIBUTES", "zone=a")
-	s, err := Start(Config{Endpoint: silent(t), Service: "berth", Instance: "s1", Version: "v1", Warn: func(string) {}})
+	s, err := Start(Config{Endpoint: unresponsiveCollector(t), Service: "berth", Instance: "s1", Version: "v1", Warn: func(string) {}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,8 +114,8 @@ func TestStart_HonorsEnvironment(t *testing.T) {
 func TestTelemetry_UnresponsiveCollector(t *testing.T) {
 	environment(t)
 	t.Setenv("OTEL_METRIC_EXPORT_INTERVAL", "100")
-	var told said
-	s, err := Start(Config{Endpoint: silent(t), Service: "test", Warn: told.say})
+	var warnings warningLog
+	s, err := Start(Config{Endpoint: unresponsiveCollector(t), Service: "test", Warn: warnings.warn})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func TestTelemetry_UnresponsiveCollector(t *testing.T) {
 	if took := time.Since(begin); took < closeTimeout/2 || took > 2*closeTimeout {
 		t.Errorf("Close took %v, want %v to %v", took, closeTimeout/2, 2*closeTimeout)
 	}
-	if list := told.all(); len(list) == 0 || len(list) > 3 {
+	if list := warnings.all(); len(list) == 0 || len(list) > 3 {
 		t.Errorf("warnings = %q, want 1 to 3", list)
 	}
 }
@@ -147,11 +147,11 @@ func TestTelemetry_UnresponsiveCollector(t *testing.T) {
 // A failure is logged immediately and then at a limited rate, and so is the recovery.
 func TestExportErrorLogger_Throttles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var told said
-		x := newExportErrorLogger("the collector does not answer", told.say)
+		var warnings warningLog
+		x := newExportErrorLogger("the collector does not answer", warnings.warn)
 		want := func(what string, n int) {
 			t.Helper()
-			if list := told.all(); len(list) != n || n > 0 && !strings.Contains(list[n-1], what) {
+			if list := warnings.all(); len(list) != n || n > 0 && !strings.Contains(list[n-1], what) {
 				t.Fatalf("warnings = %q, want %d, the last with %q", list, n, what)
 			}
 		}

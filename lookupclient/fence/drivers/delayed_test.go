@@ -111,7 +111,7 @@ func emptyRedis(t *testing.T) *redis.Client {
 func TestRedis_DelayedCopy(t *testing.T) {
 	emptyRedis(t)
 	network := newDelayingNetwork("first")
-	client := redis.NewClient(&redis.Options{Network: "unix", Addr: places["redis"], Dialer: func(_ context.Context, kind, address string) (net.Conn, error) {
+	client := redis.NewClient(&redis.Options{Network: "unix", Addr: databasePaths["redis"], Dialer: func(_ context.Context, kind, address string) (net.Conn, error) {
 		return network.Dial(kind, address)
 	}})
 	defer client.Close()
@@ -186,7 +186,7 @@ func TestSQL_DelayedCopy(t *testing.T) {
 				if _, err := open(direct).claim(7); err != nil {
 					t.Fatal(err)
 				}
-				connector, err := pq.NewConnector(postgresSource(places["postgres"]))
+				connector, err := pq.NewConnector(postgresSource(databasePaths["postgres"]))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -220,7 +220,7 @@ func TestSQL_DelayedCopy(t *testing.T) {
 
 func emptyPostgres(t *testing.T) *sql.DB {
 	t.Helper()
-	s, err := openPostgres(places["postgres"])
+	s, err := openPostgres(databasePaths["postgres"])
 	if err == nil {
 		err = s.reset(t.Context())
 	}
@@ -275,7 +275,7 @@ func TestRedis_MinimalACL(t *testing.T) {
 	if err := admin.Do(t.Context(), "ACL", "SETUSER", "app", "on", ">secret", "~cart:*", "+@connection", "+eval", "+get", "+set").Err(); err != nil {
 		t.Fatal(err)
 	}
-	client := redis.NewClient(&redis.Options{Network: "unix", Addr: places["redis"], Username: "app", Password: "secret"})
+	client := redis.NewClient(&redis.Options{Network: "unix", Addr: databasePaths["redis"], Username: "app", Password: "secret"})
 	defer client.Close()
 	for _, token := range []placement.Epoch{7, 7, 8} {
 		if err := fence.WriteRedis(t.Context(), evalOf(client), "cart:epoch", token, "cart:items", "x"); err != nil {

@@ -86,7 +86,7 @@ func TestFence_RejectsPausedWriter(t *testing.T) {
 			if err := s.reset(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			said := stopped(t, where, guarded, rounds, func(round uint64) {
+			output := runPausedWriter(t, where, guarded, rounds, func(round uint64) {
 				if err := s.write(t.Context(), 2*round+2, guarded); err != nil {
 					t.Errorf("round %d: %v", round, err)
 				}
@@ -95,7 +95,7 @@ func TestFence_RejectsPausedWriter(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			refused := strings.Count(said, "refused\n")
+			refused := strings.Count(output, "refused\n")
 			if guarded && (refused != rounds || len(got) != rounds || !slices.IsSorted(got)) {
 				t.Errorf("guarded: %d of %d late writes were rejected; written: %v; want all rejected, and the rest in order", refused, rounds, got)
 			}
@@ -106,9 +106,9 @@ func TestFence_RejectsPausedWriter(t *testing.T) {
 	})
 }
 
-// stopped runs a writer that stops itself before each write, and calls meanwhile while it is
+// runPausedWriter runs a writer that stops itself before each write, and calls meanwhile while it is
 // stopped. It returns the writer's output.
-func stopped(t *testing.T, where string, guarded bool, rounds uint64, meanwhile func(round uint64)) string {
+func runPausedWriter(t *testing.T, where string, guarded bool, rounds uint64, meanwhile func(round uint64)) string {
 	t.Helper()
 	c := exec.Command(os.Args[0])
 	c.Env = append(os.Environ(), "FENCE_WRITER="+where, fmt.Sprintf("FENCE_ROUNDS=%d", rounds), fmt.Sprintf("FENCE_GUARDED=%t", guarded))
@@ -123,7 +123,7 @@ func stopped(t *testing.T, where string, guarded bool, rounds uint64, meanwhile 
 	defer c.Wait()
 	defer c.Process.Kill()
 	lines := bufio.NewScanner(out)
-	var said strings.Builder
+	var output strings.Builder
 	for round := range rounds {
 		var status syscall.WaitStatus
 		if _, err := syscall.Wait4(c.Process.Pid, &status, syscall.WUNTRACED, nil); err != nil || !status.Stopped() {
@@ -136,9 +136,9 @@ func stopped(t *testing.T, where string, guarded bool, rounds uint64, meanwhile 
 		if !lines.Scan() {
 			t.Fatalf("round %d: the writer printed nothing: %v", round, lines.Err())
 		}
-		said.WriteString(lines.Text() + "\n")
+		output.WriteString(lines.Text() + "\n")
 	}
-	return said.String()
+	return output.String()
 }
 
 // writer is the main function of the process that stops itself.

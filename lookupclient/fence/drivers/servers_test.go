@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// places maps each database name to its path.
-var places = map[string]string{}
+// databasePaths maps each database name to its path.
+var databasePaths = map[string]string{}
 
 func TestMain(m *testing.M) {
 	if where := os.Getenv("FENCE_WRITER"); where != "" {
@@ -41,21 +41,21 @@ func withServers(run func() int) (code int, err error) {
 	if err := os.Chmod(dir, 0o755); err != nil { // the database runs as another user
 		return 1, err
 	}
-	places["sqlite"] = filepath.Join(dir, "fence.sqlite")
-	places["redis"] = filepath.Join(dir, "redis.sock")
-	redis, err := start(exec.Command("redis-server", "--port", "0", "--unixsocket", places["redis"], "--save", "", "--dir", dir))
+	databasePaths["sqlite"] = filepath.Join(dir, "fence.sqlite")
+	databasePaths["redis"] = filepath.Join(dir, "redis.sock")
+	redis, err := start(exec.Command("redis-server", "--port", "0", "--unixsocket", databasePaths["redis"], "--save", "", "--dir", dir))
 	if err != nil {
 		return 1, err
 	}
 	defer redis()
-	places["postgres"] = filepath.Join(dir, "postgres")
-	postgres, err := startPostgres(places["postgres"])
+	databasePaths["postgres"] = filepath.Join(dir, "postgres")
+	postgres, err := startPostgres(databasePaths["postgres"])
 	if err != nil {
 		return 1, err
 	}
 	defer postgres()
 	for _, name := range []string{"redis", "postgres"} {
-		if err := answers(name); err != nil {
+		if err := awaitDatabase(name); err != nil {
 			return 1, err
 		}
 	}
@@ -117,13 +117,13 @@ func startPostgres(dir string) (stop func(), err error) {
 	return start(c)
 }
 
-// answers polls a database for up to 30 s until it responds. It runs in another process, so there
+// awaitDatabase polls a database for up to 30 s until it responds. It runs in another process, so there
 // is no event to wait for.
-func answers(name string) error {
+func awaitDatabase(name string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	for {
-		s, err := open(name + "=" + places[name])
+		s, err := open(name + "=" + databasePaths[name])
 		if err == nil {
 			if err = s.reset(ctx); err == nil {
 				return nil

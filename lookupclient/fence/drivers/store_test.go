@@ -174,7 +174,7 @@ func open(where string) (store, error) {
 func each(t *testing.T, f func(t *testing.T, s store, where string)) {
 	for _, name := range []string{"sqlite", "postgres", "redis"} {
 		t.Run(name, func(t *testing.T) {
-			where := name + "=" + places[name]
+			where := name + "=" + databasePaths[name]
 			s, err := open(where)
 			if err == nil {
 				err = s.reset(t.Context())

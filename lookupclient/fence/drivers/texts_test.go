@@ -33,7 +33,7 @@ func present(t *testing.T, client *redis.Client, stored, token string) (reply, a
 }
 
 func redisClient(t *testing.T) *redis.Client {
-	client := redis.NewClient(&redis.Options{Network: "unix", Addr: places["redis"]})
+	client := redis.NewClient(&redis.Options{Network: "unix", Addr: databasePaths["redis"]})
 	t.Cleanup(func() { _ = client.Close() })
 	return client
 }
@@ -118,7 +118,7 @@ func TestTable_Concurrent(t *testing.T) {
 			return tx.Commit()
 		},
 	}
-	for name, place := range map[string]string{"postgres": places["postgres"], "sqlite": filepath.Join(t.TempDir(), "table.sqlite")} {
+	for name, place := range map[string]string{"postgres": databasePaths["postgres"], "sqlite": filepath.Join(t.TempDir(), "table.sqlite")} {
 		for way, create := range ways {
 			t.Run(name+"/"+way, func(t *testing.T) {
 				s, err := open(name + "=" + place)

@@ -7,15 +7,15 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// remembers is the part of a cache that makesRoom uses.
-type remembers interface {
+// putGetter is the part of a cache that checkEviction uses.
+type putGetter interface {
 	Put(Entry)
 	Get(placement.Identity) (Entry, bool)
 }
 
-// makesRoom checks that a full cache evicts only for a new identity, and does not simply evict the
+// checkEviction checks that a full cache evicts only for a new identity, and does not simply evict the
 // oldest entry.
-func makesRoom(open func() remembers, limit int) error {
+func checkEviction(open func() putGetter, limit int) error {
 	c := open()
 	for i := range limit {
 		c.Put(cached(i, 1, 1))
@@ -42,27 +42,27 @@ func makesRoom(open func() remembers, limit int) error {
 	return nil
 }
 
-// firstGoes is a deliberately wrong cache that evicts in FIFO order.
-type firstGoes struct {
-	limit int
-	also  bool // evict even when replacing an entry
-	order []placement.Identity
-	all   map[placement.Identity]Entry
+// fifoCache is a deliberately wrong cache that evicts in FIFO order.
+type fifoCache struct {
+	limit          int
+	evictOnReplace bool // evict even when replacing an entry
+	order          []placement.Identity
+	all            map[placement.Identity]Entry
 }
 
-func (f *firstGoes) Put(p Entry) {
-	_, there := f.all[p.Identity]
-	if len(f.all) == f.limit && (!there || f.also) {
+func (f *fifoCache) Put(p Entry) {
+	_, exists := f.all[p.Identity]
+	if len(f.all) == f.limit && (!exists || f.evictOnReplace) {
 		delete(f.all, f.order[0])
 		f.order = f.order[1:]
 	}
-	if _, there := f.all[p.Identity]; !there {
+	if _, exists := f.all[p.Identity]; !exists {
 		f.order = append(f.order, p.Identity)
 	}
 	f.all[p.Identity] = p
 }
 
-func (f *firstGoes) Get(id placement.Identity) (Entry, bool) {
+func (f *fifoCache) Get(id placement.Identity) (Entry, bool) {
 	p, ok := f.all[id]
 	return p, ok
 }
@@ -71,20 +71,20 @@ func (f *firstGoes) Get(id placement.Identity) (Entry, bool) {
 // get this wrong.
 func TestCache_EvictionPolicy(t *testing.T) {
 	for _, limit := range []int{2, 7, 100} {
-		open := func() remembers {
+		open := func() putGetter {
 			c := New(limit)
 			c.Reset(1)
 			return c
 		}
-		if err := makesRoom(open, limit); err != nil {
+		if err := checkEviction(open, limit); err != nil {
 			t.Errorf("limit %d: %v", limit, err)
 		}
-		for _, also := range []bool{false, true} {
-			broken := func() remembers {
-				return &firstGoes{limit: limit, also: also, all: map[placement.Identity]Entry{}}
+		for _, evictOnReplace := range []bool{false, true} {
+			broken := func() putGetter {
+				return &fifoCache{limit: limit, evictOnReplace: evictOnReplace, all: map[placement.Identity]Entry{}}
 			}
-			if makesRoom(broken, limit) == nil {
-				t.Errorf("limit %d: the check accepts a FIFO cache (evicts on replacement: %t)", limit, also)
+			if checkEviction(broken, limit) == nil {
+				t.Errorf("limit %d: the check accepts a FIFO cache (evicts on replacement: %t)", limit, evictOnReplace)
 			}
 		}
 	}

@@ -20,23 +20,23 @@ type result struct {
 	shared   bool
 }
 
-// asked is a fake lookup that takes one second. Its first fail fetches return an error.
-type asked struct {
+// fakeFetcher is a fake lookup that takes one second. Its first fail fetches return an error.
+type fakeFetcher struct {
 	flights FlightGroup[result]
 	mu      sync.Mutex
-	times   int
+	fetches int
 	fail    int
 }
 
-func newAsked(fail int) *asked {
-	return &asked{fail: fail}
+func newFakeFetcher(fail int) *fakeFetcher {
+	return &fakeFetcher{fail: fail}
 }
 
-func (a *asked) lookup(ctx context.Context, id placement.Identity) (result, error) {
+func (a *fakeFetcher) lookup(ctx context.Context, id placement.Identity) (result, error) {
 	r, shared, err := a.flights.Do(ctx, id, func() (result, error) {
 		a.mu.Lock()
-		a.times++
-		n := a.times
+		a.fetches++
+		n := a.fetches
 		a.mu.Unlock()
 		select {
 		case <-time.After(time.Second):
@@ -54,10 +54,10 @@ func (a *asked) lookup(ctx context.Context, id placement.Identity) (result, erro
 
 func TestFlightGroup_SharesFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(0)
+		a := newFakeFetcher(0)
 		var tasks sync.WaitGroup
 		var mu sync.Mutex
-		hints := 0
+		shared := 0
 		for i := range 200 {
 			tasks.Go(func() {
 				p, err := a.lookup(t.Context(), cached(i%2, 0, 0).Identity)
@@ -67,20 +67,20 @@ func TestFlightGroup_SharesFetch(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				if p.shared {
-					hints++
+					shared++
 				}
 			})
 		}
 		tasks.Wait()
-		if a.times != 2 || hints != 198 || len(a.flights.inFlight) != 0 {
-			t.Errorf("%d fetches, %d shared results, %d in flight; want 2, 198 and 0", a.times, hints, len(a.flights.inFlight))
+		if a.fetches != 2 || shared != 198 || len(a.flights.inFlight) != 0 {
+			t.Errorf("%d fetches, %d shared results, %d in flight; want 2, 198 and 0", a.fetches, shared, len(a.flights.inFlight))
 		}
 	})
 }
 
 func TestFlightGroup_LateCallersRefetchOnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(1)
+		a := newFakeFetcher(1)
 		id := cached(1, 0, 0).Identity
 		var tasks sync.WaitGroup
 		tasks.Go(func() {
@@ -97,10 +97,10 @@ func TestFlightGroup_LateCallersRefetchOnError(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if a.times != 2 {
-			t.Errorf("%d fetches, want 2", a.times)
+		if a.fetches != 2 {
+			t.Errorf("%d fetches, want 2", a.fetches)
 		}
-		a.times, a.fail = 0, 9
+		a.fetches, a.fail = 0, 9
 		for range 10 {
 			tasks.Go(func() {
 				if _, err := a.lookup(t.Context(), id); !errors.Is(err, errNotPlaced) {
@@ -109,15 +109,15 @@ func TestFlightGroup_LateCallersRefetchOnError(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if a.times != 2 {
-			t.Errorf("%d fetches of an unplaced identity, want 2", a.times)
+		if a.fetches != 2 {
+			t.Errorf("%d fetches of an unplaced identity, want 2", a.fetches)
 		}
 	})
 }
 
 func TestFlightGroup_RefetchesAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(0)
+		a := newFakeFetcher(0)
 		id := cached(1, 0, 0).Identity
 		short, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
@@ -137,8 +137,8 @@ func TestFlightGroup_RefetchesAfterCancel(t *testing.T) {
 		}
 		begin := time.Now()
 		tasks.Wait()
-		if took := time.Since(begin); a.times != 2 || took != 1500*time.Millisecond {
-			t.Errorf("%d fetches in %v, want 2 in 1.5s", a.times, took)
+		if took := time.Since(begin); a.fetches != 2 || took != 1500*time.Millisecond {
+			t.Errorf("%d fetches in %v, want 2 in 1.5s", a.fetches, took)
 		}
 	})
 }
@@ -148,7 +148,7 @@ func TestFlightGroup_RefetchesAfterCancel(t *testing.T) {
 func TestFlightGroup_RefetchesAfterPanic(t *testing.T) {
 	for name, end := range map[string]func(){"panic": func() { panic("a hook") }, "Goexit": runtime.Goexit} {
 		synctest.Test(t, func(t *testing.T) {
-			a := newAsked(0)
+			a := newFakeFetcher(0)
 			id := cached(1, 0, 0).Identity
 			go func() {
 				defer func() { _ = recover() }()
@@ -173,7 +173,7 @@ func TestFlightGroup_RefetchesAfterPanic(t *testing.T) {
 // After Forget, a caller does not get the result of a fetch that was already in flight.
 func TestFlightGroup_Forget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(0)
+		a := newFakeFetcher(0)
 		id := cached(1, 0, 0).Identity
 		var tasks sync.WaitGroup
 		tasks.Go(func() { _, _ = a.lookup(t.Context(), id) })
