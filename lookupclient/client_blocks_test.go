@@ -133,7 +133,8 @@ func TestListBlocks_Pagination(t *testing.T) {
 			for _, b := range resp.Blocks {
 				got = append(got, b.Key)
 			}
-			if req.PageToken = resp.NextPageToken; req.PageToken == "" {
+			req.PageToken = resp.NextPageToken
+			if req.PageToken == "" {
 				break
 			}
 		}
@@ -603,7 +604,8 @@ func TestSettleOnPlace_ActivatesOnFirstUse(t *testing.T) {
 		kind := func(name string) func(*lookupclient.MemberConfig) {
 			return func(m *lookupclient.MemberConfig) {
 				m.Kinds["cart"] = lookupclient.Kind{Run: w.run(name), Activate: func(_ context.Context, a *lookupclient.Activation) error {
-					if began.Add(1); a.Identity.Key == "bad" {
+					began.Add(1)
+					if a.Identity.Key == "bad" {
 						return errors.New("no disk")
 					}
 					return nil

@@ -165,7 +165,8 @@ func TestKeep_FailingActivation(t *testing.T) {
 		var calls atomic.Int32
 		repaired := time.Now().Add(20 * time.Second)
 		w.member("a", hostCart(lookupclient.Kind{Run: w.run("a"), Activate: func(context.Context, *lookupclient.Activation) error {
-			if calls.Add(1); time.Now().Before(repaired) {
+			calls.Add(1)
+			if time.Now().Before(repaired) {
 				return errors.New("no database")
 			}
 			return nil

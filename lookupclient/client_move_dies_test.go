@@ -58,7 +58,8 @@ func TestMove_ReportsLateActivationFailure(t *testing.T) {
 		w.member("a", func(m *lookupclient.MemberConfig) {
 			var n int
 			m.Kinds["cart"] = lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error {
-				if n++; n > 1 {
+				n++
+				if n > 1 {
 					return errors.New("no room")
 				}
 				return nil

@@ -104,7 +104,8 @@ func TestResolveAfter(t *testing.T) {
 				if err := other.Remove(t.Context(), cart(1), old.Epoch, nil); err != nil {
 					t.Error(err)
 				}
-				if waiter.Wait(); err != nil || p.Epoch <= old.Epoch || time.Since(begin) > delayMax {
+				waiter.Wait()
+				if err != nil || p.Epoch <= old.Epoch || time.Since(begin) > delayMax {
 					t.Fatalf("cache %d: %+v, %v after %v; want a later epoch within %v", cache, p, err, time.Since(begin), delayMax)
 				}
 				old = p

@@ -43,7 +43,8 @@ func (w *world) replaceWith(old *raftnodetest.Server, name string, users ...stri
 		if err == nil && (status.Role == apiv1.Role_FOLLOWER || status.Role == apiv1.Role_LEADER) {
 			break
 		}
-		if time.Sleep(10 * time.Millisecond); ctx.Err() != nil {
+		time.Sleep(10 * time.Millisecond)
+		if ctx.Err() != nil {
 			w.t.Fatalf("%s did not become a voter: %v, %v", name, status, err)
 		}
 	}

@@ -113,7 +113,8 @@ func TestHedge_LinearizableUnderFaults(t *testing.T) {
 				}
 			}
 			cut := w.c.Servers[rng.IntN(3)]
-			if cut.Isolate(true); rng.IntN(2) == 0 {
+			cut.Isolate(true)
+			if rng.IntN(2) == 0 {
 				cut.Isolate(false)
 			}
 			time.Sleep(time.Duration(rng.Int64N(int64(3 * time.Second))))

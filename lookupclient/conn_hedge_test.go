@@ -141,7 +141,8 @@ func TestHedge_FirstResponseWins(t *testing.T) {
 					p, err := c.LookupAt(context.Background(), cart(1), lookupclient.Read{Level: lookupclient.Leader, MinIndex: 42})
 					took := time.Since(begin)
 					synctest.Wait()
-					if again = len(servers[0].lookups) == 0 || len(servers[1].lookups) > 0 && !servers[0].at.Before(servers[1].at); again {
+					again = len(servers[0].lookups) == 0 || len(servers[1].lookups) > 0 && !servers[0].at.Before(servers[1].at)
+					if again {
 						return
 					}
 					if p.ServedBy != x.want || !errors.Is(err, x.err) || took > x.most || x.err == nil && (p.Epoch != 7 || p.Identity != cart(1)) {

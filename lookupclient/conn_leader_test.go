@@ -21,7 +21,8 @@ func TestClient_SendsWritesToLeader(t *testing.T) {
 				key++
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 				resp, err := api.Place(ctx, &apiv1.PlaceRequest{Kind: "cart", Key: cart(key).Key})
-				if cancel(); err != nil {
+				cancel()
+				if err != nil {
 					t.Fatal(err)
 				}
 				if resp.Read.ForwardedBy != "" {

@@ -50,7 +50,10 @@ func (c *countingConn) Write(b []byte) (int, error) {
 	for _, x := range b {
 		if c.skip > 0 {
 			c.skip--
-		} else if c.header = append(c.header, x); len(c.header) == 9 {
+			continue
+		}
+		c.header = append(c.header, x)
+		if len(c.header) == 9 {
 			c.skip = int(c.header[0])<<16 | int(c.header[1])<<8 | int(c.header[2])
 			switch c.header[3] {
 			case 0:
@@ -78,7 +81,8 @@ func pipelineWorldWith(
 		w.member("m", nil)
 		var sent traffic
 		c := w.clientWith("client", func(c *lookupclient.Config) {
-			if sent.count(c); client != nil {
+			sent.count(c)
+			if client != nil {
 				client(c)
 			}
 		})
@@ -89,7 +93,8 @@ func pipelineWorldWith(
 			t.Fatal(err)
 		}
 		for n := range 300 { // until every server has a read lease, and the leader is known
-			if lookup(t, c, cart(n%100)); n%10 == 0 {
+			lookup(t, c, cart(n%100))
+			if n%10 == 0 {
 				mustPlace(t, c, cart(n%100))
 			}
 			time.Sleep(10 * time.Millisecond)
@@ -156,11 +161,13 @@ func TestPipeline_NoHeadOfLineBlocking(t *testing.T) {
 		slower := 0
 		for n := range 50 {
 			begin := time.Now()
-			if lookup(t, c, cart(n)); time.Since(begin) > 1200*time.Microsecond {
+			lookup(t, c, cart(n))
+			if time.Since(begin) > 1200*time.Microsecond {
 				slower++
 			}
 		}
-		if close(ready); slower > 10 {
+		close(ready)
+		if slower > 10 {
 			t.Errorf("%d of 50 lookups took longer than a round trip, want at most 10", slower)
 		}
 		tasks.Wait()
@@ -443,7 +450,8 @@ func TestPipeline_LeaderPartitioned(t *testing.T) {
 		time.Sleep(time.Second)
 		w.c.Leader(nil).Isolate(true)
 		tasks.Wait()
-		if t.Logf("%d lookups, the longest took %v", count, longest); longest > 300*time.Millisecond || count < 10_000 {
+		t.Logf("%d lookups, the longest took %v", count, longest)
+		if longest > 300*time.Millisecond || count < 10_000 {
 			t.Error("want at least 10,000 lookups of at most 300ms each")
 		}
 	})
@@ -479,7 +487,8 @@ func TestPipeline_NoHookAfterReturn(t *testing.T) {
 			for n := range 100 {
 				tasks.Go(func() { _, _ = c.Lookup(ctx, cart(n)) })
 			}
-			if time.Sleep(10 * time.Millisecond); !byHook {
+			time.Sleep(10 * time.Millisecond)
+			if !byHook {
 				cancel()
 			}
 			tasks.Wait()

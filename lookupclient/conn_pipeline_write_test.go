@@ -232,7 +232,8 @@ func TestReach_IsHedged(t *testing.T) {
 		reach(cart(1000)) // is new, so the next call goes to the leader
 		w.c.Network.Cut(w.c.Leader(nil).Host, "client", true)
 		begin := time.Now()
-		if reach(cart(1)); time.Since(begin) > 100*time.Millisecond {
+		reach(cart(1))
+		if time.Since(begin) > 100*time.Millisecond {
 			t.Errorf("Reach took %v, want at most 100ms", time.Since(begin))
 		}
 	})

@@ -395,7 +395,8 @@ func TestClose_WhilePartitioned(t *testing.T) {
 		w.isolate("leaves", true)
 		time.Sleep(10 * time.Millisecond)
 		begin := time.Now()
-		if m.Close(); time.Since(begin) > 10*time.Millisecond {
+		m.Close()
+		if time.Since(begin) > 10*time.Millisecond {
 			t.Errorf("Close of a member took %v, want at most 10ms", time.Since(begin))
 		}
 		for _, wait := range []time.Duration{10, 100, 1500} {

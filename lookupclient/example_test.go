@@ -402,7 +402,8 @@ func ExampleClient_Reach() {
 
 	tries := 0
 	deliver := func(address string, epoch placement.Epoch) error {
-		if tries++; tries == 1 {
+		tries++
+		if tries == 1 {
 			return errors.New("connection refused")
 		}
 		return nil

@@ -67,7 +67,8 @@ func TestHealth_SkipsAndProbes(t *testing.T) {
 				w.memberWithActivate("a", nil)
 				w.memberWithActivate("b", nil)
 				w.memberWithActivate("sick", func(ctx context.Context, a *lookupclient.Activation) error {
-					if calls.Add(1); cured.Load() {
+					calls.Add(1)
+					if cured.Load() {
 						return nil
 					}
 					return fault(ctx, a)

@@ -115,7 +115,8 @@ func TestPoison_OneCallKillsOneMember(t *testing.T) {
 	}
 	reach := func(ctx context.Context, f *fleet, c *lookupclient.Client) error {
 		return c.Reach(ctx, poison, func(_ context.Context, p lookupclient.Placement) error {
-			if time.Sleep(time.Millisecond); !f.isAlive(p.Member) {
+			time.Sleep(time.Millisecond)
+			if !f.isAlive(p.Member) {
 				return lookupclient.ErrGone
 			}
 			return nil
@@ -163,7 +164,8 @@ func TestPoison_AlwaysOn(t *testing.T) {
 				_, _ = apiv1.NewPlacementsClient(c.Conn()).Place(t.Context(), &apiv1.PlaceRequest{Kind: poison.Kind, Key: poison.Key, Keep: true})
 				for quiet := 0; quiet < 5; quiet++ { // until no member has died for 45s
 					before := f.deaths.Load()
-					if f.restart(); f.deaths.Load() > before {
+					f.restart()
+					if f.deaths.Load() > before {
 						quiet = -1
 					}
 					if n := f.deaths.Load(); n > 12 {

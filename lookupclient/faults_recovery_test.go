@@ -168,7 +168,8 @@ func TestRecovery_ColdStart(t *testing.T) {
 				return nil
 			}})
 		}
-		if w.wantRunning(14*time.Second, n); loads.Load() != n {
+		w.wantRunning(14*time.Second, n)
+		if loads.Load() != n {
 			t.Errorf("got %d loads, want %d", loads.Load(), n)
 		}
 	})
@@ -203,7 +204,8 @@ func TestRecovery_QueuedActivation(t *testing.T) {
 			}
 			return nil
 		}})
-		if w.keepAll(w.client("client"), 2); loads.Load() != 2 {
+		w.keepAll(w.client("client"), 2)
+		if loads.Load() != 2 {
 			t.Errorf("got %d loads, want 2", loads.Load())
 		}
 		w.wantRunning(time.Second, 2)

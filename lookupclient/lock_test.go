@@ -64,7 +64,8 @@ func TestAcquire_ExclusiveAndFIFO(t *testing.T) {
 				l := acquire(t, s, "nightly", lookupclient.LockOptions{})
 				mu.Lock()
 				order, tokens = append(order, i), append(tokens, l.Token)
-				if holding++; holding != 1 {
+				holding++
+				if holding != 1 {
 					t.Errorf("%d concurrent holders, want 1", holding)
 				}
 				mu.Unlock()
@@ -135,7 +136,8 @@ func testOutageWhileWaiting(t *testing.T, outage func(w *world)) {
 					time.Sleep(time.Second)
 				}
 				l, err := s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{})
-				if given <- name; err != nil {
+				given <- name
+				if err != nil {
 					t.Errorf("%s: %v", name, err)
 					return
 				}
@@ -254,7 +256,8 @@ func TestAcquire_CancelInFlight(t *testing.T) {
 			if err == nil {
 				continue
 			}
-			if abandoned = append(abandoned, name); !errors.Is(err, context.DeadlineExceeded) {
+			abandoned = append(abandoned, name)
+			if !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("%s: %v, want DeadlineExceeded", name, err)
 			}
 		}
@@ -506,7 +509,8 @@ func TestBreakLock_HolderStopsFirst(t *testing.T) {
 			if cut && (took < ttl || took > lease.Stretch(ttl)+2*time.Second) || !cut && took > ttl/4+time.Second {
 				t.Errorf("partitioned %t: granted after %v, want about one TTL if partitioned, otherwise a quarter", cut, took)
 			}
-			if notified.Wait(); next.Check() != nil || next.Token <= held.Token {
+			notified.Wait()
+			if next.Check() != nil || next.Token <= held.Token {
 				t.Errorf("the next holder has token %d after %d, %v; want a valid larger token", next.Token, held.Token, next.Check())
 			}
 		})

@@ -352,7 +352,8 @@ func TestDo_SettledOnPlace(t *testing.T) {
 			})
 			time.Sleep(20 * time.Millisecond)
 		}
-		if requests.Wait(); activations.Load() != 1 {
+		requests.Wait()
+		if activations.Load() != 1 {
 			t.Errorf("%d activations, want 1", activations.Load())
 		}
 	})
@@ -371,7 +372,8 @@ func TestDo_LosesNoUpdate(t *testing.T) {
 				return nil
 			},
 			Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
-				if time.Sleep(5 * time.Millisecond); d.LeaseHeld {
+				time.Sleep(5 * time.Millisecond)
+				if d.LeaseHeld {
 					slot(a).Store(*a.Value.(*int64))
 				}
 			},

@@ -116,7 +116,8 @@ func TestLinger_UntilActivationsFinish(t *testing.T) {
 		f.place(cart(2))
 		w.member("new", nil)
 		begin, wait := time.Now(), f.leave(t.Context())
-		if w.awaitRunner(cart(1), "new"); time.Since(begin) > time.Second {
+		w.awaitRunner(cart(1), "new")
+		if time.Since(begin) > time.Second {
 			t.Errorf("the always-on identity moved after %v, want at most 1s", time.Since(begin))
 		}
 		w.keep(f.caller, cart(2)) // it becomes always-on where it runs

@@ -202,7 +202,8 @@ func TestActivation_CheckFailsUntilConfirmed(t *testing.T) {
 				c.Kinds["cart"] = lookupclient.Kind{
 					Activate: func(_ context.Context, a *lookupclient.Activation) error {
 						names <- name
-						if begun <- a; len(begun) == 1 {
+						begun <- a
+						if len(begun) == 1 {
 							time.Sleep(4 * time.Second)
 						}
 						return nil

@@ -97,7 +97,8 @@ func TestPool_Limit(t *testing.T) {
 		bubble(t, 1, func(t *testing.T, w *world) {
 			kind, peak := peakKind(c.takes, c.limit)
 			w.member("a", func(c *lookupclient.MemberConfig) { c.Kinds["cart"] = kind })
-			if placeEach(t, w.client("client"), c.carts); peak() < c.low || peak() > c.high {
+			placeEach(t, w.client("client"), c.carts)
+			if peak() < c.low || peak() > c.high {
 				t.Errorf("%+v: %d ran concurrently, want between low and high", c, peak())
 			}
 		})
@@ -159,7 +160,8 @@ func TestPool_NestedActivation(t *testing.T) {
 				inner := w.client("inner")
 				kind := lookupclient.Kind{MaxActivating: c.limit, Activate: func(ctx context.Context, a *lookupclient.Activation) error {
 					depth := strings.Count(a.Identity.Key, "+")
-					if time.Sleep(time.Millisecond); depth == len(c.kinds) {
+					time.Sleep(time.Millisecond)
+					if depth == len(c.kinds) {
 						return nil
 					}
 					if !c.derived {

@@ -36,13 +36,15 @@ func TestLeaseLost_NoticeAndRejoin(t *testing.T) {
 				time.Sleep(15 * time.Second)
 				_, _, err := client.Place(t.Context(), cart(1))
 				if c.noRejoin {
-					if <-m.Done(); !errors.Is(m.Err(), lookupclient.ErrLeaseLost) || !errors.Is(err, lookupclient.ErrNoMember) {
+					<-m.Done()
+					if !errors.Is(m.Err(), lookupclient.ErrLeaseLost) || !errors.Is(err, lookupclient.ErrNoMember) {
 						t.Errorf("the member's error: %v; place: %v, want ErrLeaseLost and ErrNoMember", m.Err(), err)
 					}
 				} else if previous := m.State().Previous; errors.Join(err, m.Leave(t.Context())) != nil || previous != first {
 					t.Errorf("place: %v; previous incarnation %d, want %d", err, previous, first)
 				}
-				if synctest.Wait(); notices.Load() != 1 {
+				synctest.Wait()
+				if notices.Load() != 1 {
 					t.Errorf("%d notices, want 1", notices.Load())
 				}
 			})

@@ -168,7 +168,8 @@ func act(t *trace, a *lookupclient.Activation) {
 			return
 		}
 		atomic.StoreUint64(&w[4], before)
-		if checked = checked && a.Check() == nil; checked {
+		checked = checked && a.Check() == nil
+		if checked {
 			if w[2] == 0 {
 				atomic.StoreUint64(&w[2], bootTime())
 			}

@@ -211,7 +211,8 @@ func TestMember_ActsOnlyAfterConfirmation(t *testing.T) {
 		}
 		s.wantNoMessage()
 		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 9}))
-		if c = s.next().GetConfirm(); c == nil || c.Held[0].Epoch != 9 {
+		c = s.next().GetConfirm()
+		if c == nil || c.Held[0].Epoch != 9 {
 			t.Fatalf("confirmed %v, want epoch 9", c)
 		}
 		s.send(outcome(c.Held[0], true))

@@ -34,7 +34,8 @@ func TestDeactivate_NeverConfirmed(t *testing.T) {
 			withFakeLeader(t, lookupclient.Kind{
 				Activate: func(context.Context, *lookupclient.Activation) error { time.Sleep(time.Second); return c.result },
 				Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
-					if calls.Add(1); d.LeaseHeld || d.Cause == nil || d.Context().Err() == nil || a.Check() == nil {
+					calls.Add(1)
+					if d.LeaseHeld || d.Cause == nil || d.Context().Err() == nil || a.Check() == nil {
 						t.Errorf("it may act: %+v, Check %v; want no lease, a cause and a failing Check", d, a.Check())
 					}
 				},
@@ -47,7 +48,8 @@ func TestDeactivate_NeverConfirmed(t *testing.T) {
 				c.play(s, joined())
 				synctest.Wait()
 				before := calls.Load()
-				if joined().Close(); before != c.want || calls.Load() != c.want {
+				joined().Close()
+				if before != c.want || calls.Load() != c.want {
 					t.Errorf("%d calls, and %d after Close, want %d", before, calls.Load(), c.want)
 				}
 			})
@@ -84,7 +86,8 @@ func TestDeactivate_Concurrency(t *testing.T) {
 		if n := running.Add(1); n > lookupclient.MaxConcurrentActivations {
 			t.Errorf("%d calls are running, want at most %v", n, lookupclient.MaxConcurrentActivations)
 		}
-		if time.Sleep(800 * time.Millisecond); a.Check() == nil {
+		time.Sleep(800 * time.Millisecond)
+		if a.Check() == nil {
 			saved.Add(1)
 		}
 	}}, func(t *testing.T, h *cartHost) {
@@ -110,7 +113,8 @@ func TestKind_IdleTimeout(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if h.wantDeactivation(lookupclient.ErrIdle, true); h.placed(0) {
+		h.wantDeactivation(lookupclient.ErrIdle, true)
+		if h.placed(0) {
 			t.Error("the unused activation is still placed")
 		}
 		_ = r.finish()
@@ -130,7 +134,8 @@ func TestKind_MaxResident(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
-		if h.wantDeactivation(lookupclient.ErrEvicted, true); h.placed(2) {
+		h.wantDeactivation(lookupclient.ErrEvicted, true)
+		if h.placed(2) {
 			t.Errorf("evicted %v, want the least recently used one without a request", h.deactivations())
 		}
 

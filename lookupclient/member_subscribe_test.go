@@ -39,14 +39,16 @@ func TestSubscribe(t *testing.T) {
 		time.Sleep(5 * time.Second) // longer than IdleTimeout
 		r := h.hold(1)
 		messages <- 1
-		if synctest.Wait(); len(results) != 0 {
+		synctest.Wait()
+		if len(results) != 0 {
 			t.Fatal("Activation.Do ran during another handler's turn")
 		}
 		if err := errors.Join(r.finish(), <-results); err != nil {
 			t.Fatal(err)
 		}
 		r.activation.Stop()
-		if synctest.Wait(); len(h.deactivations()) != 0 {
+		synctest.Wait()
+		if len(h.deactivations()) != 0 {
 			t.Error("Deactivate ran before the subscriber returned")
 		}
 		if err := <-ended; !errors.Is(err, lookupclient.ErrStopped) {
@@ -110,7 +112,8 @@ func TestStop_ServesUntilItsTurn(t *testing.T) {
 				if _, err := h.client.PlaceAll(t.Context(), carts(n)); err != nil {
 					t.Fatal(err)
 				}
-				if synctest.Wait(); why == "leave" { // the member has learned of the confirmations
+				synctest.Wait() // the member has learned of the confirmations
+				if why == "leave" {
 					go func() { _ = h.Leave(t.Context()) }()
 				}
 				time.Sleep(2300 * time.Millisecond)
@@ -123,7 +126,8 @@ func TestStop_ServesUntilItsTurn(t *testing.T) {
 				if begun == 0 || begun == n || serving != n-begun {
 					t.Errorf("%d carts serve after %d of %d saves have begun, want all the others", serving, begun, n)
 				}
-				if time.Sleep(12 * time.Second); len(h.deactivations()) < n-1 {
+				time.Sleep(12 * time.Second)
+				if len(h.deactivations()) < n-1 {
 					t.Errorf("got %d saves, want at least %d", len(h.deactivations()), n-1)
 				}
 			})
@@ -138,7 +142,8 @@ func TestDeactivate_MaySave(t *testing.T) {
 		log.SetOutput(&logged)
 		hostCarts(t, lookupclient.Kind{}, func(t *testing.T, h *cartHost) {
 			_ = h.Do(t.Context(), cart(1), h.place(1), func(_ context.Context, a *lookupclient.Activation) error {
-				if a.Stop(); panics {
+				a.Stop()
+				if panics {
 					panic("bug")
 				}
 				return nil

@@ -1084,7 +1084,8 @@ func TestMember_OneOwnerUnderPartitions(t *testing.T) {
 		// converge.
 		var faults []error
 		for range 120 {
-			if faults = w.ownerMismatches(ctx, c, 12); faults == nil {
+			faults = w.ownerMismatches(ctx, c, 12)
+			if faults == nil {
 				return
 			}
 			time.Sleep(time.Second)
@@ -1205,7 +1206,8 @@ func TestMember_CrashLoopBackoff(t *testing.T) {
 					t.Fatal(err)
 				}
 				var e *lookupclient.Error
-				if errors.As(err, &e); e.Metadata["by"] != "berth" || !strings.Contains(e.Metadata["because"], "nil map: ü") || e.Metadata["until"] == "" {
+				errors.As(err, &e)
+				if e.Metadata["by"] != "berth" || !strings.Contains(e.Metadata["because"], "nil map: ü") || e.Metadata["until"] == "" {
 					t.Fatalf("Place = %v with metadata %v, want a block by berth with the crash's reason and an expiry", err, e.Metadata)
 				}
 				time.Sleep(20 * time.Millisecond)

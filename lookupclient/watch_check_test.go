@@ -182,11 +182,13 @@ func (p replayedState) apply(u *lookupclient.Update) (faults []string) {
 		case apiv1.Event_STOPPING:
 			want, next = "settled "+owner, "stopping "+owner
 		case apiv1.Event_UNSETTLED:
-			if want, next = "settled "+owner, "gone"; p[id] == "stopping "+owner {
+			want, next = "settled "+owner, "gone"
+			if p[id] == "stopping "+owner {
 				want = p[id]
 			}
 		case apiv1.Event_REMOVED:
-			if want = "gone"; e.UnsettledIndex == 0 {
+			want = "gone"
+			if e.UnsettledIndex == 0 {
 				want = "pending " + owner
 			}
 		default:
@@ -195,7 +197,8 @@ func (p replayedState) apply(u *lookupclient.Update) (faults []string) {
 		if p[id] != want {
 			faults = append(faults, fmt.Sprintf("%v is %q, which does not allow the event %s", id, p[id], eventKey(e)))
 		}
-		if p[id] = next; next == "" {
+		p[id] = next
+		if next == "" {
 			delete(p, id)
 		}
 	}

@@ -41,7 +41,8 @@ func (w *world) watch(c *lookupclient.Client, config lookupclient.WatchConfig) *
 		defer close(x.done)
 		for u, err := range c.Watch(ctx, config) {
 			x.mu.Lock()
-			if x.err = err; err == nil {
+			x.err = err
+			if err == nil {
 				x.o.updates = append(x.o.updates, u)
 			}
 			x.mu.Unlock()
@@ -503,7 +504,8 @@ func TestWatch_SlowReaderGetsSnapshot(t *testing.T) {
 					close(blocked)
 					<-resume
 				}
-				if last = max(last, u.Position.Index); last >= until {
+				last = max(last, u.Position.Index)
+				if last >= until {
 					return
 				}
 				select {
@@ -660,7 +662,8 @@ func TestWatch_PeriodicMarks(t *testing.T) {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if longest = max(longest, time.Since(last)); longest > most {
+			longest = max(longest, time.Since(last))
+			if longest > most {
 				t.Errorf("no mark arrived for %v, want at most %v", longest, most)
 			}
 		}

@@ -144,7 +144,8 @@ func runRollout(t *testing.T, linger time.Duration) (r *rollout, disturbed []err
 			if err == nil {
 				placed, err = r.client.Lookup(t.Context(), roomID(fmt.Sprint(n)))
 			}
-			if results[n] = err; err == nil {
+			results[n] = err
+			if err == nil {
 				playing.Go(func() {
 					<-replaced.Done() // on a slow machine too, the room is open at a SIGTERM
 					time.Sleep(shortest + shortest*time.Duration(n%7)/2)
@@ -220,7 +221,8 @@ func TestAgent_Linger_Deadline(t *testing.T) {
 	l := newAgentLab(t)
 	l.startServers(1, "--member-ttl=5m")
 	old, _, player, signaled := l.startEndlessRoom(linger)
-	if _ = player.awaitPlayers(2); time.Since(signaled) < linger { // returns when the socket closes
+	_ = player.awaitPlayers(2) // returns when the socket closes
+	if time.Since(signaled) < linger {
 		t.Errorf("the room closed after %v, want at least %v", time.Since(signaled), linger)
 	}
 	l.wantGracefulEnd(old, player)

@@ -163,7 +163,8 @@ func TestLockRun_Nohup(t *testing.T) {
 	}
 	time.Sleep(50 * time.Millisecond)
 	_ = finish.Close()
-	if _ = c.Wait(); c.ProcessState.ExitCode() != 7 {
+	_ = c.Wait()
+	if c.ProcessState.ExitCode() != 7 {
 		t.Errorf("berth: %v, want exit status 7", c.ProcessState)
 	}
 }

@@ -41,7 +41,8 @@ func TestReadme_Session(t *testing.T) {
 			var stderr strings.Builder
 			cmd.Stderr = &stderr
 			out, _ := cmd.Output() // a failure shows in the output
-			if got = string(out); got == "" {
+			got = string(out)
+			if got == "" {
 				got = stderr.String()
 			}
 		}

@@ -76,7 +76,8 @@ func TestRestore_AtomicWhenKilled(t *testing.T) {
 		_ = c.Process.Signal(syscall.SIGKILL)
 		_ = c.Wait()
 		what := classifyDataDir(t, dir, placed)
-		if outcomes[what]++; what == "complete" {
+		outcomes[what]++
+		if what == "complete" {
 			delay = delay * 9 / 10
 			continue
 		}

@@ -157,7 +157,8 @@ func eventually(t *testing.T, wrong func() string) {
 	t.Helper()
 	var last string
 	for deadline := time.Now().Add(scriptTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		if last = wrong(); last == "" {
+		last = wrong()
+		if last == "" {
 			return
 		}
 	}

@@ -27,7 +27,8 @@ type slowServer struct {
 
 // done waits up to the request's wait time, and reports whether the operation has completed.
 func (s *slowServer) done(wait *durationpb.Duration) (bool, error) {
-	if s.attempts.Add(1); !s.hasLeader {
+	s.attempts.Add(1)
+	if !s.hasLeader {
 		return false, apiv1.Status(apiv1.ReasonNoLeader, "x", nil, 0).Err()
 	}
 	now := time.Now()
@@ -166,7 +167,8 @@ func (*rejoiningServer) DrainMember(context.Context, *apiv1.DrainMemberRequest) 
 }
 
 func (s *rejoiningServer) ListMembers(context.Context, *apiv1.ListMembersRequest) (*apiv1.ListMembersResponse, error) {
-	if s.polls++; s.polls < 3 {
+	s.polls++
+	if s.polls < 3 {
 		return &apiv1.ListMembersResponse{Members: []*apiv1.Member{{Name: "host-1", Incarnation: 5, State: apiv1.Member_DRAINING, Settled: 9}}}, nil
 	}
 	return &apiv1.ListMembersResponse{Members: []*apiv1.Member{{Name: "host-1", Incarnation: 7, State: apiv1.Member_LIVE}}}, nil

@@ -73,7 +73,8 @@ func TestCRL_Files(t *testing.T) {
 				t.Fatal(err)
 			}
 			server, err := OpenWithCRL(files, path)
-			if wantError(t, "OpenWithCRL", err, tt.fails); err != nil {
+			wantError(t, "OpenWithCRL", err, tt.fails)
+			if err != nil {
 				return
 			}
 			wantError(t, "IncompleteCRL", server.Status().IncompleteCRL, tt.incomplete)

@@ -191,7 +191,8 @@ func TestStream_TransfersFinish(t *testing.T) {
 		for err == nil {
 			_, err = s.Recv()
 		}
-		if <-left; err != io.EOF {
+		<-left
+		if err != io.EOF {
 			t.Errorf("download: got %v, want EOF", err)
 		}
 	})
@@ -209,11 +210,13 @@ func TestFrozenOwner(t *testing.T) {
 		defer cancel()
 		go func() { errs <- s.RecvMsg(&pb.Empty{}) }()
 		go func() { _, err := r.stub.EmptyCall(ctx, &pb.Empty{}); errs <- err }()
-		if time.Sleep(10 * time.Second); len(errs) > 0 {
+		time.Sleep(10 * time.Second)
+		if len(errs) > 0 {
 			t.Fatalf("a call left an owner that is alive: %v", <-errs)
 		}
 		r.cluster.CutMember("m")
-		if time.Sleep(9 * time.Second); len(errs) != 2 {
+		time.Sleep(9 * time.Second)
+		if len(errs) != 2 {
 			t.Fatalf("%d calls have ended, want 2", len(errs))
 		}
 		for range 2 {

@@ -33,7 +33,8 @@ type pipeListener struct {
 func (l *pipeListener) Close() error { return nil }
 
 func (l *pipeListener) Accept() (conn net.Conn, err error) {
-	if conn, l.conn = l.conn, nil; conn == nil {
+	conn, l.conn = l.conn, nil
+	if conn == nil {
 		err = net.ErrClosed
 	}
 	return conn, err

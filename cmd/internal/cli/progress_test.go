@@ -62,7 +62,8 @@ func TestProgress_Stream(t *testing.T) {
 		a.terminal = func(io.Writer) bool { return true }
 		p = a.NewStreamProgress("placing", 5000, false)
 		time.Sleep(5 * time.Second)
-		if p.Add(100); log.Len() != 0 {
+		p.Add(100)
+		if log.Len() != 0 {
 			t.Errorf("with results on a terminal, the log has %q, want nothing", log.String())
 		}
 	})

@@ -64,10 +64,12 @@ func TestFaultRun_LowDiskRemovesPassedRuns(t *testing.T) {
 		}
 		return names
 	}
-	if f.freeDiskSpace(results, 1); len(remaining()) != 3 {
+	f.freeDiskSpace(results, 1)
+	if len(remaining()) != 3 {
 		t.Errorf("with enough space, %v remain, want all 3", remaining())
 	}
-	if f.freeDiskSpace(results, 1<<62); !slices.Equal(remaining(), []string{"1"}) || results[0].Folder+results[2].Folder != "" {
+	f.freeDiskSpace(results, 1<<62)
+	if !slices.Equal(remaining(), []string{"1"}) || results[0].Folder+results[2].Folder != "" {
 		t.Errorf("with low space, %v remain, results %v; want only the failed run", remaining(), results)
 	}
 }

@@ -21,7 +21,8 @@ type generator struct{ *rand.Rand }
 // forSeeds runs a property with 300 seeds.
 func forSeeds(t *testing.T, property func(g generator)) {
 	for seed := range uint64(300) {
-		if property(generator{rand.New(rand.NewPCG(seed, 0))}); t.Failed() {
+		property(generator{rand.New(rand.NewPCG(seed, 0))})
+		if t.Failed() {
 			t.Fatalf("seed %d", seed)
 		}
 	}

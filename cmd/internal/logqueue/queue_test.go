@@ -54,7 +54,8 @@ func TestQueue_ReaderIsGone(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if q.Flush(); w.Dropped() != 3 {
+		q.Flush()
+		if w.Dropped() != 3 {
 			t.Errorf("dropped %d lines, want 3", w.Dropped())
 		}
 	})

@@ -248,7 +248,8 @@ func TestRedis_SlowCallIsNotStarved(t *testing.T) {
 	defer small.Wait()
 	sends := 0
 	err := fence.WriteRedis(t.Context(), func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
-		if sends++; sends > 10 {
+		sends++
+		if sends > 10 {
 			return nil, fmt.Errorf("sent %d times", sends)
 		}
 		done := make(chan struct{})

@@ -31,7 +31,8 @@ func TestProber_TracksWaitingCall(t *testing.T) {
 		if len(p.waiting) != 0 {
 			t.Errorf("after the call, waiting = %v, want none", p.waiting)
 		}
-		if p.addWaiter("s1", w); len(p.waiting) != 0 {
+		p.addWaiter("s1", w)
+		if len(p.waiting) != 0 {
 			t.Error("a finished call is still registered")
 		}
 		p.Close()
