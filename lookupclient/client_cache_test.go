@@ -3,7 +3,6 @@ package lookupclient_test
 import (
 	"context"
 	"errors"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -15,20 +14,12 @@ import (
 // cachingClient returns a client on its own host, with a cache whose watch has started.
 func (w *world) cachingClient(host string, change func(*lookupclient.Config)) *lookupclient.Client {
 	w.t.Helper()
-	config := lookupclient.Config{Timeout: 10 * time.Second, Cache: 100}
-	for _, s := range w.c.Servers {
-		config.Servers = append(config.Servers, s.Host+":7420")
-	}
-	h := w.c.Network.Host(host)
-	config.Dial = func(ctx context.Context, a string) (net.Conn, error) { return h.Dial(ctx, a) }
-	if change != nil {
-		change(&config)
-	}
-	c, err := lookupclient.Open(config)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	w.clients = append(w.clients, c)
+	c := w.clientWith(host, func(c *lookupclient.Config) {
+		c.Cache = 100
+		if change != nil {
+			change(c)
+		}
+	})
 	_, _ = c.Lookup(context.Background(), placement.Identity{Kind: "cart", Key: "nobody"})
 	time.Sleep(time.Second)
 	return c

@@ -467,18 +467,12 @@ func TestDiscovery_SkipsForeignCluster(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		member, err := w.clientWith("m", elsewhere).Join(context.Background(), lookupclient.MemberConfig{
-			Name: "m", Address: "m:9000", Kinds: map[string]lookupclient.Kind{"cart": {Run: w.run("m")}}, Now: memberNow,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.members = append(w.members, member)
+		member := w.memberOf(w.clientWith("m", elsewhere), "m", nil)
 		lookupRepeatedly(t, c, 10*time.Second)
 		w.c.Servers[0].Kill()
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
-		_, _, err = c.Place(ctx, cart(1))
+		_, _, err := c.Place(ctx, cart(1))
 		var e *lookupclient.Error
 		if !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable || !strings.Contains(err.Error(), "s2:7420: the server belongs to another cluster") || !strings.Contains(err.Error(), "s3:7420: the server belongs to another cluster") {
 			t.Errorf("Place = %v, want UNREACHABLE because s2 and s3 belong to another cluster", err)

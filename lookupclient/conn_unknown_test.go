@@ -38,25 +38,10 @@ func (s *failingServer) Lookup(context.Context, *apiv1.LookupRequest) (*apiv1.Lo
 func withFailingServer(t *testing.T, s *failingServer, change func(*lookupclient.Config), f func(t *testing.T, c *lookupclient.Client, s *failingServer)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		network := raftnodetest.NewNetwork()
-		l, err := network.Host("s1").Listen("s1:7420")
-		if err != nil {
-			t.Fatal(err)
-		}
-		server := grpc.NewServer()
+		network, server := raftnodetest.NewNetwork(), grpc.NewServer()
 		apiv1.RegisterPlacementsServer(server, s)
-		go func() { _ = server.Serve(l) }()
-		defer server.Stop()
-		config := lookupclient.Config{Servers: []string{"s1:7420"}, Dial: network.Host("client").Dial}
-		if change != nil {
-			change(&config)
-		}
-		c, err := lookupclient.Open(config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		f(t, c, s)
+		serveOn(t, network, "s1:7420", server)
+		f(t, openOn(t, network, lookupclient.Config{Servers: []string{"s1:7420"}}, change), s)
 	})
 }
 
@@ -142,19 +127,10 @@ func (b *blockingServer) Place(ctx context.Context, _ *apiv1.PlaceRequest) (*api
 func TestUnknownOutcome_ServerStopsDuringCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := raftnodetest.NewNetwork()
-		l, err := network.Host("s1").Listen("s1:7420")
-		if err != nil {
-			t.Fatal(err)
-		}
 		b, server := &blockingServer{began: make(chan struct{})}, grpc.NewServer()
 		apiv1.RegisterPlacementsServer(server, b)
-		go func() { _ = server.Serve(l) }()
-		defer server.Stop()
-		c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: network.Host("client").Dial, Timeout: 3 * time.Second})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
+		serveOn(t, network, "s1:7420", server)
+		c := openOn(t, network, lookupclient.Config{Servers: []string{"s1:7420"}, Timeout: 3 * time.Second})
 		go func() {
 			<-b.began
 			go server.GracefulStop()

@@ -16,31 +16,6 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// serveAll serves every method at address with handler, until the test ends.
-func serveAll(t *testing.T, network *raftnodetest.Network, address string, handler func(grpc.ServerStream) error) {
-	t.Helper()
-	host, _, _ := strings.Cut(address, ":")
-	l, err := network.Host(host).Listen(address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error { return handler(s) }))
-	go func() { _ = server.Serve(l) }()
-	t.Cleanup(server.Stop)
-}
-
-// openOn opens a client on the network, until the test ends.
-func openOn(t *testing.T, network *raftnodetest.Network, config lookupclient.Config) *lookupclient.Client {
-	t.Helper()
-	config.Dial = network.Host("client").Dial
-	c, err := lookupclient.Open(config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	return c
-}
-
 func errorReason(err error) apiv1.Reason {
 	var e *lookupclient.Error
 	if !errors.As(err, &e) {

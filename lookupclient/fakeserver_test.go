@@ -3,6 +3,7 @@ package lookupclient_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -112,6 +113,42 @@ func rejectWith(why apiv1.Reason, after time.Duration) lookupHandler {
 	}
 }
 
+// serveOn runs server at address, until the test ends.
+func serveOn(t *testing.T, network *raftnodetest.Network, address string, server *grpc.Server) {
+	t.Helper()
+	host, _, _ := strings.Cut(address, ":")
+	l, err := network.Host(host).Listen(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { _ = server.Serve(l) }()
+	t.Cleanup(server.Stop)
+}
+
+// serveAll serves every method at address with handler, until the test ends.
+func serveAll(t *testing.T, network *raftnodetest.Network, address string, handler func(grpc.ServerStream) error) {
+	t.Helper()
+	serveOn(t, network, address, grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error { return handler(s) })))
+}
+
+// openOn opens a client on the network, until the test ends. The changes that are not nil modify
+// its config.
+func openOn(t *testing.T, network *raftnodetest.Network, config lookupclient.Config, changes ...func(*lookupclient.Config)) *lookupclient.Client {
+	t.Helper()
+	config.Dial = network.Host("client").Dial
+	for _, change := range changes {
+		if change != nil {
+			change(&config)
+		}
+	}
+	c, err := lookupclient.Open(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
 // withFakeServers runs f with a client of fake servers, one for each handler.
 func withFakeServers(t *testing.T, change func(*lookupclient.Config), handlers []lookupHandler, f func(t *testing.T, c *lookupclient.Client, servers []*fakeServer)) {
 	t.Helper()
@@ -123,34 +160,20 @@ func withFakeHealthServers(t *testing.T, health healthpb.HealthServer, change fu
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		network := raftnodetest.NewNetwork()
-		config := lookupclient.Config{Dial: network.Host("client").Dial}
+		var config lookupclient.Config
 		var servers []*fakeServer
 		for i, handler := range handlers {
-			host := fmt.Sprint("s", i+1)
-			l, err := network.Host(host).Listen(host + ":7420")
-			if err != nil {
-				t.Fatal(err)
-			}
-			server := grpc.NewServer()
+			address, server := fmt.Sprintf("s%d:7420", i+1), grpc.NewServer()
 			s := &fakeServer{handler: handler, stop: server.Stop}
 			apiv1.RegisterPlacementsServer(server, s)
 			apiv1.RegisterClusterServer(server, s)
 			if health != nil {
 				healthpb.RegisterHealthServer(server, health)
 			}
-			go func() { _ = server.Serve(l) }()
-			defer server.Stop()
-			servers, config.Servers = append(servers, s), append(config.Servers, host+":7420")
+			serveOn(t, network, address, server)
+			servers, config.Servers = append(servers, s), append(config.Servers, address)
 		}
-		if change != nil {
-			change(&config)
-		}
-		c, err := lookupclient.Open(config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		f(t, c, servers)
+		f(t, openOn(t, network, config, change), servers)
 	})
 }
 

@@ -20,7 +20,7 @@ import (
 type activateFunc = func(context.Context, *lookupclient.Activation) error
 
 func (w *world) memberWithActivate(name string, activate activateFunc) {
-	w.member(name, func(c *lookupclient.MemberConfig) { c.Kinds["cart"] = lookupclient.Kind{Activate: activate} })
+	w.memberWith(name, lookupclient.Kind{Activate: activate})
 }
 
 func hangs(ctx context.Context, _ *lookupclient.Activation) error { <-ctx.Done(); return ctx.Err() }

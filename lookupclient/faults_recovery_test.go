@@ -36,7 +36,7 @@ func (w *world) wantRunning(after time.Duration, want int) {
 }
 
 func (w *world) memberWith(name string, kind lookupclient.Kind) *lookupclient.Member {
-	return w.member(name, func(c *lookupclient.MemberConfig) { c.Kinds["cart"] = kind })
+	return w.member(name, hostCart(kind))
 }
 
 func TestRecovery_Panics(t *testing.T) {

@@ -3,7 +3,6 @@ package lookupclient_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -98,10 +97,10 @@ func TestHooks_ReportEachIdentityAndCall(t *testing.T) {
 		c := w.clientWith("client", func(c *lookupclient.Config) {
 			c.Timeout = 2 * time.Second
 			c.Hooks.Lookup = func(p lookupclient.Placement, err error, took time.Duration) {
-				count(fmt.Sprintf("lookup %s %s", p.Identity.Key, reasonOf(err)))
+				count(fmt.Sprintf("lookup %s %s", p.Identity.Key, errorReason(err)))
 			}
 			c.Hooks.Place = func(p lookupclient.Placement, created bool, err error, took time.Duration) {
-				count(fmt.Sprintf("place %s %t %s", p.Identity.Key, created, reasonOf(err)))
+				count(fmt.Sprintf("place %s %t %s", p.Identity.Key, created, errorReason(err)))
 			}
 			c.Hooks.Call = func(x lookupclient.Call) { mu.Lock(); defer mu.Unlock(); calls = append(calls, x) }
 		})
@@ -146,15 +145,6 @@ func TestHooks_ReportEachIdentityAndCall(t *testing.T) {
 	})
 }
 
-func reasonOf(err error) apiv1.Reason {
-	var e *lookupclient.Error
-	errors.As(err, &e)
-	if e == nil {
-		return ""
-	}
-	return e.Reason
-}
-
 // A member that cannot connect logs a warning immediately, and then periodically.
 func TestMember_ThrottlesConnectionWarnings(t *testing.T) {
 	if testing.Short() {
@@ -163,13 +153,7 @@ func TestMember_ThrottlesConnectionWarnings(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		log := &lockedBuffer{}
 		c := w.clientWith("m", func(c *lookupclient.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
-		m, err := c.Join(context.Background(), lookupclient.MemberConfig{
-			Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.members = append(w.members, m)
+		w.memberOf(c, "m", idleCarts)
 		if s := log.String(); s != "" {
 			t.Errorf("healthy cluster: log = %q, want it empty", s)
 		}

@@ -77,22 +77,11 @@ func (l *fakeLockServer) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLock
 func withFakeLockServer(t *testing.T, l *fakeLockServer, f func(t *testing.T, c *lookupclient.Client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		network := raftnodetest.NewNetwork()
-		listener, err := network.Host("s1").Listen("s1:7420")
-		if err != nil {
-			t.Fatal(err)
-		}
-		server := grpc.NewServer()
+		network, server := raftnodetest.NewNetwork(), grpc.NewServer()
 		apiv1.RegisterSessionsServer(server, l)
 		apiv1.RegisterLocksServer(server, l)
-		go func() { _ = server.Serve(listener) }()
-		defer server.Stop()
-		client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: network.Host("m").Dial, Timeout: time.Minute})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.Close()
-		f(t, client)
+		serveOn(t, network, "s1:7420", server)
+		f(t, openOn(t, network, lookupclient.Config{Servers: []string{"s1:7420"}, Timeout: time.Minute}))
 	})
 }
 

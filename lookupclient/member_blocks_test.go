@@ -19,14 +19,7 @@ import (
 func (w *world) hostOn(name string, log *lockedBuffer, kind lookupclient.Kind) *lookupclient.Member {
 	w.t.Helper()
 	c := w.clientWith(name, func(c *lookupclient.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
-	m, err := c.Join(context.Background(), lookupclient.MemberConfig{
-		Name: placement.MemberID(name), Address: name + ":9000", Kinds: map[string]lookupclient.Kind{"cart": kind}, Now: memberNow,
-	})
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	w.members = append(w.members, m)
-	return m
+	return w.memberOf(c, name, hostCart(kind))
 }
 
 func unblock(t *testing.T, c *lookupclient.Client, member string) *apiv1.UnblockResponse {

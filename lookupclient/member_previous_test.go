@@ -90,16 +90,12 @@ func TestDeclareStopped_AfterRestart(t *testing.T) {
 func TestDeclareStopped_WaitsForCallbacks(t *testing.T) {
 	release := func(*lookupclient.Activation, lookupclient.Deactivation) { time.Sleep(3 * time.Second) }
 	withFakeLeader(t, lookupclient.Kind{Deactivate: release}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-		s := <-l.sessions
-		s.next()
-		s.send(welcome(1))
+		s := l.accept(1)
 		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 		s.send(outcome(s.next().GetConfirm().Held[0], true))
 		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
 		begin := time.Now()
-		s = <-l.sessions
-		s.next()
-		s.send(welcome(2))
+		s = l.accept(2)
 		m, result := joined(), make(chan error, 1)
 		go func() { result <- m.DeclareStopped(t.Context(), m.State().Previous) }()
 		for range 2 { // it is repeated until the leader responds

@@ -58,6 +58,15 @@ func (l *fakeLeader) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, a
 	}
 }
 
+// accept takes the next stream, and responds to its first message with a Welcome.
+func (l *fakeLeader) accept(incarnation uint64) *leaderStream {
+	l.t.Helper()
+	s := <-l.sessions
+	s.next()
+	s.send(welcome(incarnation))
+	return s
+}
+
 // receive reads the member's messages until the stream ends.
 func (s *leaderStream) receive() error {
 	for {
@@ -136,19 +145,10 @@ func withFakeLeader(t *testing.T, kind lookupclient.Kind, f func(t *testing.T, l
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		network := raftnodetest.NewNetwork()
-		listener, err := network.Host("s1").Listen("s1:7420")
-		if err != nil {
-			t.Fatal(err)
-		}
 		l, server := &fakeLeader{t: t, sessions: make(chan *leaderStream, 10)}, grpc.NewServer()
 		apiv1.RegisterMembersServer(server, l)
-		go func() { _ = server.Serve(listener) }()
-		defer server.Stop()
-		client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: network.Host("m").Dial})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.Close()
+		serveOn(t, network, "s1:7420", server)
+		client := openOn(t, network, lookupclient.Config{Servers: []string{"s1:7420"}})
 		members := make(chan *lookupclient.Member, 1)
 		go func() {
 			m, err := client.Join(context.Background(), lookupclient.MemberConfig{
@@ -228,9 +228,7 @@ func TestMember_ActsOnlyAfterConfirmation(t *testing.T) {
 // until it is acknowledged.
 func TestMember_ResendsReleaseAfterLateConfirm(t *testing.T) {
 	withFakeLeader(t, lookupclient.Kind{Run: func(*lookupclient.Activation) {}}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-		s := <-l.sessions
-		s.next()
-		s.send(welcome(1))
+		s := l.accept(1)
 		joined()
 		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 		first, second := s.next().GetConfirm(), s.next().GetConfirm()
@@ -270,9 +268,7 @@ func TestMember_ReportsGoexit(t *testing.T) {
 		},
 	}
 	withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-		s := <-l.sessions
-		s.next()
-		s.send(welcome(1))
+		s := l.accept(1)
 		m := joined()
 		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 		f := s.next().GetFailed().GetFailures()
@@ -314,9 +310,7 @@ func TestMember_ReportsAnyErrorText(t *testing.T) {
 			Run: func(a *lookupclient.Activation) { a.Fail(errors.New(text)) },
 		}
 		withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-			s := <-l.sessions
-			s.next()
-			s.send(welcome(1))
+			s := l.accept(1)
 			joined()
 			s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 			if f := s.next().GetFailed().GetFailures(); len(f) != 1 || f[0].Reason == "" {
@@ -428,9 +422,7 @@ func TestLeave_RejectsNewOrders(t *testing.T) {
 		return nil
 	}}
 	withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-		s := <-l.sessions
-		s.next()
-		s.send(welcome(1))
+		s := l.accept(1)
 		m := joined()
 		left := make(chan error, 1)
 		go func() { left <- m.Leave(context.Background()) }()
@@ -461,9 +453,7 @@ func TestLeave_RejectsNewOrders(t *testing.T) {
 // Leave until it is acknowledged.
 func TestLeave_ResendsUntilAcknowledged(t *testing.T) {
 	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-		s := <-l.sessions
-		s.next()
-		s.send(welcome(1))
+		s := l.accept(1)
 		m := joined()
 		left := make(chan error, 1)
 		go func() { left <- m.Leave(context.Background()) }()
@@ -492,9 +482,7 @@ func TestLeave_DuringRejoin(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Minute, 3 * time.Second, time.Second} {
 		responds := timeout == time.Minute
 		withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-			s := <-l.sessions
-			s.next()
-			s.send(welcome(1))
+			s := l.accept(1)
 			m := joined()
 			s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
 			s = <-l.sessions
@@ -532,9 +520,7 @@ func TestLeave_DuringActivation(t *testing.T) {
 		return errors.New("the connection to the database was lost")
 	}}
 	withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-		s := <-l.sessions
-		s.next()
-		s.send(welcome(1))
+		s := l.accept(1)
 		m := joined()
 		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 		synctest.Wait()
@@ -561,9 +547,7 @@ func TestLeave_DuringActivation(t *testing.T) {
 // vain.
 func TestMember_RejectsUnknownKind(t *testing.T) {
 	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-		s := <-l.sessions
-		s.next()
-		s.send(welcome(1))
+		s := l.accept(1)
 		joined()
 		cart, room := &apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}, &apiv1.Held{Kind: "room", Key: "1", Epoch: 8}
 		s.send(activate(room, cart))
@@ -581,9 +565,7 @@ func TestMember_RejectsUnknownKind(t *testing.T) {
 // orders, and stops when its lease expires.
 func TestMember_ExpiresWithoutRenewal(t *testing.T) {
 	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-		s := <-l.sessions
-		s.next()
-		s.send(welcome(1))
+		s := l.accept(1)
 		m := joined()
 		h := &apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}
 		s.send(activate(h))
@@ -632,9 +614,7 @@ func TestJoin_RetriesAtMemberLimit(t *testing.T) {
 			s.next()
 			s.reject <- apiv1.Status(apiv1.ReasonLimitReached, "a table of the cluster is full", nil, 0).Err()
 		}
-		s := <-l.sessions
-		s.next()
-		s.send(welcome(1))
+		l.accept(1)
 		joined()
 	})
 }

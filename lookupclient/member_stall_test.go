@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -97,25 +96,14 @@ func (l stalledLog) Handle(context.Context, slog.Record) error { l.disk.pass(); 
 func TestMember_FencesOnOwnDiskStall(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var disk gate
-		h := w.c.Network.Host("a")
-		c, err := lookupclient.Open(lookupclient.Config{
-			Servers: []string{"s1:7420", "s2:7420", "s3:7420"},
-			Dial:    func(ctx context.Context, a string) (net.Conn, error) { return h.Dial(ctx, a) },
-			Logger:  slog.New(stalledLog{slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelDebug}), &disk}),
+		c := w.clientWith("a", func(c *lookupclient.Config) {
+			c.Logger = slog.New(stalledLog{slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelDebug}), &disk})
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.clients = append(w.clients, c)
 		began := make(chan *lookupclient.Activation, 20)
-		m, err := c.Join(t.Context(), lookupclient.MemberConfig{
-			Name: "a", Address: "a:9000", Now: memberNow, OnChange: func(int) { disk.pass() },
-			Kinds: map[string]lookupclient.Kind{"cart": {Run: func(a *lookupclient.Activation) { began <- a; <-a.Context().Done() }}},
+		w.memberOf(c, "a", func(c *lookupclient.MemberConfig) {
+			c.OnChange = func(int) { disk.pass() }
+			c.Kinds["cart"] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { began <- a; <-a.Context().Done() }}
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.members = append(w.members, m)
 		if _, err := w.client("client").PlaceAll(t.Context(), carts(20)); err != nil {
 			t.Fatal(err)
 		}

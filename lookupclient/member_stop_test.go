@@ -40,9 +40,7 @@ func TestDeactivate_NeverConfirmed(t *testing.T) {
 					}
 				},
 			}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
-				s := <-l.sessions
-				s.next()
-				s.send(welcome(1))
+				s := l.accept(1)
 				s.send(activate(held))
 				synctest.Wait()
 				c.play(s, joined())

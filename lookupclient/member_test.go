@@ -199,11 +199,7 @@ func TestMember_SurvivesTwoPausedServers(t *testing.T) {
 						return dial(ctx, address)
 					}
 				})
-				m, err := c.Join(t.Context(), lookupclient.MemberConfig{Name: placement.MemberID(name), Address: name + ":1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow})
-				if err != nil {
-					t.Fatal(err)
-				}
-				members, w.members = append(members, m), append(w.members, m)
+				members = append(members, w.memberOf(c, name, idleCarts))
 				time.Sleep(130 * time.Millisecond) // stagger their keepalives
 			}
 			for w.c.Leader(nil) != leader {
@@ -242,11 +238,7 @@ func TestMember_ReconnectsToDiscoveredLeader(t *testing.T) {
 				c.Servers = append(c.Servers, s.Host+":7420")
 			}
 		})
-		m, err := c.Join(t.Context(), lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer m.Close()
+		m := w.memberOf(c, "m", idleCarts)
 		isolate := func(cut bool) {
 			for _, s := range w.c.Servers { // any follower would relay the stream
 				w.c.Network.Isolate("m", cut, s.Host)

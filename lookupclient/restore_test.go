@@ -168,31 +168,13 @@ func TestMember_ToleratesOneForeignAddress(t *testing.T) {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
-		l, err := w.c.Network.Host("wrong").Listen("wrong:7420")
-		if err != nil {
-			t.Fatal(err)
-		}
 		server := grpc.NewServer()
 		apiv1.RegisterMembersServer(server, foreignServer{})
-		go func() { _ = server.Serve(l) }()
-		defer server.Stop()
-
-		h := w.c.Network.Host("a")
-		c, err := lookupclient.Open(lookupclient.Config{
-			Servers: []string{"wrong:7420", "s1:7420", "s2:7420", "s3:7420"}, Cluster: w.c.Leader(nil).Node.Cluster(),
-			Dial: func(ctx context.Context, a string) (net.Conn, error) { return h.Dial(ctx, a) },
+		serveOn(t, w.c.Network, "wrong:7420", server)
+		c := w.clientWith("a", func(c *lookupclient.Config) {
+			c.Servers, c.Cluster = append([]string{"wrong:7420"}, c.Servers...), w.c.Leader(nil).Node.Cluster()
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.clients = append(w.clients, c)
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		m, err := c.Join(ctx, lookupclient.MemberConfig{Name: "a", Address: "a:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.members = append(w.members, m)
+		m := w.memberOf(c, "a", idleCarts)
 		inc := m.State().Incarnation
 		for range 4 {
 			leader := w.c.Leader(nil)

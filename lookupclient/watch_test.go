@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"runtime"
 	"slices"
 	"strings"
@@ -96,16 +95,7 @@ func (w *world) index() (index uint64) {
 // only returns a client that is configured with one server.
 func (w *world) only(host string, s *raftnodetest.Server) *lookupclient.Client {
 	w.t.Helper()
-	h := w.c.Network.Host(host)
-	c, err := lookupclient.Open(lookupclient.Config{
-		Servers: []string{s.Host + ":7420"}, ServersOnly: true, Timeout: 10 * time.Second,
-		Dial: func(ctx context.Context, a string) (net.Conn, error) { return h.Dial(ctx, a) },
-	})
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	w.clients = append(w.clients, c)
-	return c
+	return w.clientWith(host, func(c *lookupclient.Config) { c.Servers, c.ServersOnly = []string{s.Host + ":7420"}, true })
 }
 
 // all returns all events since the first index, as delivered by s.
@@ -367,11 +357,7 @@ func TestWatch_AllEventTypes(t *testing.T) {
 		must(err)
 		w.isolate("b", true)
 		// b's previous incarnation is superseded, and expires
-		again, err := w.client("b2").Join(ctx, lookupclient.MemberConfig{
-			Name: "b", Address: "b2:9000", Kinds: map[string]lookupclient.Kind{"cart": {Run: w.run("b2")}}, Now: memberNow,
-		})
-		must(err)
-		w.members = append(w.members, again)
+		w.member("b2", func(c *lookupclient.MemberConfig) { c.Name = "b" })
 		time.Sleep(10 * time.Second)
 		first, err := c.OpenSession(ctx, lookupclient.SessionConfig{Holder: "first"})
 		must(err)

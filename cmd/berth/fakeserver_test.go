@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -45,4 +46,18 @@ func timeAgainst(t *testing.T, register func(*grpc.Server), args ...string) (sta
 		took = time.Since(begin)
 	})
 	return status, out.String(), errs.String(), took
+}
+
+// serveLoopback serves the services that register adds until the test ends, and returns the address.
+func serveLoopback(t *testing.T, register func(*grpc.Server)) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := grpc.NewServer()
+	register(s)
+	go func() { _ = s.Serve(l) }() // returns after Stop
+	t.Cleanup(s.Stop)
+	return l.Addr().String()
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"net"
 	"strings"
 	"testing"
 
@@ -27,14 +26,7 @@ func (endlessHistory) History(_ context.Context, req *apiv1.HistoryRequest) (*ap
 }
 
 func TestHistory_SuggestsLargerLimit(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := grpc.NewServer()
-	apiv1.RegisterPlacementsServer(s, endlessHistory{})
-	go func() { _ = s.Serve(l) }() // returns after Stop
-	defer s.Stop()
+	address := serveLoopback(t, func(s *grpc.Server) { apiv1.RegisterPlacementsServer(s, endlessHistory{}) })
 	for limit, want := range map[string]string{
 		"0":    "older events exist: --limit 100 shows more than these 50",
 		"10":   "older events exist: --limit 20 shows more than these 10",
@@ -43,7 +35,7 @@ func TestHistory_SuggestsLargerLimit(t *testing.T) {
 	} {
 		var stderr bytes.Buffer
 		a := &cli.App{In: strings.NewReader(""), Out: &bytes.Buffer{}, Err: &stderr}
-		if status := run(t.Context(), a, []string{"lookup", "cart/1", "--history", "--limit", limit, "--server", l.Addr().String()}); status != 0 {
+		if status := run(t.Context(), a, []string{"lookup", "cart/1", "--history", "--limit", limit, "--server", address}); status != 0 {
 			t.Fatalf("got exit status %d, want 0: %s", status, stderr.String())
 		}
 		if got := strings.TrimSpace(stderr.String()); got != want {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"net"
 	"os/exec"
 	"strings"
 	"testing"
@@ -94,16 +93,10 @@ func serveLocks(t *testing.T, server interface {
 	apiv1.SessionsServer
 }) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := grpc.NewServer()
-	apiv1.RegisterLocksServer(s, server)
-	apiv1.RegisterSessionsServer(s, server)
-	go func() { _ = s.Serve(l) }() // returns after Stop
-	t.Cleanup(s.Stop)
-	return l.Addr().String()
+	return serveLoopback(t, func(s *grpc.Server) {
+		apiv1.RegisterLocksServer(s, server)
+		apiv1.RegisterSessionsServer(s, server)
+	})
 }
 
 // After losing the lock, berth exits when the command has stopped. It does not wait --timeout for

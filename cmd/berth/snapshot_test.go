@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -32,25 +31,12 @@ func (s *hookedSaver) Save(_ *apiv1.SaveRequest, stream grpc.ServerStreamingServ
 // startSaver starts a hookedSaver and returns a function that runs snapshot save against it.
 func startSaver(t *testing.T, path string, before func() error) (save func(more ...string) (status int, stderr string)) {
 	t.Helper()
-	source := filepath.Join(t.TempDir(), "source.berth")
-	writeSnapshot(t, source, 10)
-	state, err := os.ReadFile(source)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := grpc.NewServer()
-	server := &hookedSaver{state: state, before: before}
-	apiv1.RegisterSnapshotsServer(s, server)
-	go func() { _ = s.Serve(l) }() // returns after Stop
-	t.Cleanup(s.Stop)
+	server := &hookedSaver{state: sampleState(t), before: before}
+	address := serveLoopback(t, func(s *grpc.Server) { apiv1.RegisterSnapshotsServer(s, server) })
 	return func(more ...string) (status int, stderr string) {
 		var err bytes.Buffer
 		a := &cli.App{In: strings.NewReader(""), Out: io.Discard, Err: &err}
-		return run(t.Context(), a, append([]string{"snapshot", "save", path, "--server", l.Addr().String()}, more...)), err.String()
+		return run(t.Context(), a, append([]string{"snapshot", "save", path, "--server", address}, more...)), err.String()
 	}
 }
 

@@ -50,16 +50,11 @@ type receivedSpan struct {
 
 func newCollector(t *testing.T) *collector {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &collector{endpoint: "http://" + l.Addr().String(), metrics: map[string]map[string]bool{}}
-	s := grpc.NewServer()
-	traceservice.RegisterTraceServiceServer(s, c)
-	metricservice.RegisterMetricsServiceServer(s, metrics{c})
-	go func() { _ = s.Serve(l) }()
-	t.Cleanup(s.Stop)
+	c := &collector{metrics: map[string]map[string]bool{}}
+	c.endpoint = "http://" + serveLoopback(t, func(s *grpc.Server) {
+		traceservice.RegisterTraceServiceServer(s, c)
+		metricservice.RegisterMetricsServiceServer(s, metrics{c})
+	})
 	return c
 }
 

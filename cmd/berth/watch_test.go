@@ -71,17 +71,11 @@ func TestWatch_ReconnectsAfterOutage(t *testing.T) {
 // of the throttling.
 func TestWatch_PrintsRetryThrottled(t *testing.T) {
 	begin := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := grpc.NewServer()
-	apiv1.RegisterPlacementsServer(s, &oneEventServer{event: &apiv1.Event{
+	server := &oneEventServer{event: &apiv1.Event{
 		Index: 77, Time: timestamppb.New(begin), Type: apiv1.Event_RETRY_THROTTLED, Kind: "cart", Key: "1", Member: "m1", Incarnation: 4, Epoch: 9, Cause: "release",
 		Reason: "crash 4 in a row on m1: crashed: nil map", Failure: "crashed: nil map", Crashes: 4, Until: timestamppb.New(begin.Add(2 * time.Second)),
-	}})
-	go func() { _ = s.Serve(l) }() // returns after Stop
-	defer s.Stop()
+	}}
+	address := serveLoopback(t, func(s *grpc.Server) { apiv1.RegisterPlacementsServer(s, server) })
 	for format, want := range map[string]string{
 		"table": "      77 " + begin.Local().Format(time.DateTime) + " retry-throttled cart/1 m1 9 release: crash 4 in a row on m1: crashed: nil map, until " +
 			begin.Add(2*time.Second).Local().Format(time.DateTime),
@@ -90,7 +84,7 @@ func TestWatch_PrintsRetryThrottled(t *testing.T) {
 	} {
 		var out, stderr bytes.Buffer
 		a := &cli.App{In: strings.NewReader(""), Out: &out, Err: &stderr}
-		if status := run(t.Context(), a, []string{"watch", "--server", l.Addr().String(), "--type", "retry-throttled", "--count", "1", "-o", format}); status != 0 {
+		if status := run(t.Context(), a, []string{"watch", "--server", address, "--type", "retry-throttled", "--count", "1", "-o", format}); status != 0 {
 			t.Fatalf("got exit status %d, want 0: %s", status, stderr.String())
 		}
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")

@@ -74,14 +74,9 @@ func TestCluster_FailoverInRealTime(t *testing.T) {
 	}
 }
 
-func bubble(t *testing.T, f func(t *testing.T)) {
-	t.Helper()
-	synctest.Test(t, f)
-}
-
 // A partitioned member stops its activations by its own clock before another member gets them.
 func TestCluster_CutMember(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := make(chan *lookupclient.Activation, 10)
 		c := lookuptest.Start(t, lookuptest.Config{Members: []lookupclient.MemberConfig{carts("shop-1", began)}, MemberTTL: 2 * time.Second})
 		a := place(t, c, began)
@@ -108,7 +103,7 @@ func TestCluster_CutMember(t *testing.T) {
 
 // A paused leader is replaced and resumes as a follower.
 func TestCluster_PauseLeader(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := make(chan *lookupclient.Activation, 10)
 		c := lookuptest.Start(t, lookuptest.Config{Servers: 5, Members: []lookupclient.MemberConfig{carts("shop-1", began)}})
 		leader := c.WaitLeader()
@@ -128,7 +123,7 @@ func TestCluster_PauseLeader(t *testing.T) {
 // A partition between two followers has no effect while both reach the leader. With all three links
 // cut, there is no majority.
 func TestCluster_CutAndHeal(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := lookuptest.Start(t, lookuptest.Config{})
 		c.Cut("s1", "s2")
 		c.Cut("s2", "s3")
@@ -155,7 +150,7 @@ func TestCluster_CutAndHeal(t *testing.T) {
 
 // An expired member stops its activation and rejoins as a new incarnation.
 func TestCluster_ExpireMember(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := make(chan *lookupclient.Activation, 10)
 		c := lookuptest.Start(t, lookuptest.Config{Servers: 1, Members: []lookupclient.MemberConfig{carts("shop-1", began)}})
 		a := place(t, c, began)
@@ -175,7 +170,7 @@ func TestCluster_ExpireMember(t *testing.T) {
 // Sessions use the cluster's clock: a partitioned client loses its lock before another client
 // acquires it.
 func TestCluster_PausedClientLosesLock(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := lookuptest.Start(t, lookuptest.Config{})
 		a, err := c.NewClient("a").OpenSession(within(t), lookupclient.SessionConfig{Holder: "a", TTL: 2 * time.Second, Now: c.Now})
 		if err != nil {
