@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
@@ -225,25 +226,41 @@ func TestPipeline_SlowResponses(t *testing.T) {
 	})
 }
 
-// An oversized key fails only its own lookup, and the others are still pipelined.
+// An oversized key bypasses the pipeline and fails only its own lookup. The lookups that are in flight
+// with it, and those that follow it, stay on the open pipeline.
 func TestPipeline_OversizedKey(t *testing.T) {
-	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
-		long := placement.Identity{Kind: "cart", Key: strings.Repeat("x", 5<<20)}
-		var tasks sync.WaitGroup
-		for n := range 1000 {
+	// 5 MiB also exceed gRPC's limit, and take so long to send that the client hedges and probes.
+	for size, rpcsMax := range map[int]int64{20 << 10: 1, 5 << 20: 10} {
+		pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
+			var tasks sync.WaitGroup
+			startLookups := func() {
+				for n := range 20 {
+					tasks.Go(func() { lookup(t, c, cart(n)) })
+				}
+				synctest.Wait() // they are in flight for a round trip
+			}
+			for range 4 { // one of these is a unary call that measures latency; the next is due in 50 ms
+				startLookups()
+			}
+			tasks.Wait()
+			sent.rpcs.Store(0)
+			startLookups()
 			tasks.Go(func() {
-				if n != 500 {
-					lookup(t, c, cart(n%100))
-				} else if _, err := c.Lookup(t.Context(), long); err == nil {
-					t.Error("a key of 5 MB was looked up")
+				_, err := c.Lookup(t.Context(), placement.Identity{Kind: "cart", Key: strings.Repeat("x", size)})
+				if e, _ := errors.AsType[*lookupclient.Error](err); !errors.Is(err, lookupclient.ErrInvalid) || e.Attempts != 1 {
+					t.Errorf("key of %d bytes: got %.200v, want ErrInvalid after one attempt", size, err)
 				}
 			})
-		}
-		tasks.Wait()
-		if rpcs := sent.rpcs.Load(); rpcs > 10 {
-			t.Errorf("%d lookups went alone, want at most 10", rpcs)
-		}
-	})
+			synctest.Wait()
+			startLookups()
+			tasks.Wait()
+			startLookups()
+			tasks.Wait()
+			if rpcs := sent.rpcs.Load(); rpcs > rpcsMax {
+				t.Errorf("key of %d bytes: 61 lookups took %d RPCs, want at most %d", size, rpcs, rpcsMax)
+			}
+		})
+	}
 }
 
 // A lookup that the client does not sample is pipelined, and the server does not sample it either.
