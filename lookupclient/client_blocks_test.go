@@ -690,7 +690,7 @@ func TestDrain_RateLimit(t *testing.T) {
 		w.c.Leader(nil).Kill()
 		until(t, "it owns nothing", func() bool { m := members(t, c)["a"]; return m.Settled+m.Pending == 0 })
 		if took := time.Since(begin); took < 10*time.Second || took > 17*time.Second {
-			t.Errorf("it took %v, want 10 s and an election", took)
+			t.Errorf("the drain took %v, want 10 s and an election", took)
 		}
 		if _, err := api.DrainMember(t.Context(), &apiv1.DrainMemberRequest{Name: "a", Off: true, Rate: 1}); !errors.Is(err, lookupclient.ErrInvalid) {
 			t.Errorf("undrain with a rate: %v, want ErrInvalid", err)

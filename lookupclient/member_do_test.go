@@ -151,7 +151,7 @@ func TestDo_GracefulStopWaits(t *testing.T) {
 					t.Errorf("new requests: %v; %v, want ErrGone for both", doErr, err)
 				}
 				if !h.placed(1) || len(h.deactivations()) != 0 {
-					t.Fatal("it stopped while a handler was running")
+					t.Fatal("the activation stopped while a handler was running")
 				}
 				if err := r.finish(); err != nil {
 					t.Fatal(err)
@@ -161,7 +161,7 @@ func TestDo_GracefulStopWaits(t *testing.T) {
 				}
 				h.wantDeactivation(c.cause, true)
 				if a.Check() == nil || a.LeaseLeft() != 0 {
-					t.Error("it may act after the release")
+					t.Error("Check succeeded or the lease remains after the release")
 				}
 			})
 		})

@@ -36,7 +36,7 @@ func TestDeactivate_NeverConfirmed(t *testing.T) {
 				Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
 					calls.Add(1)
 					if d.LeaseHeld || d.Cause == nil || d.Context().Err() == nil || a.Check() == nil {
-						t.Errorf("it may act: %+v, Check %v; want no lease, a cause and a failing Check", d, a.Check())
+						t.Errorf("deactivation = %+v, Check = %v; want no lease, a cause and a failing Check", d, a.Check())
 					}
 				},
 			}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
