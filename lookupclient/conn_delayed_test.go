@@ -68,8 +68,8 @@ func (w *world) delayFirstAttempt(inNetwork bool, call func(ctx context.Context,
 	return func() { cut(false) }, <-done
 }
 
-// evictResults makes enough writes to evict all retained request results, as a busy cluster does in a
-// second.
+// evictResults makes enough writes to evict all retained request results, as a busy cluster does in
+// a second.
 func (w *world) evictResults() {
 	w.t.Helper()
 	c := w.client("others")

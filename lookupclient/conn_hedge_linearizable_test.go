@@ -14,8 +14,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// placementSpan is one placement of an identity that a single writer places and removes. It records when
-// the Place and the Remove started and finished; later times are zero until then.
+// placementSpan is one placement of an identity that a single writer places and removes. It records
+// when the Place and the Remove started and finished; later times are zero until then.
 type placementSpan struct {
 	epoch                                        placement.Epoch
 	placeStart, placeEnd, removeStart, removeEnd time.Time

@@ -226,8 +226,8 @@ func TestPipeline_SlowResponses(t *testing.T) {
 	})
 }
 
-// An oversized key bypasses the pipeline and fails only its own lookup. The lookups that are in flight
-// with it, and those that follow it, stay on the open pipeline.
+// An oversized key bypasses the pipeline and fails only its own lookup. The lookups that are in
+// flight with it, and those that follow it, stay on the open pipeline.
 func TestPipeline_OversizedKey(t *testing.T) {
 	// 5 MiB also exceed gRPC's limit, and take so long to send that the client hedges and probes.
 	for size, rpcsMax := range map[int]int64{20 << 10: 1, 5 << 20: 10} {

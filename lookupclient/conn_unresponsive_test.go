@@ -435,8 +435,8 @@ func TestClose_WhilePartitioned(t *testing.T) {
 	})
 }
 
-// stuckConn is a connection whose writes block, like one to a vanished machine once the send buffer is
-// full.
+// stuckConn is a connection whose writes block, like one to a vanished machine once the send buffer
+// is full.
 type stuckConn struct {
 	net.Conn
 	stuck  *atomic.Bool

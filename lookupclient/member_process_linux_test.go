@@ -33,9 +33,9 @@ type probe struct {
 	Pausing bool
 }
 
-// activePeriod records when one activation was allowed to act, in nanoseconds of CLOCK_BOOTTIME, which
-// all processes share. It was allowed at some moment before First, and at some moment after Last.
-// Open is like Last, but for an activation that checks only its Context.
+// activePeriod records when one activation was allowed to act, in nanoseconds of CLOCK_BOOTTIME,
+// which all processes share. It was allowed at some moment before First, and at some moment after
+// Last. Open is like Last, but for an activation that checks only its Context.
 type activePeriod struct{ Identity, Epoch, First, Last, Open uint64 }
 
 const (

@@ -139,8 +139,8 @@ func outcome(h *apiv1.Held, ok bool) *apiv1.ToMember {
 	return &apiv1.ToMember{Message: &apiv1.ToMember_Outcome{Outcome: &apiv1.Outcome{Outcomes: []*apiv1.HeldOutcome{{Held: h, Ok: ok}}}}}
 }
 
-// withFakeLeader runs f with a member that hosts carts and a fake leader. The member has not received its
-// Welcome yet.
+// withFakeLeader runs f with a member that hosts carts and a fake leader. The member has not
+// received its Welcome yet.
 func withFakeLeader(t *testing.T, kind lookupclient.Kind, f func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {

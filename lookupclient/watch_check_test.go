@@ -33,7 +33,8 @@ type watchHistory struct {
 	updates []lookupclient.Update
 }
 
-// matchesFilter reports whether e matches the filter. It is independent of the server's implementation.
+// matchesFilter reports whether e matches the filter. It is independent of the server's
+// implementation.
 func matchesFilter(c *lookupclient.WatchConfig, e *apiv1.Event) bool {
 	return (c.Kind == "" || e.Kind == c.Kind) && (c.Prefix == "" || strings.HasPrefix(e.Key, c.Prefix)) &&
 		(c.Member == "" || e.Member == string(c.Member)) && (len(c.Types) == 0 || slices.Contains(c.Types, e.Type))

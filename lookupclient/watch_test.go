@@ -450,7 +450,8 @@ func TestWatch_AllEventTypes(t *testing.T) {
 	})
 }
 
-// longIdentity returns an identity so long that a few thousand of them overflow a server's event buffer.
+// longIdentity returns an identity so long that a few thousand of them overflow a server's event
+// buffer.
 func longIdentity(i int) placement.Identity {
 	return placement.Identity{Kind: "cart", Key: fmt.Sprintf("%d-%s", i, strings.Repeat("x", 490))}
 }

@@ -48,7 +48,8 @@ func timeAgainst(t *testing.T, register func(*grpc.Server), args ...string) (sta
 	return status, out.String(), errs.String(), took
 }
 
-// serveLoopback serves the services that register adds until the test ends, and returns the address.
+// serveLoopback serves the services that register adds until the test ends, and returns the
+// address.
 func serveLoopback(t *testing.T, register func(*grpc.Server)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -14,7 +14,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// fakeLockServer is a server that grants a lock after a delay, and can report it as lost on renewal.
+// fakeLockServer is a server that grants a lock after a delay, and can report it as lost on
+// renewal.
 type fakeLockServer struct {
 	apiv1.UnimplementedLocksServer
 	takes time.Duration

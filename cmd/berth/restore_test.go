@@ -95,8 +95,8 @@ func TestRestore_AtomicWhenKilled(t *testing.T) {
 	t.Logf("a restore takes %v; killed: %v", total, outcomes)
 }
 
-// classifyDataDir classifies a data directory: "nothing", "rejected" if a server rejects it, or "complete"
-// if a server serves the complete state from it.
+// classifyDataDir classifies a data directory: "nothing", "rejected" if a server rejects it, or
+// "complete" if a server serves the complete state from it.
 func classifyDataDir(t *testing.T, dir string, placed int) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)

@@ -88,7 +88,8 @@ func TestWait_IndependentOfTimeout(t *testing.T) {
 	}
 }
 
-// leaderlessServer is a server that waits for a leader until the call's deadline, or for ten seconds.
+// leaderlessServer is a server that waits for a leader until the call's deadline, or for ten
+// seconds.
 type leaderlessServer struct {
 	apiv1.UnimplementedSnapshotsServer
 }

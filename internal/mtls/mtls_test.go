@@ -37,7 +37,8 @@ func open(t *testing.T, a *Authority, name string, hosts ...string) *Keys {
 	return k
 }
 
-// handshake connects a client to a listener, exchanges a message, and returns the errors of both ends.
+// handshake connects a client to a listener, exchanges a message, and returns the errors of both
+// ends.
 func handshake(t *testing.T, server, client *Keys, from Callers, address string) (serverErr, clientErr error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

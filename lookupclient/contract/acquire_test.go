@@ -14,7 +14,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// contendedLocks is a fake lock service that reports each of holders in turn and then grants the lock.
+// contendedLocks is a fake lock service that reports each of holders in turn and then grants the
+// lock.
 type contendedLocks struct {
 	apiv1.LocksClient
 	holders []string // an empty name is a holder that has since released the lock
@@ -53,8 +54,8 @@ func TestStorage_AcquireContention(t *testing.T) {
 	}
 }
 
-// grantingLocks is a fake lock service that grants every request. Its session has ended by the first
-// renewal.
+// grantingLocks is a fake lock service that grants every request. Its session has ended by the
+// first renewal.
 type grantingLocks struct {
 	apiv1.LocksClient
 	apiv1.SessionsClient

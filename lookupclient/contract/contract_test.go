@@ -417,8 +417,8 @@ func TestStorage_InterruptedStoreIsAtomic(t *testing.T) {
 	})
 }
 
-// beginStore acquires the spawn lock of cart and a shared claim to a member's lock, like a Store whose
-// process then dies.
+// beginStore acquires the spawn lock of cart and a shared claim to a member's lock, like a Store
+// whose process then dies.
 func (w *world) beginStore(s *contract.Storage, member string) placement.SpawnLock {
 	w.t.Helper()
 	l, err := s.TryAcquire(within(w.t), cart)

@@ -106,8 +106,8 @@ func TestFence_RejectsPausedWriter(t *testing.T) {
 	})
 }
 
-// runPausedWriter runs a writer that stops itself before each write, and calls meanwhile while it is
-// stopped. It returns the writer's output.
+// runPausedWriter runs a writer that stops itself before each write, and calls meanwhile while it
+// is stopped. It returns the writer's output.
 func runPausedWriter(t *testing.T, where string, guarded bool, rounds uint64, meanwhile func(round uint64)) string {
 	t.Helper()
 	c := exec.Command(os.Args[0])

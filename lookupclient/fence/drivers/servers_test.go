@@ -117,8 +117,8 @@ func startPostgres(dir string) (stop func(), err error) {
 	return start(c)
 }
 
-// awaitDatabase polls a database for up to 30 s until it responds. It runs in another process, so there
-// is no event to wait for.
+// awaitDatabase polls a database for up to 30 s until it responds. It runs in another process, so
+// there is no event to wait for.
 func awaitDatabase(name string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

@@ -13,8 +13,8 @@ type putGetter interface {
 	Get(placement.Identity) (Entry, bool)
 }
 
-// checkEviction checks that a full cache evicts only for a new identity, and does not simply evict the
-// oldest entry.
+// checkEviction checks that a full cache evicts only for a new identity, and does not simply evict
+// the oldest entry.
 func checkEviction(open func() putGetter, limit int) error {
 	c := open()
 	for i := range limit {
