@@ -3,7 +3,6 @@ package lookupclient_test
 import (
 	"context"
 	"errors"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -12,23 +11,15 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// caching returns a client on its own host, with a cache whose watch has started.
-func (w *world) caching(host string, change func(*lookupclient.Config)) *lookupclient.Client {
+// cachingClient returns a client on its own host, with a cache whose watch has started.
+func (w *world) cachingClient(host string, change func(*lookupclient.Config)) *lookupclient.Client {
 	w.t.Helper()
-	config := lookupclient.Config{Timeout: 10 * time.Second, Cache: 100}
-	for _, s := range w.c.Servers {
-		config.Servers = append(config.Servers, s.Host+":7420")
-	}
-	h := w.c.Network.Host(host)
-	config.Dial = func(ctx context.Context, a string) (net.Conn, error) { return h.Dial(ctx, a) }
-	if change != nil {
-		change(&config)
-	}
-	c, err := lookupclient.Open(config)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	w.clients = append(w.clients, c)
+	c := w.clientWith(host, func(c *lookupclient.Config) {
+		c.Cache = 100
+		if change != nil {
+			change(c)
+		}
+	})
 	_, _ = c.Lookup(context.Background(), placement.Identity{Kind: "cart", Key: "nobody"})
 	time.Sleep(time.Second)
 	return c
@@ -44,61 +35,61 @@ func lookup(t *testing.T, c *lookupclient.Client, id placement.Identity) lookupc
 	return p
 }
 
-func TestCache_Lookup_AnswersUntilItEnds(t *testing.T) {
+func TestCache_HitsUntilInvalidated(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		ctx := context.Background()
 		if _, _, err := other.Place(ctx, cart(1)); err != nil {
 			t.Fatal(err)
 		}
-		asked := lookup(t, c, cart(1))
+		first := lookup(t, c, cart(1))
 		p := lookup(t, c, cart(1))
-		if asked.Cached || asked.Level == lookupclient.Stale || !p.Cached || p.Level != lookupclient.Stale || p.Age >= 0 || p.Epoch != asked.Epoch ||
-			p.Member != "m" || p.Address != "m:9000" || p.Index != asked.Index {
-			t.Errorf("asked for: %+v; remembered: %+v", asked, p)
+		if first.Cached || first.Level == lookupclient.Stale || !p.Cached || p.Level != lookupclient.Stale || p.Age >= 0 || p.Epoch != first.Epoch ||
+			p.Member != "m" || p.Address != "m:9000" || p.Index != first.Index {
+			t.Errorf("first Lookup = %+v, second = %+v; want the same placement on m from a server, then from the cache", first, p)
 		}
 		if q, err := c.LookupAt(ctx, cart(1), lookupclient.Read{}); err != nil || q.Cached {
-			t.Errorf("LookupAt: %+v, %v", q, err)
+			t.Errorf("LookupAt: %+v, %v; want a cache miss", q, err)
 		}
 		if err := other.Remove(ctx, cart(1), 0, nil); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(100 * time.Millisecond) // wait for the invalidation
 		if q, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("what was removed: %+v, %v", q, err)
+			t.Errorf("Lookup after the removal = %+v, %v; want ErrNotPlaced", q, err)
 		}
 		placed, _, err := c.Place(ctx, cart(1))
 		if err != nil || placed.Cached {
-			t.Fatalf("placed: %+v, %v", placed, err)
+			t.Fatalf("Place = %+v, %v; want an uncached result", placed, err)
 		}
 		if q := lookup(t, c, cart(1)); !q.Cached || q.Epoch != placed.Epoch || q.Epoch <= p.Epoch {
-			t.Errorf("what was placed: %+v", q)
+			t.Errorf("Lookup after Place = %+v, want a cache hit with epoch %d", q, placed.Epoch)
 		}
 		if _, err := c.PlaceAll(ctx, carts(10)); err != nil {
 			t.Fatal(err)
 		}
 		if q := lookup(t, c, cart(9)); !q.Cached {
-			t.Errorf("what PlaceAll placed: %+v", q)
+			t.Errorf("Lookup after PlaceAll = %+v, want a cache hit", q)
 		}
 		c.Forget(cart(9), lookup(t, c, cart(9)).Epoch-1)
 		if q := lookup(t, c, cart(9)); !q.Cached {
-			t.Errorf("another epoch was met: %+v", q)
+			t.Errorf("Lookup after Forget of another epoch = %+v, want a cache hit", q)
 		}
 		c.Forget(cart(9), lookup(t, c, cart(9)).Epoch)
 		if q := lookup(t, c, cart(9)); q.Cached {
-			t.Errorf("forgotten: %+v", q)
+			t.Errorf("Lookup after Forget = %+v, want a cache miss", q)
 		}
 		_ = c.Close()
 		if _, err := c.Lookup(ctx, cart(9)); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("after Close: %v, want ErrClosed", err)
 		}
 	})
 }
 
 // PlaceAll returns when all identities are settled. A placement that has ended by then is not
 // cached.
-func TestCache_EndsDuringPlaceAll_IsNotRemembered(t *testing.T) {
+func TestCache_SkipsPlacementEndedDuringPlaceAll(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		short, slow := cart(1), cart(2)
 		w.member("m", func(c *lookupclient.MemberConfig) {
@@ -118,25 +109,25 @@ func TestCache_EndsDuringPlaceAll_IsNotRemembered(t *testing.T) {
 				},
 			}
 		})
-		c := w.caching("client", nil)
+		c := w.cachingClient("client", nil)
 		results, err := c.PlaceAll(t.Context(), []placement.Identity{short, slow})
 		if err != nil || results[0].Err != nil || results[1].Err != nil || results[0].Placement.Index >= results[1].Placement.Index {
-			t.Fatalf("%+v, %v", results, err)
+			t.Fatalf("PlaceAll = %+v, %v; want two placements with increasing indexes", results, err)
 		}
 		time.Sleep(100 * time.Millisecond)
 		if p, err := c.Lookup(t.Context(), short); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("what has ended: %+v, %v", p, err)
+			t.Errorf("Lookup of the ended placement = %+v, %v; want ErrNotPlaced", p, err)
 		}
 		if p := lookup(t, c, slow); !p.Cached {
-			t.Errorf("what lasts: %+v", p)
+			t.Errorf("Lookup of the live placement = %+v, want a cache hit", p)
 		}
 	})
 }
 
 // When a member leaves or expires, its cached placements are invalidated.
-func TestCache_MemberEnds_ItsPlacementsAreGone(t *testing.T) {
+func TestCache_InvalidatesEndedMember(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
-		c := w.caching("client", nil)
+		c := w.cachingClient("client", nil)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		for _, end := range []func(*lookupclient.Member){
@@ -149,14 +140,14 @@ func TestCache_MemberEnds_ItsPlacementsAreGone(t *testing.T) {
 			}
 			for _, id := range carts(50) {
 				if p := lookup(t, c, id); !p.Cached {
-					t.Fatalf("it is not remembered: %+v", p)
+					t.Fatalf("Lookup = %+v, want a cache hit", p)
 				}
 			}
 			end(m)
 			time.Sleep(100 * time.Millisecond)
 			for _, id := range carts(50) {
 				if p, err := c.Lookup(ctx, id); !errors.Is(err, lookupclient.ErrNotPlaced) {
-					t.Fatalf("of a member that ended: %+v, %v", p, err)
+					t.Fatalf("Lookup after the member ended = %+v, %v; want ErrNotPlaced", p, err)
 				}
 			}
 		}
@@ -165,10 +156,10 @@ func TestCache_MemberEnds_ItsPlacementsAreGone(t *testing.T) {
 
 // A client that receives no invalidations bypasses its cache. After it reconnects, it never serves
 // a placement that ended in the meantime.
-func TestCache_CutOff_IsNotAskedAndCatchesUp(t *testing.T) {
+func TestCache_BypassedWhilePartitioned(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		ctx := context.Background()
 		if _, err := c.PlaceAll(ctx, carts(2)); err != nil {
 			t.Fatal(err)
@@ -179,19 +170,19 @@ func TestCache_CutOff_IsNotAskedAndCatchesUp(t *testing.T) {
 			t.Fatal(err)
 		}
 		if p := lookup(t, c, cart(0)); p.Epoch != removed.Epoch {
-			t.Errorf("a client that is cut off: %+v", p)
+			t.Errorf("Lookup right after the partition = %+v, want the cached epoch %d", p, removed.Epoch)
 		}
 		time.Sleep(9 * time.Second)
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		if p, err := c.Lookup(short, cart(1)); !errors.Is(err, lookupclient.ErrUnavailable) {
-			t.Errorf("a client that is cut off for 9s: %+v, %v", p, err)
+			t.Errorf("Lookup 9s after the partition = %+v, %v; want ErrUnavailable", p, err)
 		}
 		w.isolate("client", false)
-		until(t, "the cache is asked again", func() bool {
+		until(t, "the cache is used again", func() bool {
 			p, err := c.Lookup(ctx, cart(0))
 			if err == nil {
-				t.Fatalf("it answers what was removed: %+v", p)
+				t.Fatalf("Lookup of a removed identity = %+v, want an error", p)
 			}
 			p, err = c.Lookup(ctx, cart(1))
 			return err == nil && p.Cached && p.Epoch == kept.Epoch
@@ -201,14 +192,14 @@ func TestCache_CutOff_IsNotAskedAndCatchesUp(t *testing.T) {
 
 // A client that was partitioned while many placements ended bypasses its cache until it has
 // received all invalidations.
-func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
+func TestCache_BypassedUntilCaughtUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		const many = 1000
-		c, other := w.caching("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
+		c, other := w.cachingClient("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
 		ctx := context.Background()
 		if _, err := c.PlaceAll(ctx, carts(many+1)); err != nil {
 			t.Fatal(err)
@@ -230,9 +221,9 @@ func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
 		all.Wait()
 		time.Sleep(10 * time.Second)
 		w.isolate("client", false)
-		until(t, "the cache is asked again", func() bool {
+		until(t, "the cache is used again", func() bool {
 			if p, err := c.Lookup(ctx, cart(many-1)); err == nil {
-				t.Fatalf("it answers what was removed: %+v", p)
+				t.Fatalf("Lookup of a removed identity = %+v, want an error", p)
 			}
 			p, err := c.Lookup(ctx, cart(many))
 			return err == nil && p.Cached && p.Epoch == kept.Epoch
@@ -242,13 +233,13 @@ func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
 
 // If the watch's server is silently partitioned from the client, the watch resumes on another
 // server.
-func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
+func TestCache_WatchFailsOver(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		ctx := context.Background()
 		for _, s := range w.c.Servers {
 			p, _, err := c.Place(ctx, cart(1))
@@ -261,7 +252,7 @@ func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
 			}
 			time.Sleep(9 * time.Second)
 			if q, err := c.Lookup(ctx, cart(1)); err == nil {
-				t.Errorf("without %s: %+v, %v; it was placed as %+v", s.Name, q, err, p)
+				t.Errorf("without %s: Lookup = %+v, %v; want an error for the removed %+v", s.Name, q, err, p)
 			}
 			w.c.Network.Isolate("client", false, s.Host)
 			time.Sleep(20 * time.Second)
@@ -271,13 +262,13 @@ func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
 
 // If the watch's server and the client are partitioned from the other servers, the server's marks
 // describe an outdated state. The cache must be bypassed.
-func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
+func TestCache_BypassedInMinorityPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		if _, _, err := other.Place(t.Context(), cart(1)); err != nil {
 			t.Fatal(err)
 		}
@@ -297,7 +288,7 @@ func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
 		for range 60 {
 			short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			if p, err := c.Lookup(short, cart(1)); !errors.Is(err, lookupclient.ErrUnavailable) {
-				t.Fatalf("removed: %+v, %v", p, err)
+				t.Fatalf("Lookup of a removed identity = %+v, %v; want ErrUnavailable", p, err)
 			}
 			cancel()
 			time.Sleep(time.Second)
@@ -306,11 +297,11 @@ func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
 }
 
 // A client sees its own moves and removals, even if the watch's server is partitioned.
-func TestCache_OwnMoveAndRemove_AreSeen(t *testing.T) {
+func TestCache_ReadsOwnWrites(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		w.member("b", nil)
-		c, ctx := w.caching("client", nil), t.Context()
+		c, ctx := w.cachingClient("client", nil), t.Context()
 		for _, s := range w.c.Servers {
 			placed, _, err := c.Place(ctx, cart(1))
 			if err != nil {
@@ -325,13 +316,13 @@ func TestCache_OwnMoveAndRemove_AreSeen(t *testing.T) {
 				t.Fatal(err)
 			}
 			if p := lookup(t, c, cart(1)); p.Member != to {
-				t.Errorf("without %s: moved to %s: %+v", s.Name, to, p)
+				t.Errorf("without %s: Lookup after a move to %s = %+v, want the new owner", s.Name, to, p)
 			}
 			if err := c.Remove(ctx, cart(1), 0, nil); err != nil {
 				t.Fatal(err)
 			}
 			if p, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-				t.Errorf("without %s: removed: %+v, %v", s.Name, p, err)
+				t.Errorf("without %s: Lookup after the removal = %+v, %v; want ErrNotPlaced", s.Name, p, err)
 			}
 			w.c.Network.Isolate("client", false, s.Host)
 			time.Sleep(20 * time.Second)

@@ -17,7 +17,7 @@ import (
 
 // A leaving member releases so much that sending the events takes longer than the watch's idle
 // timeout, and responses queue behind them. The cache still catches up, and is used again.
-func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
+func TestCache_CatchesUpOnSlowLink(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -36,7 +36,7 @@ func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
 			return time.Duration(bytes) * time.Second / rate
 		}
 		m := w.member("m", nil)
-		c, other := w.caching("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
+		c, other := w.cachingClient("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
 		ctx := context.Background()
 		ids := carts(many)
 		for i := range ids {
@@ -63,17 +63,17 @@ func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
 			_, _ = c.Lookup(ctx, ids[1])
 			if p, err := c.Lookup(ctx, ids[1]); err == nil && p.Cached {
 				if n := sent.Load(); n > many*keyBytes*5/4 {
-					t.Errorf("the client was sent %d bytes, so it got some events twice", n)
+					t.Errorf("the client received %d bytes, want each event once", n)
 				}
 				return
 			}
 		}
-		t.Errorf("after three minutes the cache is not used, and the client was sent %d bytes", sent.Load())
+		t.Errorf("the cache is still bypassed after three minutes and %d bytes", sent.Load())
 	})
 }
 
 // A caching client receives one event for an expired member, not one for each of its placements.
-func TestCache_MemberWithMuchEnds_IsToldInAWord(t *testing.T) {
+func TestCache_OneEventPerExpiredMember(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -88,7 +88,7 @@ func TestCache_MemberWithMuchEnds_IsToldInAWord(t *testing.T) {
 			return 0
 		}
 		m := w.member("m", nil)
-		c, other := w.caching("client", nil), w.client("other")
+		c, other := w.cachingClient("client", nil), w.client("other")
 		if _, err := other.PlaceAll(t.Context(), carts(many)); err != nil {
 			t.Fatal(err)
 		}
@@ -97,22 +97,22 @@ func TestCache_MemberWithMuchEnds_IsToldInAWord(t *testing.T) {
 		m.Close()
 		time.Sleep(20 * time.Second) // until the member has expired
 		if p, err := c.Lookup(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("of a member that ended: %+v, %v", p, err)
+			t.Errorf("Lookup after the member ended = %+v, %v; want ErrNotPlaced", p, err)
 		}
 		if n := sent.Load() - before; n > 10*many {
-			t.Errorf("a member with %d placements ended, and a cache was sent %d bytes", many, n)
+			t.Errorf("the expiry of a member with %d placements sent %d bytes to a cache, want at most 10 for each", many, n)
 		}
 	})
 }
 
 // A server that has dropped events sends a snapshot instead. The cache ignores it, clears itself,
 // restarts the watch, and is used again.
-func TestCache_EventsAreLost_GoesOnWithoutTheState(t *testing.T) {
+func TestCache_ResetsAfterLostEvents(t *testing.T) {
 	settled := func(_ context.Context, req *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 		p := &apiv1.Placement{Kind: req.Kind, Key: req.Key, Epoch: 1, Phase: apiv1.Placement_SETTLED, Member: "m"}
 		return &apiv1.LookupResponse{Placement: p, Read: &apiv1.Read{Index: 20, Level: apiv1.Level_LEASED}}, nil
 	}
-	told(t, func(c *lookupclient.Config) { c.Cache = 100 }, []answer{settled}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	withFakeServers(t, func(c *lookupclient.Config) { c.Cache = 100 }, []lookupHandler{settled}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		const pages = 1000
 		var streams, sent atomic.Int64
 		lose := make(chan struct{})
@@ -120,10 +120,10 @@ func TestCache_EventsAreLost_GoesOnWithoutTheState(t *testing.T) {
 		for range 256 {
 			page.Records = append(page.Records, &apiv1.WatchRecord{Placement: &apiv1.Placement{Kind: "cart", Key: strings.Repeat("x", 200)}})
 		}
-		servers[0].tell = func(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
+		servers[0].onWatch = func(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
 			first := streams.Add(1) == 1
 			if req.Since != nil || req.Snapshot {
-				t.Errorf("it asks for %v", req)
+				t.Errorf("Watch request = %v, want no position and no snapshot", req)
 			}
 			err := stream.Send(&apiv1.WatchResponse{Mark: &apiv1.WatchMark{Index: 10, Newest: 10}})
 			if first && err == nil {
@@ -144,10 +144,10 @@ func TestCache_EventsAreLost_GoesOnWithoutTheState(t *testing.T) {
 		close(lose)
 		synctest.Wait()
 		if used() {
-			t.Error("what may have ended is answered")
+			t.Error("got a cache hit after lost events, want a miss")
 		}
 		if took := until(t, "the cache is used again", used); took > 2*time.Second || streams.Load() != 2 || sent.Load() > pages/10 {
-			t.Errorf("the cache is used after %v and %d streams, and was sent %d pages of %d", took, streams.Load(), sent.Load(), pages)
+			t.Errorf("the cache recovered after %v, %d streams and %d of %d pages; want at most 2s, 2 streams and a tenth of the pages", took, streams.Load(), sent.Load(), pages)
 		}
 	})
 }

@@ -22,15 +22,15 @@ import (
 
 // world is a cluster with clients and members, in virtual time.
 type world struct {
-	t       *testing.T
-	c       *raftnodetest.Cluster
-	clients []*lookupclient.Client
-	members []*lookupclient.Member
-	locking []*lookupclient.Session
+	t        *testing.T
+	c        *raftnodetest.Cluster
+	clients  []*lookupclient.Client
+	members  []*lookupclient.Member
+	sessions []*lookupclient.Session
 
-	mu    sync.Mutex
-	owner map[placement.Identity]string // the member whose Run is active for each identity
-	twice []string                      // violations of single ownership
+	mu         sync.Mutex
+	owner      map[placement.Identity]string // the member whose Run is active for each identity
+	violations []string                      // violations of single ownership
 }
 
 func bubble(t *testing.T, n int, f func(*testing.T, *world)) {
@@ -50,10 +50,10 @@ func bubbleWith(t *testing.T, n int, change func(*raftnode.Config), f func(*test
 }
 
 func (w *world) close() {
-	over, cancel := context.WithCancel(context.Background())
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
-	for _, s := range w.locking {
-		_ = s.Close(over)
+	for _, s := range w.sessions {
+		_ = s.Close(canceled)
 	}
 	for _, m := range w.members {
 		m.Close()
@@ -62,7 +62,7 @@ func (w *world) close() {
 		_ = c.Close()
 	}
 	w.c.Close()
-	for _, v := range w.twice {
+	for _, v := range w.violations {
 		w.t.Error(v)
 	}
 }
@@ -103,7 +103,7 @@ func (w *world) run(name string) func(a *lookupclient.Activation) {
 	return func(a *lookupclient.Activation) {
 		w.mu.Lock()
 		if other := w.owner[a.Identity]; other != "" {
-			w.twice = append(w.twice, fmt.Sprintf("%v is acted on by %s and by %s at once", a.Identity, other, name))
+			w.violations = append(w.violations, fmt.Sprintf("%v runs on %s and %s concurrently", a.Identity, other, name))
 		}
 		w.owner[a.Identity] = name
 		w.mu.Unlock()
@@ -157,7 +157,7 @@ func (w *world) isolate(host string, cut bool) {
 	}
 }
 
-func TestClient_PlaceAndLookup_OnEveryServer(t *testing.T) {
+func TestClient_PlaceAndLookup(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		for i := range 3 {
 			w.member(fmt.Sprint("m", i), nil)
@@ -171,16 +171,16 @@ func TestClient_PlaceAndLookup_OnEveryServer(t *testing.T) {
 		spread := map[placement.MemberID]int{}
 		for i, r := range results {
 			if r.Err != nil || !r.Created || r.Placement.Phase != placement.Settled || r.Placement.Identity != cart(i) {
-				t.Fatalf("place %d: %+v", i, r)
+				t.Fatalf("PlaceAll result %d = %+v, want it created and settled", i, r)
 			}
 			spread[r.Placement.Member]++
 		}
 		if len(spread) != 3 {
-			t.Errorf("spread %v", spread)
+			t.Errorf("placements by member = %v, want 3 members", spread)
 		}
 		p, created, err := c.Place(ctx, cart(7))
 		if err != nil || created || p.Epoch != results[7].Placement.Epoch {
-			t.Errorf("placed again: %+v, %t, %v", p, created, err)
+			t.Errorf("second Place = %+v, %t, %v; want the existing placement", p, created, err)
 		}
 		// A client's lookups go to one random server for 250 ms at a time.
 		served := map[string]bool{}
@@ -188,12 +188,12 @@ func TestClient_PlaceAndLookup_OnEveryServer(t *testing.T) {
 			time.Sleep(250 * time.Millisecond)
 			got, err := c.Lookup(ctx, cart(7))
 			if err != nil || got.Epoch != p.Epoch || got.Member != p.Member || got.Address != string(p.Member)+":9000" {
-				t.Fatalf("lookup: %+v, %v", got, err)
+				t.Fatalf("Lookup = %+v, %v; want %+v", got, err, p)
 			}
 			served[got.ServedBy] = true
 		}
 		if len(served) != 3 {
-			t.Errorf("lookups were served by %v", served)
+			t.Errorf("lookups were served by %v, want all 3 servers", served)
 		}
 		found, err := c.LookupAll(ctx, append(carts(2500), placement.Identity{Kind: "cart", Key: "none"}, placement.Identity{Kind: "c/t"}))
 		if err != nil {
@@ -201,11 +201,11 @@ func TestClient_PlaceAndLookup_OnEveryServer(t *testing.T) {
 		}
 		for i, r := range found[:2500] {
 			if r.Err != nil || r.Placement.Epoch != results[i].Placement.Epoch {
-				t.Fatalf("lookup %d: %+v", i, r)
+				t.Fatalf("LookupAll result %d = %+v, want the placed epoch", i, r)
 			}
 		}
 		if !errors.Is(found[2500].Err, lookupclient.ErrNotPlaced) || !errors.Is(found[2501].Err, lookupclient.ErrInvalid) {
-			t.Errorf("errors of items: %v, %v", found[2500].Err, found[2501].Err)
+			t.Errorf("errors of items: %v, %v; want ErrNotPlaced and ErrInvalid", found[2500].Err, found[2501].Err)
 		}
 	})
 }
@@ -217,26 +217,26 @@ func TestClient_Errors(t *testing.T) {
 		ctx := context.Background()
 		_, err := c.Lookup(ctx, cart(1))
 		if !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("lookup: %v", err)
+			t.Errorf("lookup: %v, want ErrNotPlaced", err)
 		}
 		_, _, err = c.Place(ctx, placement.Identity{Kind: "room", Key: "1"})
 		if !errors.Is(err, lookupclient.ErrNoMember) || !strings.Contains(err.Error(), "none of the 1 members hosts the kind room") {
-			t.Errorf("place of a kind that no member hosts: %v", err)
+			t.Errorf("place of a kind that no member hosts: %v, want ErrNoMember that names the kind", err)
 		}
 		_, _, err = c.Place(ctx, placement.Identity{Kind: "room", Key: strings.Repeat("x", 600)})
 		var e *lookupclient.Error
 		if !errors.Is(err, lookupclient.ErrInvalid) || !errors.As(err, &e) || !strings.Contains(e.Metadata["rule"], "600 bytes") {
-			t.Errorf("place of a long key: %v", err)
+			t.Errorf("place of a long key: %v, want ErrInvalid that names the length", err)
 		}
 		if err := c.Remove(ctx, cart(1), 0, nil); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("remove of what is not there: %v", err)
+			t.Errorf("remove of an unplaced identity: %v, want ErrNotPlaced", err)
 		}
 		p, _, err := c.Place(ctx, cart(1))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := c.Remove(ctx, cart(1), p.Epoch+1, nil); !errors.Is(err, lookupclient.ErrFenced) {
-			t.Errorf("remove at another epoch: %v", err)
+			t.Errorf("remove at another epoch: %v, want ErrFenced", err)
 		}
 		for r := range 3 {
 			w.c.Servers[r].Stop()
@@ -246,17 +246,17 @@ func TestClient_Errors(t *testing.T) {
 		defer cancel()
 		_, err = c.Lookup(short, cart(1))
 		if !errors.Is(err, lookupclient.ErrUnavailable) || !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable || time.Since(begin) > 3*time.Second {
-			t.Errorf("lookup without servers: %v after %v", err, time.Since(begin))
+			t.Errorf("lookup without servers: %v after %v, want UNREACHABLE within 3s", err, time.Since(begin))
 		}
 		if !strings.Contains(err.Error(), "s1:7420: connection refused") {
-			t.Errorf("the error does not say what happened where: %v", err)
+			t.Errorf("error = %v, want the server's address and the dial error", err)
 		}
 	})
 }
 
 // At the placement limit, a new placement is rejected immediately, singly or in a batch. Existing
 // placements are unaffected.
-func TestClient_AsManyPlacementsAsThereMayBe_NewOnesAreRefused(t *testing.T) {
+func TestPlace_PlacementLimit(t *testing.T) {
 	bubbleWith(t, 3, func(c *raftnode.Config) { c.PlacementsMax = 3 }, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c, ctx := w.client("client"), context.Background()
@@ -266,7 +266,7 @@ func TestClient_AsManyPlacementsAsThereMayBe_NewOnesAreRefused(t *testing.T) {
 		_, _, err := c.Place(ctx, cart(3))
 		var e *lookupclient.Error
 		if !errors.Is(err, lookupclient.ErrLimit) || !errors.As(err, &e) || e.Attempts != 1 || e.Metadata["key"] != "3" {
-			t.Errorf("one more: %v", err)
+			t.Errorf("Place at the limit = %v, want ErrLimit for key 3 after one attempt", err)
 		}
 		results, err := c.PlaceAll(ctx, carts(5))
 		if err != nil {
@@ -274,21 +274,21 @@ func TestClient_AsManyPlacementsAsThereMayBe_NewOnesAreRefused(t *testing.T) {
 		}
 		for i, r := range results {
 			if i < 3 && (r.Err != nil || r.Created) || i >= 3 && !errors.Is(r.Err, lookupclient.ErrLimit) {
-				t.Errorf("in a batch, %v: %+v", cart(i), r)
+				t.Errorf("PlaceAll result for %v = %+v, want ErrLimit only for new identities", cart(i), r)
 			}
 		}
 		if err := c.Remove(ctx, cart(0), 0, nil); err != nil {
 			t.Fatal(err)
 		}
 		if _, created, err := c.Place(ctx, cart(3)); err != nil || !created {
-			t.Errorf("in the place of another one: %v, created %v", err, created)
+			t.Errorf("Place after a removal = %v, created %v; want it created", err, created)
 		}
 	})
 }
 
 // Protobuf cannot encode a string that is not valid UTF-8. Every call reports that as an invalid
 // argument.
-func TestClient_NotUTF8_IsInvalid(t *testing.T) {
+func TestClient_InvalidUTF8(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		c := w.client("client")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -315,13 +315,13 @@ func TestClient_NotUTF8_IsInvalid(t *testing.T) {
 			},
 		} {
 			if err := call(); !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want ErrInvalid", name, err)
 			}
 		}
 	})
 }
 
-func TestClient_Close_EndsCallsAtOnce(t *testing.T) {
+func TestClose_CancelsCalls(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("m", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error { <-ctx.Done(); return ctx.Err() }}
@@ -335,22 +335,22 @@ func TestClient_Close_EndsCallsAtOnce(t *testing.T) {
 		begin := time.Now()
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
 		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrUnknown) { // it was already sent
-			t.Errorf("a placement in flight: %v", err)
+			t.Errorf("a placement in flight: %v, want ErrUnknown", err)
 		}
 		if _, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("a lookup after Close: %v", err)
+			t.Errorf("a lookup after Close: %v, want ErrClosed", err)
 		}
 		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("a placement after Close: %v", err)
+			t.Errorf("a placement after Close: %v, want ErrClosed", err)
 		}
 		if took := time.Since(begin); took > 1100*time.Millisecond {
-			t.Errorf("it took %v", took)
+			t.Errorf("the calls took %v, want at most 1.1s", took)
 		}
 	})
 }
 
 // A member in an idle cluster keeps a lease with the minimum TTL.
-func TestMember_ShortestTTL_IsKept(t *testing.T) {
+func TestMember_KeepsLeaseWithMinimumTTL(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -358,12 +358,12 @@ func TestMember_ShortestTTL_IsKept(t *testing.T) {
 		m := w.member("m", nil)
 		time.Sleep(time.Minute)
 		if s := m.State(); s.Lost != 0 {
-			t.Errorf("it lost its lease %d times in a minute", s.Lost)
+			t.Errorf("the member lost its lease %d times in a minute, want 0", s.Lost)
 		}
 	})
 }
 
-func TestClient_NobodyThere_GivesUp(t *testing.T) {
+func TestClient_GiveUpAfter(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		refuse := func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 		c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"a:1", "b:1"}, Timeout: time.Minute, GiveUpAfter: time.Second, Dial: refuse})
@@ -378,16 +378,16 @@ func TestClient_NobodyThere_GivesUp(t *testing.T) {
 			begin := time.Now()
 			var e *lookupclient.Error
 			if err := call(); !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable || !strings.Contains(e.Message, "a:1: connection refused") {
-				t.Errorf("nobody there: %v", err)
+				t.Errorf("got %v, want UNREACHABLE with the dial error", err)
 			}
 			if took := time.Since(begin); took < time.Second || took > 2*time.Second {
-				t.Errorf("it gave up after %v", took)
+				t.Errorf("the call gave up after %v, want 1s to 2s", took)
 			}
 		}
 	})
 }
 
-func TestClient_NoMajority_IsToldFromAnElection(t *testing.T) {
+func TestClient_ReportsNoQuorum(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		c := w.client("client")
 		l := w.c.Leader(nil)
@@ -398,17 +398,17 @@ func TestClient_NoMajority_IsToldFromAnElection(t *testing.T) {
 		_, err := c.Lookup(context.Background(), cart(1))
 		var e *lookupclient.Error
 		if !errors.As(err, &e) || e.Reason != apiv1.ReasonNoQuorum {
-			t.Errorf("lookup without a majority: %v", err)
+			t.Errorf("lookup without a majority: %v, want NO_QUORUM", err)
 		}
 		// The remaining server is not ready, but no other one is either. The call therefore waits
 		// for its response, which shows that nothing was changed.
 		if _, _, err := c.Place(context.Background(), cart(1)); !errors.As(err, &e) || e.Reason != apiv1.ReasonNoQuorum {
-			t.Errorf("placement without a majority: %v", err)
+			t.Errorf("placement without a majority: %v, want NO_QUORUM", err)
 		}
 	})
 }
 
-func TestClient_LeaderKilled_CallsGoOn(t *testing.T) {
+func TestClient_LeaderFailover(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		for i := range 3 {
 			w.member(fmt.Sprint("m", i), nil)
@@ -456,7 +456,7 @@ func TestClient_LeaderKilled_CallsGoOn(t *testing.T) {
 			tasks.Wait()
 			t.Logf("longest gap: lookups %v, placements %v", gaps[0], gaps[1])
 			if gaps[0] > 2500*time.Millisecond || gaps[1] > 2500*time.Millisecond {
-				t.Errorf("round %d: gaps of %v", round, gaps)
+				t.Errorf("round %d: gaps of %v, want at most 2.5s", round, gaps)
 			}
 		}
 		for _, m := range w.members {
@@ -469,7 +469,7 @@ func TestClient_LeaderKilled_CallsGoOn(t *testing.T) {
 
 // A batch in flight during a leadership transfer continues like a single call: that call places
 // every identity.
-func TestClient_PlaceAll_LeadershipIsHandedOver_EverythingIsPlaced(t *testing.T) {
+func TestPlaceAll_DuringLeadershipTransfer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -496,7 +496,7 @@ func TestClient_PlaceAll_LeadershipIsHandedOver_EverythingIsPlaced(t *testing.T)
 				}
 				for i, r := range results {
 					if r.Err != nil || !r.Created {
-						t.Fatalf("round %d, batch %d, %v: created %t, %v", round, n, ids[i], r.Created, r.Err)
+						t.Fatalf("round %d, batch %d, %v: created %t, %v; want it created", round, n, ids[i], r.Created, r.Err)
 					}
 				}
 			}
@@ -504,8 +504,8 @@ func TestClient_PlaceAll_LeadershipIsHandedOver_EverythingIsPlaced(t *testing.T)
 	})
 }
 
-func TestClient_Remove_ContextEnds_SaysWhatIsWaitedFor(t *testing.T) {
-	for _, patience := range []time.Duration{300 * time.Millisecond, time.Second, 2500 * time.Millisecond} {
+func TestRemove_TimeoutNamesOwner(t *testing.T) {
+	for _, timeout := range []time.Duration{300 * time.Millisecond, time.Second, 2500 * time.Millisecond} {
 		bubble(t, 1, func(t *testing.T, w *world) {
 			release := make(chan struct{})
 			w.member("m", func(c *lookupclient.MemberConfig) {
@@ -515,11 +515,11 @@ func TestClient_Remove_ContextEnds_SaysWhatIsWaitedFor(t *testing.T) {
 			if _, _, err := c.Place(context.Background(), cart(1)); err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
+			ctx, cancel := context.WithTimeout(context.Background(), timeout)
 			defer cancel()
 			err := c.Remove(ctx, cart(1), 0, nil)
 			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "waiting for m to stop it") {
-				t.Errorf("after %v: %v", patience, err)
+				t.Errorf("timeout %v: Remove = %v, want DeadlineExceeded that names the owner", timeout, err)
 			}
 			close(release)
 		})
@@ -528,7 +528,7 @@ func TestClient_Remove_ContextEnds_SaysWhatIsWaitedFor(t *testing.T) {
 
 // Remove polls again after the owner has released the identity, but before all servers have seen
 // that. A placement made between the two polls is not removed.
-func TestClient_Remove_PlacedAnewBetweenTwoCalls_Stays(t *testing.T) {
+func TestRemove_SparesNewPlacement(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c, other := w.client("client"), w.client("other")
@@ -544,20 +544,20 @@ func TestClient_Remove_PlacedAnewBetweenTwoCalls_Stays(t *testing.T) {
 			if next.Epoch == 0 && strings.Contains(what, "previous leaders") {
 				var err error
 				if next, _, err = other.Place(ctx, cart(1)); err != nil {
-					t.Errorf("placed anew: %v", err)
+					t.Errorf("Place during the removal: %v", err)
 				}
 			}
 		})
 		if err != nil || next.Epoch == 0 {
-			t.Fatalf("removed: %v; placed anew: %+v", err, next)
+			t.Fatalf("Remove = %v, new placement %+v; want nil and a placement", err, next)
 		}
 		if p, err := other.Lookup(ctx, cart(1)); err != nil || p.Epoch != next.Epoch || p.Draining {
-			t.Errorf("behind the removal: %+v, %v; placed anew was %+v", p, err, next)
+			t.Errorf("Lookup after the removal = %+v, %v; want %+v", p, err, next)
 		}
 	})
 }
 
-func TestClient_Remove_AsksTheOwnerAndWaits(t *testing.T) {
+func TestRemove_WaitsForOwner(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		release, causes := make(chan struct{}), make(chan error, 9)
 		w.member("m", func(c *lookupclient.MemberConfig) {
@@ -581,26 +581,26 @@ func TestClient_Remove_AsksTheOwnerAndWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(begin); took < 3500*time.Millisecond || took > 4*time.Second {
-			t.Errorf("removed after %v, the owner took 3.5s", took)
+			t.Errorf("Remove took %v, want 3.5s to 4s", took)
 		}
 		if cause := <-causes; !errors.Is(cause, lookupclient.ErrStopRequested) {
-			t.Errorf("it ended for %v", cause)
+			t.Errorf("stop cause = %v, want ErrStopRequested", cause)
 		}
 		if len(waits) != 3 || waits[0] != "m to stop it and to release it" {
-			t.Errorf("was told to wait for %q", waits)
+			t.Errorf("OnWaiting got %q, want 3 waits for m", waits)
 		}
 		if _, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("after the removal: %v", err)
+			t.Errorf("after the removal: %v, want ErrNotPlaced", err)
 		}
 		q, created, err := c.Place(ctx, cart(1))
 		if err != nil || !created || q.Epoch <= p.Epoch {
-			t.Errorf("placed again: %+v, %t, %v", q, created, err)
+			t.Errorf("Place after the removal = %+v, %t, %v; want it created with a later epoch", q, created, err)
 		}
 	})
 }
 
 // In a batch, only the key that is not valid UTF-8 is rejected, and the error names it.
-func TestClient_NotUTF8AmongOthers_OthersAreAnswered(t *testing.T) {
+func TestClient_InvalidUTF8InBatch(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c := w.client("client")
@@ -608,11 +608,11 @@ func TestClient_NotUTF8AmongOthers_OthersAreAnswered(t *testing.T) {
 		for name, all := range map[string]func(context.Context, []placement.Identity) ([]lookupclient.Result, error){"PlaceAll": c.PlaceAll, "LookupAll": c.LookupAll} {
 			results, err := all(t.Context(), ids)
 			if err != nil || len(results) != len(ids) {
-				t.Errorf("%s: %d results, %v", name, len(results), err)
+				t.Errorf("%s: %d results, %v; want 3 results", name, len(results), err)
 				continue
 			}
 			if err := results[2].Err; !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), `cart/4\xff`) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want ErrInvalid that names the key", name, err)
 			}
 		}
 		if _, err := c.Lookup(t.Context(), ids[1]); err != nil {

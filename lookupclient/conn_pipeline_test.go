@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
@@ -50,7 +51,10 @@ func (c *countingConn) Write(b []byte) (int, error) {
 	for _, x := range b {
 		if c.skip > 0 {
 			c.skip--
-		} else if c.header = append(c.header, x); len(c.header) == 9 {
+			continue
+		}
+		c.header = append(c.header, x)
+		if len(c.header) == 9 {
 			c.skip = int(c.header[0])<<16 | int(c.header[1])<<8 | int(c.header[2])
 			switch c.header[3] {
 			case 0:
@@ -78,7 +82,8 @@ func pipelineWorldWith(
 		w.member("m", nil)
 		var sent traffic
 		c := w.clientWith("client", func(c *lookupclient.Config) {
-			if sent.count(c); client != nil {
+			sent.count(c)
+			if client != nil {
 				client(c)
 			}
 		})
@@ -89,7 +94,8 @@ func pipelineWorldWith(
 			t.Fatal(err)
 		}
 		for n := range 300 { // until every server has a read lease, and the leader is known
-			if lookup(t, c, cart(n%100)); n%10 == 0 {
+			lookup(t, c, cart(n%100))
+			if n%10 == 0 {
 				mustPlace(t, c, cart(n%100))
 			}
 			time.Sleep(10 * time.Millisecond)
@@ -108,34 +114,34 @@ func mustPlace(t *testing.T, c *lookupclient.Client, id placement.Identity) (loo
 	t.Helper()
 	p, created, err := c.Place(t.Context(), id)
 	if err != nil || p.Identity != id {
-		t.Errorf("Place(%v) = %+v, %v", id, p, err)
+		t.Errorf("Place(%v) = %+v, %v; want a placement of that identity", id, p, err)
 	}
 	return p, created
 }
 
-func TestPipeline_ManyAtOnce_GoTogether(t *testing.T) {
+func TestPipeline_BatchesConcurrentLookups(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
 		var tasks sync.WaitGroup
 		begin := time.Now()
 		for n := range 5000 {
 			tasks.Go(func() {
 				if p, err := c.Lookup(t.Context(), cart(n%100)); err != nil || p.Identity != cart(n%100) || p.Member != "m" || p.Level != lookupclient.Leased || p.Epoch == 0 {
-					t.Errorf("%v: %+v, %v", cart(n%100), p, err)
+					t.Errorf("Lookup(%v) = %+v, %v; want a leased read of its placement on m", cart(n%100), p, err)
 				}
 			})
 		}
 		tasks.Wait()
 		if took := time.Since(begin); took > 10*time.Millisecond {
-			t.Errorf("5,000 lookups took %v", took)
+			t.Errorf("5,000 lookups took %v, want at most 10ms", took)
 		}
 		if rpcs, frames := sent.rpcs.Load(), sent.data.Load(); rpcs > 2 || frames > 2500 {
-			t.Errorf("5,000 lookups took %d RPCs and %d frames", rpcs, frames)
+			t.Errorf("5,000 lookups took %d RPCs and %d frames; want at most 2 and 2,500", rpcs, frames)
 		}
 	})
 }
 
 // Slow calls in flight do not delay a later one.
-func TestPipeline_TwoWait_ThirdIsAsFast(t *testing.T) {
+func TestPipeline_NoHeadOfLineBlocking(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		ready := make(chan struct{})
 		w.member("slow", func(c *lookupclient.MemberConfig) {
@@ -156,21 +162,23 @@ func TestPipeline_TwoWait_ThirdIsAsFast(t *testing.T) {
 		slower := 0
 		for n := range 50 {
 			begin := time.Now()
-			if lookup(t, c, cart(n)); time.Since(begin) > 1200*time.Microsecond {
+			lookup(t, c, cart(n))
+			if time.Since(begin) > 1200*time.Microsecond {
 				slower++
 			}
 		}
-		if close(ready); slower > 10 {
-			t.Errorf("%d of 50 lookups took longer than a server is away", slower)
+		close(ready)
+		if slower > 10 {
+			t.Errorf("%d of 50 lookups took longer than a round trip, want at most 10", slower)
 		}
 		tasks.Wait()
 	})
 }
 
 // A lookup without a deadline takes at most Config.Timeout, however long the hedging delay is.
-func TestPipeline_NobodyAnswers_TimeoutIsKept(t *testing.T) {
-	patient := func(c *lookupclient.Config) { c.HedgeAfter, c.Timeout = 10*time.Second, 5*time.Second }
-	pipelineWorldWith(t, nil, patient, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
+func TestPipeline_HonorsTimeout(t *testing.T) {
+	longTimeout := func(c *lookupclient.Config) { c.HedgeAfter, c.Timeout = 10*time.Second, 5*time.Second }
+	pipelineWorldWith(t, nil, longTimeout, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
 			w.c.Network.Cut(s.Host, "client", true)
 		}
@@ -180,7 +188,7 @@ func TestPipeline_NobodyAnswers_TimeoutIsKept(t *testing.T) {
 			tasks.Go(func() {
 				_, err := c.Lookup(context.Background(), cart(n))
 				if took := time.Since(begin); !errors.Is(err, lookupclient.ErrUnavailable) || took > 5100*time.Millisecond {
-					t.Errorf("%v after %v", err, took)
+					t.Errorf("Lookup = %v after %v, want ErrUnavailable within 5.1s", err, took)
 				}
 			})
 		}
@@ -189,12 +197,12 @@ func TestPipeline_NobodyAnswers_TimeoutIsKept(t *testing.T) {
 }
 
 // Lookups stay on the pipeline if the server must contact distant peers before it responds.
-func TestPipeline_AnswersTakeLong_AreWaitedFor(t *testing.T) {
+func TestPipeline_SlowResponses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	everyTime := func(c *raftnode.Config) { c.NoReadLeases = true }
-	pipelineWorldWith(t, everyTime, nil, func(t *testing.T, w *world, c *lookupclient.Client, sent *traffic) {
+	noReadLeases := func(c *raftnode.Config) { c.NoReadLeases = true }
+	pipelineWorldWith(t, noReadLeases, nil, func(t *testing.T, w *world, c *lookupclient.Client, sent *traffic) {
 		for _, a := range w.c.Servers {
 			for _, b := range w.c.Servers {
 				if a != b {
@@ -213,34 +221,50 @@ func TestPipeline_AnswersTakeLong_AreWaitedFor(t *testing.T) {
 		}
 		tasks.Wait()
 		if rpcs := sent.rpcs.Load(); rpcs > 1000 { // some are hedged, or wait for a pipeline to open
-			t.Errorf("2,000 lookups took %d RPCs", rpcs)
+			t.Errorf("2,000 lookups took %d RPCs, want at most 1000", rpcs)
 		}
 	})
 }
 
-// An oversized key fails only its own lookup, and the others are still pipelined.
-func TestPipeline_KeyIsFarTooLong_OthersGoTogether(t *testing.T) {
-	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
-		long := placement.Identity{Kind: "cart", Key: strings.Repeat("x", 5<<20)}
-		var tasks sync.WaitGroup
-		for n := range 1000 {
+// An oversized key bypasses the pipeline and fails only its own lookup. The lookups that are in
+// flight with it, and those that follow it, stay on the open pipeline.
+func TestPipeline_OversizedKey(t *testing.T) {
+	// 5 MiB also exceed gRPC's limit, and take so long to send that the client hedges and probes.
+	for size, rpcsMax := range map[int]int64{20 << 10: 1, 5 << 20: 10} {
+		pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
+			var tasks sync.WaitGroup
+			startLookups := func() {
+				for n := range 20 {
+					tasks.Go(func() { lookup(t, c, cart(n)) })
+				}
+				synctest.Wait() // they are in flight for a round trip
+			}
+			for range 4 { // one of these is a unary call that measures latency; the next is due in 50 ms
+				startLookups()
+			}
+			tasks.Wait()
+			sent.rpcs.Store(0)
+			startLookups()
 			tasks.Go(func() {
-				if n != 500 {
-					lookup(t, c, cart(n%100))
-				} else if _, err := c.Lookup(t.Context(), long); err == nil {
-					t.Error("a key of 5 MB was looked up")
+				_, err := c.Lookup(t.Context(), placement.Identity{Kind: "cart", Key: strings.Repeat("x", size)})
+				if e, _ := errors.AsType[*lookupclient.Error](err); !errors.Is(err, lookupclient.ErrInvalid) || e.Attempts != 1 {
+					t.Errorf("key of %d bytes: got %.200v, want ErrInvalid after one attempt", size, err)
 				}
 			})
-		}
-		tasks.Wait()
-		if alone := sent.rpcs.Load(); alone > 10 {
-			t.Errorf("%d lookups went alone", alone)
-		}
-	})
+			synctest.Wait()
+			startLookups()
+			tasks.Wait()
+			startLookups()
+			tasks.Wait()
+			if rpcs := sent.rpcs.Load(); rpcs > rpcsMax {
+				t.Errorf("key of %d bytes: 61 lookups took %d RPCs, want at most %d", size, rpcs, rpcsMax)
+			}
+		})
+	}
 }
 
 // A lookup that the client does not sample is pipelined, and the server does not sample it either.
-func TestPipeline_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
+func TestPipeline_UnsampledCalls(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	traced := func(c *lookupclient.Config) {
 		c.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
@@ -275,13 +299,13 @@ func TestPipeline_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
 			}
 		}
 		if traced > 0 || sent.rpcs.Load() > 10 {
-			t.Errorf("%d spans and %d RPCs", traced, sent.rpcs.Load())
+			t.Errorf("%d spans and %d RPCs, want none and at most 10", traced, sent.rpcs.Load())
 		}
 	})
 }
 
 // Lookups are pipelined if the application is traced but the client is not.
-func TestPipeline_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
+func TestPipeline_UntracedClient(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
 		ctx, span := sdktrace.NewTracerProvider().Tracer("program").Start(t.Context(), "request")
 		defer span.End()
@@ -294,14 +318,14 @@ func TestPipeline_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if alone := sent.rpcs.Load(); alone > 10 {
-			t.Errorf("%d of 1,000 lookups went alone", alone)
+		if rpcs := sent.rpcs.Load(); rpcs > 10 {
+			t.Errorf("1,000 lookups took %d RPCs, want at most 10", rpcs)
 		}
 	})
 }
 
 // An identity that is unsettled, not placed or invalid delays or fails only its own lookup.
-func TestPipeline_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
+func TestPipeline_LookupsAreIndependent(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		ready := make(chan struct{})
 		w.member("slow", func(c *lookupclient.MemberConfig) {
@@ -330,7 +354,7 @@ func TestPipeline_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
 				}
 				p, err := c.Lookup(t.Context(), id)
 				if took := time.Since(begin); !errors.Is(err, want) || err == nil && p.Identity != id || took < least || took > most {
-					t.Errorf("%v: %+v, %v, after %v", id, p, err, took)
+					t.Errorf("Lookup(%v) = %+v, %v after %v; want %v after %v to %v", id, p, err, took, want, least, most)
 				}
 			})
 		}
@@ -341,7 +365,7 @@ func TestPipeline_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
 }
 
 // A lookup is canceled only by its own context.
-func TestPipeline_ContextEnds_OnlyItsOwn(t *testing.T) {
+func TestPipeline_CancelAffectsOneCall(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
 			w.c.Network.Delay("client", s.Host, 20*time.Millisecond)
@@ -357,7 +381,7 @@ func TestPipeline_ContextEnds_OnlyItsOwn(t *testing.T) {
 				}
 				_, err := c.Lookup(ctx, cart(n))
 				if took := time.Since(begin); !errors.Is(err, context.Canceled) || !errors.Is(err, lookupclient.ErrUnavailable) || took > 10*time.Millisecond {
-					t.Errorf("%v after %v", err, took)
+					t.Errorf("Lookup = %v after %v, want Canceled and ErrUnavailable within 10ms", err, took)
 				}
 			})
 		}
@@ -367,7 +391,7 @@ func TestPipeline_ContextEnds_OnlyItsOwn(t *testing.T) {
 	})
 }
 
-func TestPipeline_Closed_AllEnd(t *testing.T) {
+func TestPipeline_CloseCancelsAll(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
 			w.c.Network.Delay("client", s.Host, 20*time.Millisecond)
@@ -378,7 +402,7 @@ func TestPipeline_Closed_AllEnd(t *testing.T) {
 			tasks.Go(func() {
 				_, err := c.Lookup(t.Context(), cart(n))
 				if took := time.Since(begin); !errors.Is(err, lookupclient.ErrClosed) || took > 10*time.Millisecond {
-					t.Errorf("%v after %v", err, took)
+					t.Errorf("Lookup = %v after %v, want ErrClosed within 10ms", err, took)
 				}
 			})
 		}
@@ -389,7 +413,7 @@ func TestPipeline_Closed_AllEnd(t *testing.T) {
 }
 
 // If the chosen server goes silent, every waiting lookup is hedged, not only the budget's burst.
-func TestPipeline_SilentServer_AllLookupsAreHedged(t *testing.T) {
+func TestPipeline_HedgesAllOnUnresponsiveServer(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		p, err := c.Lookup(t.Context(), cart(0))
 		if err != nil {
@@ -405,7 +429,7 @@ func TestPipeline_SilentServer_AllLookupsAreHedged(t *testing.T) {
 		for n := range 100 {
 			tasks.Go(func() {
 				if _, err := c.Lookup(t.Context(), cart(n)); err != nil || time.Since(begin) > 150*time.Millisecond {
-					t.Errorf("%v: %v after %v", cart(n), err, time.Since(begin))
+					t.Errorf("%v: %v after %v, want success within 150ms", cart(n), err, time.Since(begin))
 				}
 			})
 		}
@@ -417,18 +441,18 @@ func TestPipeline_SilentServer_AllLookupsAreHedged(t *testing.T) {
 }
 
 // During an election, while the chosen server is partitioned, pipelined lookups are hedged.
-func TestPipeline_LeaderVanishes_LookupsGoOn(t *testing.T) {
+func TestPipeline_LeaderPartitioned(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
-		over := time.Now().Add(5 * time.Second)
+		returned := time.Now().Add(5 * time.Second)
 		var mu sync.Mutex
 		longest, count := time.Duration(0), 0
 		var tasks sync.WaitGroup
 		for n := range 50 {
 			tasks.Go(func() {
-				for time.Now().Before(over) {
+				for time.Now().Before(returned) {
 					begin := time.Now()
 					if _, err := c.Lookup(t.Context(), cart(n)); err != nil {
 						t.Error(fmt.Errorf("%v: %w", cart(n), err))
@@ -443,23 +467,24 @@ func TestPipeline_LeaderVanishes_LookupsGoOn(t *testing.T) {
 		time.Sleep(time.Second)
 		w.c.Leader(nil).Isolate(true)
 		tasks.Wait()
-		if t.Logf("%d lookups, the longest took %v", count, longest); longest > 300*time.Millisecond || count < 10_000 {
-			t.Error("a lookup was held up, or too few were made")
+		t.Logf("%d lookups, the longest took %v", count, longest)
+		if longest > 300*time.Millisecond || count < 10_000 {
+			t.Error("want at least 10,000 lookups of at most 300ms each")
 		}
 	})
 }
 
 // No hook runs after all calls have returned, even if the callers gave up or a hook closed the
 // client.
-func TestPipeline_CallsHaveReturned_HooksAreSilent(t *testing.T) {
+func TestPipeline_NoHookAfterReturn(t *testing.T) {
 	pipelineWorld(t, func(t *testing.T, w *world, _ *lookupclient.Client, _ *traffic) {
 		for _, byHook := range []bool{false, true} {
-			var armed, over atomic.Bool
+			var armed, returned atomic.Bool
 			var c *lookupclient.Client
 			c = w.clientWith("other", func(config *lookupclient.Config) {
 				config.Hooks.Call = func(x lookupclient.Call) {
-					if over.Load() {
-						t.Errorf("told of %+v", x)
+					if returned.Load() {
+						t.Errorf("Hooks.Call got %+v after all calls had returned", x)
 					}
 					if byHook && armed.Load() {
 						_ = c.Close()
@@ -479,11 +504,12 @@ func TestPipeline_CallsHaveReturned_HooksAreSilent(t *testing.T) {
 			for n := range 100 {
 				tasks.Go(func() { _, _ = c.Lookup(ctx, cart(n)) })
 			}
-			if time.Sleep(10 * time.Millisecond); !byHook {
+			time.Sleep(10 * time.Millisecond)
+			if !byHook {
 				cancel()
 			}
 			tasks.Wait()
-			over.Store(true)
+			returned.Store(true)
 			time.Sleep(time.Second)
 			cancel()
 		}

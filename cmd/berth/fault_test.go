@@ -12,16 +12,16 @@ import (
 )
 
 // A run stops its processes with a signal. If one then fails, only its log can explain why.
-func TestFaultProcesses_FailAfterTheSignal_SayWhy(t *testing.T) {
+func TestFaultProcesses_LogErrorAfterSignal(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	noFolder := filepath.Join(os.DevNull, "histories")
 	for _, process := range []string{"member", "locker", "asker"} {
-		var said bytes.Buffer
-		a := &cli.App{Out: io.Discard, Err: &said}
+		var stderr bytes.Buffer
+		a := &cli.App{Out: io.Discard, Err: &stderr}
 		status := run(ctx, a, []string{"fault", process, "--name", "p1", "--dir", noFolder})
-		if status != cli.ExitOther || !bytes.Contains(said.Bytes(), []byte(os.DevNull)) {
-			t.Errorf("%s ends with status %d, and says %q", process, status, &said)
+		if status != cli.ExitOther || !bytes.Contains(stderr.Bytes(), []byte(os.DevNull)) {
+			t.Errorf("%s: got status %d and %q, want a failure that names the directory", process, status, &stderr)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"net"
 	"strings"
 	"testing"
 
@@ -13,12 +12,12 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// eventful is a server that always has more events than it returns.
-type eventful struct {
+// endlessHistory is a server that always has more events than it returns.
+type endlessHistory struct {
 	apiv1.UnimplementedPlacementsServer
 }
 
-func (eventful) History(_ context.Context, req *apiv1.HistoryRequest) (*apiv1.HistoryResponse, error) {
+func (endlessHistory) History(_ context.Context, req *apiv1.HistoryRequest) (*apiv1.HistoryResponse, error) {
 	n := req.Limit
 	if n == 0 {
 		n = 50
@@ -26,27 +25,20 @@ func (eventful) History(_ context.Context, req *apiv1.HistoryRequest) (*apiv1.Hi
 	return &apiv1.HistoryResponse{Events: make([]*apiv1.PlacementEvent, n), More: true, Read: &apiv1.Read{}}, nil
 }
 
-func TestHistory_ThereIsMore_LimitThatShowsItIsSaid(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := grpc.NewServer()
-	apiv1.RegisterPlacementsServer(s, eventful{})
-	go func() { _ = s.Serve(l) }() // returns after Stop
-	defer s.Stop()
+func TestHistory_SuggestsLargerLimit(t *testing.T) {
+	address := serveLoopback(t, func(s *grpc.Server) { apiv1.RegisterPlacementsServer(s, endlessHistory{}) })
 	for limit, want := range map[string]string{
 		"0":    "older events exist: --limit 100 shows more than these 50",
 		"10":   "older events exist: --limit 20 shows more than these 10",
 		"600":  "older events exist: --limit 1000 shows more than these 600",
 		"1000": "older events exist, but at most 1000 can be shown",
 	} {
-		var said bytes.Buffer
-		a := &cli.App{In: strings.NewReader(""), Out: &bytes.Buffer{}, Err: &said}
-		if status := run(t.Context(), a, []string{"lookup", "cart/1", "--history", "--limit", limit, "--server", l.Addr().String()}); status != 0 {
-			t.Fatalf("exit status %d: %s", status, said.String())
+		var stderr bytes.Buffer
+		a := &cli.App{In: strings.NewReader(""), Out: &bytes.Buffer{}, Err: &stderr}
+		if status := run(t.Context(), a, []string{"lookup", "cart/1", "--history", "--limit", limit, "--server", address}); status != 0 {
+			t.Fatalf("got exit status %d, want 0: %s", status, stderr.String())
 		}
-		if got := strings.TrimSpace(said.String()); got != want {
+		if got := strings.TrimSpace(stderr.String()); got != want {
 			t.Errorf("--limit %s: %q, want %q", limit, got, want)
 		}
 	}

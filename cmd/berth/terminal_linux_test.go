@@ -17,10 +17,10 @@ import (
 )
 
 // The real binary shows a progress bar on a real terminal, and none in a pipe.
-func TestProgress_SnapshotVerify_OnARealTerminal(t *testing.T) {
+func TestProgress_RealTerminal(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "slow.berth")
 	writeSnapshot(t, path, 100_000)
-	showAll, err := os.ReadFile(path)
+	remaining, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestProgress_SnapshotVerify_OnARealTerminal(t *testing.T) {
 	var out bytes.Buffer
 	verify.Stderr = &out
 	if err := verify.Run(); err != nil || out.Len() != 0 {
-		t.Errorf("%v, and in the pipe stands %q", err, out.String())
+		t.Errorf("got %v and %q in a pipe, want success and no progress bar", err, out.String())
 	}
 
 	// Now feed the file slowly until the terminal shows something.
@@ -55,25 +55,25 @@ func TestProgress_SnapshotVerify_OnARealTerminal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for text == "" && len(showAll) > 1024 && time.Since(begin) < scriptPatience {
-		if _, err := file.Write(showAll[:1024]); err != nil {
+	for text == "" && len(remaining) > 1024 && time.Since(begin) < scriptTimeout {
+		if _, err := file.Write(remaining[:1024]); err != nil {
 			t.Fatal(err)
 		}
-		showAll = showAll[1024:]
+		remaining = remaining[1024:]
 		select {
 		case text = <-shown:
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 	took := time.Since(begin)
-	if _, err := file.Write(showAll); err != nil {
+	if _, err := file.Write(remaining); err != nil {
 		t.Error(err)
 	}
 	if err := errors.Join(file.Close(), verify.Wait(), terminal.Close()); err != nil {
 		t.Error(err)
 	}
 	if !strings.Contains(text, "reading slow.berth") || took < cli.ProgressDelay {
-		t.Errorf("after %v the terminal shows %q", took, text)
+		t.Errorf("after %v the terminal shows %q, want a progress bar after %v", took, text, cli.ProgressDelay)
 	}
 }
 

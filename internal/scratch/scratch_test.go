@@ -9,16 +9,16 @@ import (
 	"testing"
 )
 
-func TestNew_OwnerGone_IsRemoved(t *testing.T) {
+func TestNew_RemovesOrphanedDirs(t *testing.T) {
 	dir := t.TempDir()
 	gone := exec.Command("true")
 	if err := gone.Run(); err != nil {
 		t.Fatal(err)
 	}
 	dead := filepath.Join(dir, fmt.Sprintf("berth-fault-%d-1", gone.Process.Pid))
-	living := filepath.Join(dir, fmt.Sprintf("berth-fault-%d-1", os.Getppid()))
+	live := filepath.Join(dir, fmt.Sprintf("berth-fault-%d-1", os.Getppid()))
 	other := filepath.Join(dir, "berth-fault-else")
-	for _, path := range []string{dead, living, other} {
+	for _, path := range []string{dead, live, other} {
 		if err := os.Mkdir(path, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -36,14 +36,14 @@ func TestNew_OwnerGone_IsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := left.Wait(); runtime.GOOS == "linux" && (err == nil || err.Error() != "signal: killed") {
-		t.Errorf("a process that it left ended with %v", err)
+		t.Errorf("the orphaned process exited with %v, want it killed", err)
 	}
 	for _, x := range []struct {
-		path  string
-		there bool
-	}{{dead, false}, {living, true}, {other, true}, {mine, true}} {
-		if _, err := os.Stat(x.path); (err == nil) != x.there {
-			t.Errorf("%s is there: %t, want %t", x.path, err == nil, x.there)
+		path   string
+		exists bool
+	}{{dead, false}, {live, true}, {other, true}, {mine, true}} {
+		if _, err := os.Stat(x.path); (err == nil) != x.exists {
+			t.Errorf("%s exists: %t, want %t", x.path, err == nil, x.exists)
 		}
 	}
 }

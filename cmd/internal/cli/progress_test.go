@@ -10,7 +10,7 @@ import (
 )
 
 // A bar appears only on a terminal, only after one second, and is erased at the end.
-func TestProgress_AppearsAfterASecond_OnATerminal(t *testing.T) {
+func TestProgress_DelayedAndTerminalOnly(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		terminal bool
@@ -28,16 +28,16 @@ func TestProgress_AppearsAfterASecond_OnATerminal(t *testing.T) {
 			drawn := out.Len()
 			p.Done()
 			if got := strings.Contains(out.String(), "reading x"); got != tt.bar {
-				t.Errorf("%s: %q", tt.name, out.String())
+				t.Errorf("%s: output %q, want a bar: %t", tt.name, out.String(), tt.bar)
 			}
 			if tt.bar && (!strings.Contains(out.String(), "kB") || !strings.Contains(out.String(), "%") || out.Len() == drawn) {
-				t.Errorf("%s: it shows %q, and %q to go", tt.name, out.String()[:drawn], out.String()[drawn:])
+				t.Errorf("%s: drew %q and then %q, want bytes and a percentage, and then an erasure", tt.name, out.String()[:drawn], out.String()[drawn:])
 			}
 
 			out.Reset()
 			a.WithSpinner("thinking", func() { time.Sleep(time.Duration(tt.steps) * 100 * time.Millisecond) })
 			if got := strings.Contains(out.String(), "thinking"); got != tt.bar {
-				t.Errorf("%s: %q", tt.name, out.String())
+				t.Errorf("%s: output %q, want a bar: %t", tt.name, out.String(), tt.bar)
 			}
 		})
 	}
@@ -45,7 +45,7 @@ func TestProgress_AppearsAfterASecond_OnATerminal(t *testing.T) {
 
 // A stream logs one line per second to a file, and nothing if its results are printed to a
 // terminal.
-func TestProgress_OfAStream(t *testing.T) {
+func TestProgress_Stream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out, log bytes.Buffer
 		a := &App{Out: &out, Err: &log, terminal: func(io.Writer) bool { return false }}
@@ -62,8 +62,9 @@ func TestProgress_OfAStream(t *testing.T) {
 		a.terminal = func(io.Writer) bool { return true }
 		p = a.NewStreamProgress("placing", 5000, false)
 		time.Sleep(5 * time.Second)
-		if p.Add(100); log.Len() != 0 {
-			t.Errorf("between the answers stands %q", log.String())
+		p.Add(100)
+		if log.Len() != 0 {
+			t.Errorf("with results on a terminal, the log has %q, want nothing", log.String())
 		}
 	})
 }

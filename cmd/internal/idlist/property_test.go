@@ -21,7 +21,8 @@ type generator struct{ *rand.Rand }
 // forSeeds runs a property with 300 seeds.
 func forSeeds(t *testing.T, property func(g generator)) {
 	for seed := range uint64(300) {
-		if property(generator{rand.New(rand.NewPCG(seed, 0))}); t.Failed() {
+		property(generator{rand.New(rand.NewPCG(seed, 0))})
+		if t.Failed() {
 			t.Fatalf("seed %d", seed)
 		}
 	}
@@ -149,7 +150,7 @@ func TestProperty_Garbage(t *testing.T) {
 			}
 			for id, err := range idlist.Read(strings.NewReader(text), idlist.Options{}) {
 				if err == nil && id.Validate() != nil || err != nil && id != (placement.Identity{}) {
-					t.Errorf("%q gives %q, %v", text, id, err)
+					t.Errorf("%q gives %q, %v; want a valid identity or only an error", text, id, err)
 				}
 			}
 		}

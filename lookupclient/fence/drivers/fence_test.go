@@ -37,7 +37,7 @@ func TestFence_StaleAndEqualTokens(t *testing.T) {
 
 // With eight concurrent writers and increasing tokens, the written tokens never decrease. Without
 // the guard they do.
-func TestFence_ConcurrentWriters_NeverGoBack(t *testing.T) {
+func TestFence_TokensNeverDecrease(t *testing.T) {
 	each(t, func(t *testing.T, s store, _ string) {
 		for _, guarded := range []bool{true, false} {
 			if err := s.reset(t.Context()); err != nil {
@@ -67,10 +67,10 @@ func TestFence_ConcurrentWriters_NeverGoBack(t *testing.T) {
 			all.Wait()
 			got, err := s.journal(t.Context())
 			if err != nil || len(got) != accepted || accepted == 0 {
-				t.Errorf("%d were accepted, %d written, %v", accepted, len(got), err)
+				t.Errorf("%d were accepted, %d written, %v; want the same positive number", accepted, len(got), err)
 			}
 			if slices.IsSorted(got) != guarded {
-				t.Errorf("guarded: %t; written in order: %t: %v", guarded, slices.IsSorted(got), got)
+				t.Errorf("guarded %t: written in order: %t, want that only with the guard: %v", guarded, slices.IsSorted(got), got)
 			}
 		}
 	})
@@ -79,14 +79,14 @@ func TestFence_ConcurrentWriters_NeverGoBack(t *testing.T) {
 // A process is stopped between checking its lock and writing, and another process acquires the lock
 // and writes. The first write is rejected when the process resumes. Without the guard it overwrites
 // the second.
-func TestFence_ProcessStoppedBeforeItsWrite_IsRefused(t *testing.T) {
+func TestFence_RejectsPausedWriter(t *testing.T) {
 	const rounds = 10
 	each(t, func(t *testing.T, s store, where string) {
 		for _, guarded := range []bool{true, false} {
 			if err := s.reset(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			said := stopped(t, where, guarded, rounds, func(round uint64) {
+			output := runPausedWriter(t, where, guarded, rounds, func(round uint64) {
 				if err := s.write(t.Context(), 2*round+2, guarded); err != nil {
 					t.Errorf("round %d: %v", round, err)
 				}
@@ -95,20 +95,20 @@ func TestFence_ProcessStoppedBeforeItsWrite_IsRefused(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			refused := strings.Count(said, "refused\n")
+			refused := strings.Count(output, "refused\n")
 			if guarded && (refused != rounds || len(got) != rounds || !slices.IsSorted(got)) {
-				t.Errorf("guarded: %d of %d late writes were refused; written: %v", refused, rounds, got)
+				t.Errorf("guarded: %d of %d late writes were rejected; written: %v; want all rejected, and the rest in order", refused, rounds, got)
 			}
 			if !guarded && (refused != 0 || len(got) != 2*rounds || slices.IsSorted(got)) {
-				t.Errorf("not guarded: %d of %d late writes were refused; written: %v: nothing is shown", refused, rounds, got)
+				t.Errorf("unguarded: %d of %d late writes were rejected; written: %v; want none rejected, and writes out of order", refused, rounds, got)
 			}
 		}
 	})
 }
 
-// stopped runs a writer that stops itself before each write, and calls meanwhile while it is
-// stopped. It returns the writer's output.
-func stopped(t *testing.T, where string, guarded bool, rounds uint64, meanwhile func(round uint64)) string {
+// runPausedWriter runs a writer that stops itself before each write, and calls meanwhile while it
+// is stopped. It returns the writer's output.
+func runPausedWriter(t *testing.T, where string, guarded bool, rounds uint64, meanwhile func(round uint64)) string {
 	t.Helper()
 	c := exec.Command(os.Args[0])
 	c.Env = append(os.Environ(), "FENCE_WRITER="+where, fmt.Sprintf("FENCE_ROUNDS=%d", rounds), fmt.Sprintf("FENCE_GUARDED=%t", guarded))
@@ -123,7 +123,7 @@ func stopped(t *testing.T, where string, guarded bool, rounds uint64, meanwhile 
 	defer c.Wait()
 	defer c.Process.Kill()
 	lines := bufio.NewScanner(out)
-	var said strings.Builder
+	var output strings.Builder
 	for round := range rounds {
 		var status syscall.WaitStatus
 		if _, err := syscall.Wait4(c.Process.Pid, &status, syscall.WUNTRACED, nil); err != nil || !status.Stopped() {
@@ -134,11 +134,11 @@ func stopped(t *testing.T, where string, guarded bool, rounds uint64, meanwhile 
 			t.Fatal(err)
 		}
 		if !lines.Scan() {
-			t.Fatalf("round %d: the writer says nothing: %v", round, lines.Err())
+			t.Fatalf("round %d: the writer printed nothing: %v", round, lines.Err())
 		}
-		said.WriteString(lines.Text() + "\n")
+		output.WriteString(lines.Text() + "\n")
 	}
-	return said.String()
+	return output.String()
 }
 
 // writer is the main function of the process that stops itself.
