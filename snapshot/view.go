@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"iter"
-	"math"
 	"unsafe"
 
 	"github.com/berth/berth/placement"
@@ -274,11 +273,11 @@ func (v *View) Eligible(dst []*placement.Member, kind string) []*placement.Membe
 }
 
 // WithRoom returns the members of [View.Eligible] that are not full, and how many more identities of
-// the kind each can take. That is math.MaxUint32 if no capacity limits it.
+// the kind each can take. That is the largest uint32 if no capacity limits it.
 func (v *View) WithRoom(kind string) (members []*placement.Member, room []uint32) {
 	kindCapacity := v.KindSettings(kind).MemberCapacity
 	for _, m := range v.Eligible(nil, kind) {
-		n := uint32(math.MaxUint32)
+		n := ^uint32(0)
 		if m.Capacity != 0 {
 			n = m.Capacity - min(m.Capacity, v.Owned(m.Incarnation))
 		}

@@ -1,4 +1,6 @@
-// Package rpcinfo describes each RPC of the API once, for clients and servers.
+// Package rpcinfo describes each RPC of the API once, for clients and servers: where a call
+// goes, and whether it may be retried or hedged. A new RPC needs a row here, and a role in package
+// access. It also names the error metadata that decides whether a client retries.
 package rpcinfo
 
 import "github.com/berth/berth/lookupclient/apiv1"

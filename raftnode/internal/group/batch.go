@@ -13,7 +13,7 @@ import (
 type batch struct {
 	tenure     *Tenure
 	items      []*item
-	pulses     []*pulseWaiter
+	checks     []*checkWaiter
 	check      LeadershipCheck
 	data       []byte
 	dequeuedAt time.Time // zero if tracing is off
@@ -53,8 +53,8 @@ func (b *batcher) proposeBatch(next *batch) {
 		for i, it := range next.items {
 			it.call.finish(it.position, Outcome{Result: out.Results[i]})
 		}
-		for _, w := range next.pulses {
-			w.ch <- pulseResult{check: next.check}
+		for _, w := range next.checks {
+			w.ch <- checkResult{check: next.check}
 		}
 	}
 	b.endInFlight()
@@ -87,8 +87,8 @@ func (b *batcher) handleFailure(next *batch, err error) {
 		for _, it := range next.items {
 			it.call.finish(it.position, Outcome{Err: unknown})
 		}
-		for _, w := range next.pulses {
-			w.ch <- pulseResult{err: ErrNotLeader} // a failed leadership check has no effect, so its outcome is known
+		for _, w := range next.checks {
+			w.ch <- checkResult{err: ErrNotLeader} // a failed leadership check has no effect, so its outcome is known
 		}
 	}
 	b.onTenureLost(next.tenure)
@@ -98,7 +98,7 @@ func (b *batcher) reject(next *batch, cause error) {
 	for _, it := range next.items {
 		it.call.finish(it.position, Outcome{Err: cause})
 	}
-	for _, w := range next.pulses {
-		w.ch <- pulseResult{err: cause}
+	for _, w := range next.checks {
+		w.ch <- checkResult{err: cause}
 	}
 }

@@ -67,7 +67,7 @@ type batcher struct {
 	tenure     *Tenure       // if nil, calls are rejected
 	paused     bool          // commands are queued but not proposed
 	queue      commandQueue
-	pulses     list.List      // of *pulseWaiter
+	checks     list.List      // of *checkWaiter
 	inFlight   int            // batches and other Raft operations
 	unfinished int            // batches whose workers have not returned to the queue
 	idle       chan struct{}  // closed when inFlight reaches zero; nil if there is no waiter
@@ -85,13 +85,13 @@ type item struct {
 	element  *list.Element // in the queue; nil if it is not queued
 }
 
-// pulseWaiter is one caller that waits for a leadership check.
-type pulseWaiter struct {
+// checkWaiter is one caller that waits for a leadership check.
+type checkWaiter struct {
 	urgent bool
-	ch     chan pulseResult // buffered, size one
+	ch     chan checkResult // buffered, size one
 }
 
-type pulseResult struct {
+type checkResult struct {
 	check LeadershipCheck
 	err   error
 }
@@ -173,13 +173,13 @@ func (b *batcher) checkLeadership(ctx context.Context, delay time.Duration) (Lea
 	if at, ok := ctx.Deadline(); ok {
 		delay = max(0, min(delay, time.Until(at)/2))
 	}
-	w := &pulseWaiter{urgent: delay == 0, ch: make(chan pulseResult, 1)}
+	w := &checkWaiter{urgent: delay == 0, ch: make(chan checkResult, 1)}
 	b.mu.Lock()
-	if err := b.pulseErrorLocked(); err != nil {
+	if err := b.checkErrorLocked(); err != nil {
 		b.mu.Unlock()
 		return LeadershipCheck{}, err
 	}
-	place := b.pulses.PushBack(w)
+	place := b.checks.PushBack(w)
 	b.wakeLocked()
 	b.mu.Unlock()
 	if delay > 0 {
@@ -197,12 +197,12 @@ func (b *batcher) checkLeadership(ctx context.Context, delay time.Duration) (Lea
 	case <-ctx.Done():
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.pulses.Remove(place) // a no-op if the leadership check is in flight
+		b.checks.Remove(place) // a no-op if the leadership check is in flight
 		return LeadershipCheck{}, context.Cause(ctx)
 	}
 }
 
-func (b *batcher) pulseErrorLocked() error {
+func (b *batcher) checkErrorLocked() error {
 	switch {
 	case b.closed:
 		return ErrClosed
@@ -251,8 +251,8 @@ func (b *batcher) rejectQueuedLocked(cause error) {
 		b.queue.remove(it)
 		it.call.finish(it.position, Outcome{Err: cause})
 	}
-	for _, w := range takeAll[*pulseWaiter](&b.pulses) {
-		w.ch <- pulseResult{err: cause}
+	for _, w := range takeAll[*checkWaiter](&b.checks) {
+		w.ch <- checkResult{err: cause}
 	}
 }
 
@@ -326,7 +326,7 @@ func (b *batcher) nextBatch() *batch {
 	if b.unfinished > 0 && b.queue.canWait() && !b.urgentLocked() {
 		return nil // the worker of the batch in flight takes them
 	}
-	next, size := &batch{tenure: b.tenure, pulses: takeAll[*pulseWaiter](&b.pulses)}, 0
+	next, size := &batch{tenure: b.tenure, checks: takeAll[*checkWaiter](&b.checks)}, 0
 	for it := b.queue.front(); it != nil && len(next.items) < placement.BatchCommandsMax; it = b.queue.front() {
 		if len(next.items) > 0 && size+len(it.command) > batchBytes {
 			break
@@ -352,8 +352,8 @@ func (b *batcher) nextBatch() *batch {
 }
 
 func (b *batcher) urgentLocked() bool {
-	for e := b.pulses.Front(); e != nil; e = e.Next() {
-		if e.Value.(*pulseWaiter).urgent {
+	for e := b.checks.Front(); e != nil; e = e.Next() {
+		if e.Value.(*checkWaiter).urgent {
 			return true
 		}
 	}

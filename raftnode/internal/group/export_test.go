@@ -74,5 +74,5 @@ func (g *Group) PulsesWaiting() int { return g.batcher.waiting() }
 func (b *batcher) waiting() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.pulses.Len()
+	return b.checks.Len()
 }

@@ -38,7 +38,7 @@ type keeper struct {
 	attempts map[placement.Identity]keepAttempt // the latest attempts to place each identity
 	starting []placement.Identity               // placed by the keeper, and not known to have settled or failed
 	windows  map[keepLane]*keepWindow           // how many identities may be starting at once
-	notices  map[placement.Identity]keepNotice  // what was logged about each identity
+	notices  map[placement.Identity]keepNotice  // the owners that were told that their placement is kept
 }
 
 func newKeeper(c *Config, outages *outageDetector) *keeper {

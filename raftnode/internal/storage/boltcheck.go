@@ -233,10 +233,10 @@ func (c *boltChecker) bucket(name string, value []byte) error {
 	var err error
 	if root := binary.LittleEndian.Uint64(value); root != 0 {
 		err = c.page(root, keyRange{})
-	} else if value = value[boltBucketBytes:]; len(value) < boltPageHeader || binary.LittleEndian.Uint16(value[8:]) != boltLeaf {
+	} else if page := value[boltBucketBytes:]; len(page) < boltPageHeader || binary.LittleEndian.Uint16(page[8:]) != boltLeaf {
 		err = errors.New("invalid inline page")
 	} else {
-		err = c.elements(value, keyRange{})
+		err = c.elements(page, keyRange{})
 	}
 	if err != nil {
 		return fmt.Errorf("bucket %q: %w", name, err)

@@ -87,7 +87,10 @@ func (j *journal) read(f func(at int, block []byte)) error {
 			}
 			if err == nil {
 				f(at, block)
-			} else if missing++; missing > 1 {
+				continue
+			}
+			missing++
+			if missing > 1 {
 				return err
 			}
 		}
