@@ -265,7 +265,7 @@ func TestErrors_AllCandidatesFail(t *testing.T) {
 		}
 		api, key := apiv1.NewPlacementsClient(conn), strings.Repeat("é", placement.KeyBytesMax/2-2)
 		_, err := api.Place(t.Context(), &apiv1.PlaceRequest{Kind: kind, Key: key})
-		if reason, data, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonNoEligibleMember || data["key"] != key || len(data) != 2+placement.AttemptsMax {
+		if reason, data, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonNoEligibleMember || data["key"] != key || len(data) != 3+placement.AttemptsMax {
 			t.Errorf("Place: %v with %d entries of metadata", err, len(data))
 		}
 		const items = 20
