@@ -20,9 +20,7 @@ import (
 func writeRun(t *testing.T, change func(w *checktest.World, logs map[string][]replay.Entry)) rundir.Dir {
 	t.Helper()
 	d, err := rundir.Create(t.TempDir(), "checktest", 5, time.Unix(0, 0))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	w := checktest.Make(checktest.Config{Seed: 5, Ops: 400, Kills: 1})
 	n := len(w.Log)
 	uncommitted := append(slices.Clone(w.Log), replay.Entry{Index: uint64(n + 1), Term: 2, Command: []byte("never")})
@@ -34,24 +32,14 @@ func writeRun(t *testing.T, change func(w *checktest.World, logs map[string][]re
 			t.Fatal(err)
 		}
 	}
-	if err := rundir.WriteFile(d.History(), b); err != nil {
-		t.Fatal(err)
-	}
+	must(t, rundir.WriteFile(d.History(), b))
 	for name, log := range logs {
 		path, err := d.Server(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		f, err := os.Create(filepath.Join(path, "log.jsonl"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := replay.Write(f, log); err != nil {
-			t.Fatal(err)
-		}
-		if err := f.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, replay.Write(f, log))
+		must(t, f.Close())
 	}
 	return d
 }
@@ -72,9 +60,7 @@ func TestDir_WritesResultsAndReport(t *testing.T) {
 		t.Fatalf("got %+v, %v; want a pass with a valid log", j, err)
 	}
 	b, err := os.ReadFile(d.Results())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var r check.Results
 	if err := json.Unmarshal(b, &r); err != nil || !r.Passed || r.Valid != check.True || len(r.Checkers) != len(check.Names()) {
 		t.Errorf("results = %s, %v; want a pass of all checkers", b, err)
@@ -183,9 +169,7 @@ func TestPath_ComparesServerLogs(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			j, err := Path(writeRun(t, tt.change).Path(), check.Options{})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if x := result(t, j.Results, "log"); x.Valid != tt.want {
 				t.Errorf("%s: %s, want %s", x.Valid, x.Why, tt.want)
 			}
@@ -198,15 +182,11 @@ func TestPath_RejectsInvalidRun(t *testing.T) {
 		t.Error("Path of an empty directory succeeded, want an error")
 	}
 	d := writeRun(t, func(*checktest.World, map[string][]replay.Entry) {})
-	if err := os.WriteFile(d.Log("s1"), []byte("no log\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(d.Log("s1"), []byte("no log\n"), 0o644))
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "log.jsonl") {
 		t.Errorf("corrupt log: got %v, want an error that names log.jsonl", err)
 	}
-	if err := os.WriteFile(d.History(), []byte("no history\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(d.History(), []byte("no history\n"), 0o644))
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "line 1") {
 		t.Errorf("corrupt history: got %v, want an error that names line 1", err)
 	}
@@ -226,11 +206,16 @@ func TestPath_DiskLacksAppliedEntries(t *testing.T) {
 			logs["s3"] = tt.log(logs["s3"])
 		})
 		j, err := Path(d.Path(), check.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if x := result(t, j.Results, "log"); x.Valid != check.False || !strings.Contains(x.Why, "s3 had applied index") {
 			t.Errorf("%s: log = %s (%s), want a violation by s3", tt.name, x.Valid, x.Why)
 		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -32,9 +32,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 		client, err := lookupclient.Open(lookupclient.Config{
 			Servers: []string{"s1:7420", "s2:7420", "s3:7420"}, Timeout: 20 * time.Second, Dial: c.Network.Host("m").Dial,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
@@ -42,9 +40,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 			m, err := client.Join(ctx, lookupclient.MemberConfig{
 				Name: placement.MemberID(name), Address: name + ":1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			return m
 		}
 		a, b := join("a"), join("b")
@@ -57,9 +53,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, id := range ids[:5] {
-			if err := client.Remove(ctx, id, 0, nil); err != nil {
-				t.Fatal(err)
-			}
+			must(t, client.Remove(ctx, id, 0, nil))
 		}
 		leader := c.Leader(nil)
 		leader.Kill()
@@ -79,9 +73,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 			}
 			s.Stop()
 			log, err := replay.FromDataDir(s.Dir)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if len(logs) > 0 {
 				if err := replay.Agree(logs[0], log, v.Index); err != nil {
 					t.Error(err)
@@ -90,9 +82,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 			logs = append(logs, log)
 		}
 		got, err := replay.Replay(logs[0], nil, v.Index)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if digest, _ := got.DigestAt(v.Index); digest != replay.Digest(v.Digest()) || got.First != 1 || got.Last != v.Index {
 			t.Errorf("the digest at %d is %s, want %v", v.Index, digest, v.Digest())
 		}
@@ -113,9 +103,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 		defer c.Close()
 		c.Leader(nil)
 		client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Timeout: 20 * time.Second, Dial: c.Network.Host("m").Dial})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
@@ -126,9 +114,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 				"room": {Run: func(a *lookupclient.Activation) { a.Fail(errors.New("bang")) }},
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for range 5 {
 			for _, kind := range []string{"cart", "room"} {
 				// fails, immediately or later, or is blocked
@@ -147,9 +133,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 			}
 		}
 		for u, err := range client.Watch(ctx, lookupclient.WatchConfig{Since: &lookupclient.Position{}}) {
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			for _, e := range u.Events {
 				if e.Index <= v.Index {
 					emit(&watched, replay.Event{Index: e.Index, Type: strings.ToLower(e.Type.String()), Identity: e.Kind + "/" + e.Key, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch})
@@ -161,13 +145,9 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 		}
 		leader.Stop()
 		log, err := replay.FromDataDir(leader.Dir)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		all, err := replay.Replay(log, nil, v.Index)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, e := range all.Events {
 			emit(&want, e)
 		}
@@ -192,9 +172,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 func TestReplay_FromIntermediateState(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 2, Ops: 400, Kills: 2})
 	all, err := replay.Replay(w.Log, nil, 1<<40)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for at := 20; at < len(w.Log); at += 50 {
 		base := stateAfter(t, w.Log[:at])
 		part, err := replay.Replay(w.Log[at:], base, 1<<40)
@@ -228,9 +206,7 @@ func TestReplay_FromIntermediateState(t *testing.T) {
 func stateAfter(t *testing.T, log []replay.Entry) *snapshot.View {
 	t.Helper()
 	v, err := replay.State(log, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return v
 }
 
@@ -262,13 +238,9 @@ func TestAgree_ReportsDifferingIndex(t *testing.T) {
 func TestReplay_RecordsRequests(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 4, Ops: 400})
 	line, err := replay.Replay(w.Log, nil, 1<<40)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	h, err := history.FromEvents(w.Events)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	placed, others := 0, 0
 	for i := range h.Ops {
 		op := &h.Ops[i]
@@ -308,15 +280,11 @@ func TestReplay_ClaimEndsAfterLockDelay(t *testing.T) {
 			&fsm.EndLockDelay{Name: "gate", Token: token},
 		} {
 			command, err := fsm.Encode(fsm.Command{Body: body})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			log = append(log, replay.Entry{Index: uint64(len(log) + 1), Term: 1, Command: fsm.AppendEntry(nil, fsm.Batch{Term: 1}, [][]byte{command})})
 		}
 		line, err := replay.Replay(log, nil, uint64(len(log)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		want := uint64(4)
 		if delay > 0 {
 			want = 5
@@ -330,9 +298,7 @@ func TestReplay_ClaimEndsAfterLockDelay(t *testing.T) {
 func TestRead_RoundTrip(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 3, Ops: 100})
 	var b bytes.Buffer
-	if err := replay.Write(&b, w.Log); err != nil {
-		t.Fatal(err)
-	}
+	must(t, replay.Write(&b, w.Log))
 	got, err := replay.Read(bytes.NewReader(b.Bytes()))
 	if err != nil || !reflect.DeepEqual(got, w.Log) {
 		t.Errorf("Read = %d entries, %v; want the written log", len(got), err)
@@ -356,4 +322,11 @@ func FuzzRead(f *testing.F) {
 		}
 		_, _ = replay.Replay(entries, nil, 1<<40) // invalid input must cause an error, not a panic
 	})
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/berth/berth/jepsen-lite/workload"
 )
 
-// activateOnDemand makes the current incarnation of the caller's member activate identities by itself, until
-// ctx is done.
+// activateOnDemand makes the current incarnation of the caller's member activate identities by
+// itself, until ctx is done.
 func (c *caller) activateOnDemand(ctx context.Context) {
 	for ctx.Err() == nil {
 		c.w.mu.Lock()

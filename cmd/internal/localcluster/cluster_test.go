@@ -23,9 +23,7 @@ func TestMain(m *testing.M) {
 func TestStart_ConcurrentCallsStartOne(t *testing.T) {
 	const many = 8
 	dir := filepath.Join(t.TempDir(), "dev")
-	if err := errors.Join(os.Mkdir(dir, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}}}).save()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(os.Mkdir(dir, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}}}).save()))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // the server never becomes ready
 	defer cancel()
 	errs := make([]error, many)
@@ -77,9 +75,7 @@ func TestStart_OverridesEphemeral(t *testing.T) {
 		dir := t.TempDir()
 		// left by an interrupted start or a machine crash
 		was := &State{Directory: dir, Servers: []Server{{Name: "s1"}}, Ephemeral: !ephemeral}
-		if err := was.save(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, was.save())
 		if s, err := (&Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: ephemeral}).prepare(); err != nil || s.Ephemeral != ephemeral {
 			t.Errorf("prepare with Ephemeral %v = %+v, %v; want that setting", ephemeral, s, err)
 		}
@@ -91,9 +87,7 @@ func TestStart_OverridesEphemeral(t *testing.T) {
 func TestStart_ClearsCrashedEphemeral(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, "s2")
-	if err := errors.Join(os.Mkdir(left, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}, {Name: "s2"}}, Ephemeral: true}).save()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(os.Mkdir(left, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}, {Name: "s2"}}, Ephemeral: true}).save()))
 	s, err := (&Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: true}).prepare()
 	if err != nil || len(s.Servers) != 1 {
 		t.Errorf("prepare = %+v, %v; want one server", s, err)

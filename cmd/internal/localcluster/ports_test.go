@@ -12,15 +12,11 @@ import (
 func startIdle(t *testing.T, dir string) (*Cluster, int) {
 	t.Helper()
 	c, err := (&Config{Dir: dir, Servers: 2, Port: PortAny}).startProcesses()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(c.stop)
 	_, text, _ := net.SplitHostPort(c.state.Servers[0].Raft)
 	port, err := strconv.Atoi(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return c, port
 }
 
@@ -30,9 +26,7 @@ func TestStart_ReservesDeadServersPorts(t *testing.T) {
 	dir := t.TempDir()
 	for _, start := range []string{"first start", "restart"} {
 		c, port := startIdle(t, dir)
-		if err := c.Servers[0].Kill(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, c.Servers[0].Kill())
 		c.ports.Close() // as when the starter of a detached cluster exits
 		if p, err := freeport.Reserve(port, 1); err == nil {
 			p.Close()

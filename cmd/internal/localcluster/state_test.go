@@ -12,30 +12,22 @@ func writeCluster(t *testing.T, dir string) {
 	t.Helper()
 	s := &State{Directory: dir, Servers: []Server{{Name: "s1", PID: os.Getpid()}}}
 	for _, path := range []string{filepath.Join(dir, "s1", "server.json"), filepath.Join(dir, "s1.log")} {
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)))
 	}
-	if err := s.save(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.save())
 }
 
 func load(t *testing.T, dir string) *State {
 	t.Helper()
 	s, err := Load(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return s
 }
 
 func TestLoad_CopiedDirectory(t *testing.T) {
 	original, backup := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "backup")
 	writeCluster(t, original)
-	if err := os.CopyFS(backup, os.DirFS(original)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.CopyFS(backup, os.DirFS(original)))
 	if s := load(t, original); !s.IsRunning() {
 		t.Error("IsRunning of the original = false, want true")
 	}
@@ -43,9 +35,7 @@ func TestLoad_CopiedDirectory(t *testing.T) {
 	if s.IsRunning() {
 		t.Error("IsRunning of the copy = true, want false")
 	}
-	if err := s.remove(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.remove())
 	if _, err := os.Stat(backup); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Stat of the copy = %v, want ErrNotExist", err)
 	}
@@ -60,9 +50,7 @@ func TestLoad_RelativeDirectory(t *testing.T) {
 		t.Chdir(dir)
 		writeCluster(t, "data")
 	}
-	if err := load(t, filepath.Join(there, "data")).remove(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, load(t, filepath.Join(there, "data")).remove())
 	if _, err := os.Stat(filepath.Join(there, "data")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Stat of the cluster's directory = %v, want ErrNotExist", err)
 	}
@@ -75,9 +63,7 @@ func TestLoad_RenamedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	before, after := filepath.Join(dir, "before"), filepath.Join(dir, "after")
 	writeCluster(t, before)
-	if err := os.Rename(before, after); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(before, after))
 	if s := load(t, after); !s.IsRunning() {
 		t.Error("IsRunning after the rename = false, want true")
 	}
@@ -102,5 +88,12 @@ func TestRemove_AlreadyRemoved(t *testing.T) {
 		if err := s.remove(); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
