@@ -33,7 +33,8 @@ func ReplaceWildcard(ctx context.Context, address string, peers []string) string
 // address.
 func chooseDialable(local []netip.Addr, onlyIPv4 bool) netip.Addr {
 	for _, ip := range local {
-		if ip = ip.Unmap(); ip.IsGlobalUnicast() && (ip.Is4() || !onlyIPv4) {
+		ip = ip.Unmap()
+		if ip.IsGlobalUnicast() && (ip.Is4() || !onlyIPv4) {
 			return ip
 		}
 	}

@@ -139,7 +139,8 @@ func parseCertificates(text []byte) (list []*x509.Certificate, err error) {
 		cause := errors.New("the PEM block is truncated or corrupt")
 		if block, _ := pem.Decode([]byte(begin + s)); block != nil && block.Type == "CERTIFICATE" {
 			var c *x509.Certificate
-			if c, cause = x509.ParseCertificate(block.Bytes); cause == nil {
+			c, cause = x509.ParseCertificate(block.Bytes)
+			if cause == nil {
 				list = append(list, c)
 			}
 		}

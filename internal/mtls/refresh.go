@@ -42,7 +42,8 @@ func (s fileState) check(files Files, crl string, force bool) *fileState {
 	}
 	if changed || force || s.err != nil {
 		var c *credentials
-		if c, s.err = load(files); s.err == nil {
+		c, s.err = load(files)
+		if s.err == nil {
 			s.credentials = c
 		}
 		if crl != "" && s.credentials != nil {

@@ -28,7 +28,8 @@ func Copy(dst io.Writer, src io.Reader) (written int64, err error) {
 		n, err := src.Read(buffer)
 		if n > 0 {
 			m, writeErr := dst.Write(buffer[:n])
-			if written += int64(m); writeErr != nil {
+			written += int64(m)
+			if writeErr != nil {
 				err = writeErr
 			}
 		}

@@ -23,7 +23,8 @@ type Grant struct {
 // ParseGrant parses ROLE=PATTERN. In the pattern, * matches any text and all else is literal.
 func ParseGrant(s string) (Grant, error) {
 	name, pattern, _ := strings.Cut(s, "=")
-	if pattern = strings.TrimSpace(pattern); pattern == "" {
+	pattern = strings.TrimSpace(pattern)
+	if pattern == "" {
 		return Grant{}, errors.New("must be ROLE=PATTERN, such as client=spiffe://example.org/shop")
 	}
 	r, err := Parse(name)

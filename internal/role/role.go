@@ -84,7 +84,8 @@ func Of(c *x509.Certificate) (r Role, kinds []string) {
 // cutPrefixFold ignores case and space, because a restriction that is not recognized would leave
 // the certificate with more access than its issuer meant.
 func cutPrefixFold(s, prefix string) (rest string, ok bool) {
-	if s = strings.TrimSpace(s); len(s) < len(prefix) || !strings.EqualFold(s[:len(prefix)], prefix) {
+	s = strings.TrimSpace(s)
+	if len(s) < len(prefix) || !strings.EqualFold(s[:len(prefix)], prefix) {
 		return "", false
 	}
 	return strings.TrimSpace(s[len(prefix):]), true

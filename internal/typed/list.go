@@ -22,7 +22,8 @@ func ParseList(s string) ([]string, error) {
 	var items []string
 	for _, line := range lines {
 		for _, item := range line {
-			if item = strings.TrimSpace(item); item != "" {
+			item = strings.TrimSpace(item)
+			if item != "" {
 				items = append(items, item)
 			}
 		}

@@ -44,7 +44,8 @@ func (s *Storage) oldestRecord(ctx context.Context, key string) (r record, ok bo
 				}
 			}
 		}
-		if page = resp.NextPageToken; page == "" {
+		page = resp.NextPageToken
+		if page == "" {
 			return r, ok, nil
 		}
 	}

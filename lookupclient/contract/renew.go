@@ -160,7 +160,8 @@ func (s *Storage) expiryLoop() {
 func (s *Storage) expireLeases() (next time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.expiryRunning = len(s.activations) > 0; !s.expiryRunning {
+	s.expiryRunning = len(s.activations) > 0
+	if !s.expiryRunning {
 		return 0
 	}
 	next = expiryTick

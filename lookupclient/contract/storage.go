@@ -63,7 +63,8 @@ func NewStorage(client *lookupclient.Client, c Config) (*Storage, error) {
 func (s *Storage) Close(ctx context.Context) error {
 	s.mu.Lock()
 	first := !s.isClosed
-	if s.isClosed = true; first {
+	s.isClosed = true
+	if first {
 		close(s.closed)
 	}
 	sessions := make(chan uint64, len(s.activations)+len(s.waiting))

@@ -63,7 +63,8 @@ func (a *attempt) Abort() {
 
 // release ends the call, and returns its connection to the pool. It may be called repeatedly.
 func (a *attempt) release() {
-	if a.cancel(); !a.released.Swap(true) {
+	a.cancel()
+	if !a.released.Swap(true) {
 		a.router.pool.release(a.conn)
 	}
 }
@@ -107,7 +108,8 @@ func (a *attempt) invoke(ctx context.Context, method string, args, reply any, op
 	defer a.release()
 	defer a.owners.Waits.End(&a.wait)
 	err := a.conn.Invoke(call, method, args, reply, append(slices.Clip(options), failFast, grpc.Peer(&a.peer), grpc.Trailer(&a.trailer))...)
-	if a.sent = a.peer.Addr != nil; !a.sent { // gRPC sets it only if it opened a stream on a connection
+	a.sent = a.peer.Addr != nil
+	if !a.sent { // gRPC sets it only if it opened a stream on a connection
 		return err
 	}
 	return a.verify(ctx, a.peer.LocalAddr, err)
@@ -120,7 +122,8 @@ func (a *attempt) open(ctx, opening context.Context, desc *grpc.StreamDesc, meth
 	stop := context.AfterFunc(opening, a.cancel)
 	finish := grpc.OnFinish(func(error) { a.release() })
 	stream, err := a.conn.NewStream(ctx, desc, method, append(slices.Clip(options), failFast, finish)...)
-	if a.sent = err == nil; a.sent {
+	a.sent = err == nil
+	if a.sent {
 		err = a.awaitAcceptance(opening, stream)
 	}
 	if !stop() && (err == nil || status.Code(err) == codes.Canceled) {

@@ -68,7 +68,8 @@ func (s *serverStream) serve(m *lookupclient.Member, handler func(grpc.ServerStr
 	if !route.AwaitStreamEnd(s.activation, done, s.mayContinue) {
 		return result
 	}
-	if s.ended.Store(true); s.returned.Load() {
+	s.ended.Store(true)
+	if s.returned.Load() {
 		<-done
 		return result
 	}

@@ -62,7 +62,8 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	a.header[0], a.id = a.buffer.Encode(p.Identity, p.Epoch, hops, route.Chain(ctx)...)
 
 	t, stock := a.transport.(*http.Transport)
-	if a.stock = stock; !stock || a.url.Scheme != "http" || t.Protocols != nil && t.Protocols.UnencryptedHTTP2() {
+	a.stock = stock
+	if !stock || a.url.Scheme != "http" || t.Protocols != nil && t.Protocols.UnencryptedHTTP2() {
 		ctx, a.cancel = context.WithCancelCause(ctx)
 	}
 	a.ctx.hooks.GetConn, a.ctx.hooks.GotConn = a.getConn, a.gotConn
@@ -77,7 +78,8 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 func (a *attempt) getConn(string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.traced = true; a.sends > 0 && a.stock && !idempotent(&a.req) {
+	a.traced = true
+	if a.sends > 0 && a.stock && !idempotent(&a.req) {
 		a.sends = 0 // net/http tries such a request again only if the server did not get it
 	}
 }

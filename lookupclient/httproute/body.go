@@ -126,7 +126,8 @@ func (b *replayBuffer) readAhead(more func(n int) bool) {
 			p = make([]byte, readAheadBytes)
 		}
 		n := b.readSource(p[:min(len(p), b.limit-len(b.retained))])
-		if b.retained = append(b.retained, p[:n]...); more != nil && !more(n) {
+		b.retained = append(b.retained, p[:n]...)
+		if more != nil && !more(n) {
 			return
 		}
 	}

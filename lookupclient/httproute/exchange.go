@@ -151,7 +151,8 @@ func (x *exchange) beginWrite() error {
 	if x.streamEnded() {
 		return route.ErrStreamEnded
 	}
-	if x.writing++; x.interrupted && !x.detached {
+	x.writing++
+	if x.interrupted && !x.detached {
 		x.limitWrite()
 	}
 	return nil
@@ -176,7 +177,8 @@ func (x *exchange) finish() {
 	if x.readAborted && x.in.ProtoMajor == 1 {
 		x.w.Header().Set("Connection", "close") // its context may be canceled
 	}
-	if x.detached = true; x.streamDone != nil {
+	x.detached = true
+	if x.streamDone != nil {
 		close(x.streamDone)
 	}
 }

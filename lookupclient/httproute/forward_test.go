@@ -107,7 +107,8 @@ func TestForward_ReadsAhead(t *testing.T) {
 	})}
 	req, resp := httptest.NewRequest(http.MethodPost, "/carts/1", body), httptest.NewRecorder()
 	req.SetPathValue("key", "1")
-	if router.Forward(httproute.PathValue("cart", "key")).ServeHTTP(resp, req); resp.Body.String() != "1:figs" {
+	router.Forward(httproute.PathValue("cart", "key")).ServeHTTP(resp, req)
+	if resp.Body.String() != "1:figs" {
 		t.Errorf("got %q, want the echo", resp.Body)
 	}
 }

@@ -132,7 +132,8 @@ func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { retu
 func (s *service) misdirect(host string, n int) *httproute.Router {
 	transport := s.members[0].server.Client().Transport
 	return &httproute.Router{Client: s.router.Client, Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
-		if n--; n >= 0 {
+		n--
+		if n >= 0 {
 			r.URL.Host = host
 		}
 		return transport.RoundTrip(r)

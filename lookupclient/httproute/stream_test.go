@@ -146,7 +146,8 @@ func TestUpload_DuringStop(t *testing.T) {
 		body, w := io.Pipe()
 		go func() { _, _ = post(t.Context(), s.router, key, body) }()
 		fmt.Fprint(w, "x")
-		if await(t, "the handler", started); revoke {
+		await(t, "the handler", started)
+		if revoke {
 			go owner.router.Member.Close()
 		} else {
 			time.Sleep(time.Second)
@@ -192,7 +193,8 @@ func TestFrozenOwner(t *testing.T) {
 	for range 1 + cap(errs) {
 		await(t, "a handler", waiting)
 	}
-	if time.Sleep(2 * time.Second); len(errs) > 0 {
+	time.Sleep(2 * time.Second)
+	if len(errs) > 0 {
 		t.Fatalf("a call left an owner that is alive: %v", <-errs)
 	}
 	s.remove(t, "1")

@@ -132,7 +132,8 @@ func (f *fanout) resolve(subscribers []*cluster.SubscriberIdentity) ([]lookupcli
 	resolve := func(i int, id placement.Identity) {
 		ctx, cancel := context.WithTimeout(context.Background(), f.lookup.cluster.Config.PubSubConfig.SubscriberTimeout)
 		defer cancel()
-		if owners[i], errs[i] = f.lookup.resolve(ctx, id); errs[i] != nil {
+		owners[i], errs[i] = f.lookup.resolve(ctx, id)
+		if errs[i] != nil {
 			errs[i] = fmt.Errorf("resolve %v: %w", id, errs[i])
 		}
 	}
@@ -143,7 +144,8 @@ func (f *fanout) resolve(subscribers []*cluster.SubscriberIdentity) ([]lookupcli
 		id := f.lookup.encode(s.GetClusterIdentity().GetIdentity(), s.GetClusterIdentity().GetKind())
 		kindErr, seen := kindErrs[id.Kind]
 		if !seen && !f.topology.hosts(id.Kind) { // one call finds out whether the topology is behind
-			if resolve(i, id); errors.Is(errs[i], lookupclient.ErrNoMember) {
+			resolve(i, id)
+			if errors.Is(errs[i], lookupclient.ErrNoMember) {
 				kindErr = errs[i]
 			}
 		} else if errs[i] = kindErr; kindErr == nil {

@@ -51,7 +51,8 @@ func (s *scripts) kind() *cluster.Kind {
 			if identity == fmt.Sprintf("middleware panics at %T", e.Message) {
 				panic("in middleware")
 			}
-			if next(ctx, e); identity == fmt.Sprintf("middleware panics once after %T", e.Message) && !s.panicked.Swap(true) {
+			next(ctx, e)
+			if identity == fmt.Sprintf("middleware panics once after %T", e.Message) && !s.panicked.Swap(true) {
 				panic("in middleware")
 			}
 		}
@@ -296,7 +297,8 @@ func (s *scripts) testSlowMailbox(t *testing.T) {
 	for _, future := range futures {
 		epochs = append(epochs, epochFrom(t, future))
 	}
-	if epochs = slices.Compact(epochs); len(epochs) != 2 || !leased.Load() {
+	epochs = slices.Compact(epochs)
+	if len(epochs) != 2 || !leased.Load() {
 		t.Errorf("the requests were handled under the epochs %v; Stopped had a lease: %t", epochs, leased.Load())
 	}
 }
@@ -359,7 +361,8 @@ func (s *scripts) testInitPanic(t *testing.T) {
 	s.on("broken", func(ctx actor.Context) {
 		recordLifecycle(&j, ctx)
 		if _, ok := ctx.Message().(*cluster.ClusterInit); ok {
-			if j.add("epochs", fmt.Sprint(protoactor.Epoch(ctx))); len(j.get("epochs")) <= startsEach*activations+1 {
+			j.add("epochs", fmt.Sprint(protoactor.Epoch(ctx)))
+			if len(j.get("epochs")) <= startsEach*activations+1 {
 				panic("in Init")
 			}
 		}

@@ -119,11 +119,13 @@ func (d *childGuard) middleware(next actor.ReceiverFunc) actor.ReceiverFunc {
 			_, unstarted := d.unstarted.Load(ctx.Self().Id)
 			allowed = !unstarted
 		case *actor.Started:
-			if allowed = d.grain.checkLease(); !allowed {
+			allowed = d.grain.checkLease()
+			if !allowed {
 				d.unstarted.Store(ctx.Self().Id, nil)
 			}
 		default:
-			if allowed = d.grain.checkLease(); !allowed {
+			allowed = d.grain.checkLease()
+			if !allowed {
 				// Without the sender, which would repeat a request that the grain has handled and forwarded.
 				ctx.ActorSystem().DeadLetter.SendUserMessage(ctx.Self(), envelope.Message)
 			}

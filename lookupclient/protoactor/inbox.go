@@ -36,7 +36,8 @@ func (b *inbox) open(deliver func(message any)) {
 	for {
 		b.mu.Lock()
 		held := b.held
-		if b.held = nil; held == nil {
+		b.held = nil
+		if held == nil {
 			b.deliver = deliver
 			b.mu.Unlock()
 			return

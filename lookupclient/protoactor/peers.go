@@ -58,7 +58,8 @@ func (s *peers) update(address string, change func(*peer)) {
 		p = &peer{waiting: map[*exchange]struct{}{}}
 		s.byAddress[address] = p
 	}
-	if change(p); p.connection == nil && p.endedAt == 0 && len(p.waiting) == 0 {
+	change(p)
+	if p.connection == nil && p.endedAt == 0 && len(p.waiting) == 0 {
 		delete(s.byAddress, address)
 	}
 }
@@ -137,7 +138,8 @@ func (s *peers) send(sender actor.SenderContext, pid *actor.PID, index uint64, m
 	})
 	if x.peers != nil {
 		x.future = sender.RequestFuture(pid, message, timeLeft(deadline))
-		if x.futurePID.Store(x.future.PID()); x.abandoned.Load() {
+		x.futurePID.Store(x.future.PID())
+		if x.abandoned.Load() {
 			x.wake()
 		}
 	}

@@ -235,7 +235,8 @@ func (f *fleet) startLoad(options ...cluster.GrainCallOption) *load {
 		_, err := f.client.Request(identity, "probe", &emptypb.Empty{}, options...)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.made++; err != nil {
+		l.made++
+		if err != nil {
 			l.errs = append(l.errs, err)
 		} else if begin.After(l.answered[identity]) {
 			l.answered[identity] = begin

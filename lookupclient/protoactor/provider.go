@@ -142,7 +142,8 @@ func (p *provider) join(ctx context.Context, config lookupclient.MemberConfig, c
 	lost, notify := make(chan struct{}), config.OnLeaseLost
 	signal := sync.OnceFunc(func() { close(lost) })
 	config.OnLeaseLost = func() {
-		if signal(); notify != nil {
+		signal()
+		if notify != nil {
 			notify()
 		}
 	}
@@ -191,7 +192,8 @@ func (p *provider) release(previous, current membership) {
 func (p *provider) leave(member *lookupclient.Member) {
 	ctx, cancel := context.WithTimeout(context.Background(), p.config.LeaveTimeout)
 	defer cancel()
-	if p.leaveErr = member.Leave(ctx); p.leaveErr != nil { // Cluster.Shutdown discards the error
+	p.leaveErr = member.Leave(ctx)
+	if p.leaveErr != nil { // Cluster.Shutdown discards the error
 		p.cluster.Logger().Warn("member did not leave berth gracefully", "error", p.leaveErr)
 	}
 	member.Close()
@@ -231,7 +233,8 @@ func (p *provider) awaitSystemStop() {
 // A member that shuts down gracefully keeps its connection to berth for now, because its requests
 // and deliveries wait for the successors of its grains. See [lookup.Shutdown].
 func (p *provider) Shutdown(graceful bool) error {
-	if p.stopHosting(); !graceful || !p.isMember {
+	p.stopHosting()
+	if !graceful || !p.isMember {
 		p.close(false)
 	}
 	return p.leaveErr

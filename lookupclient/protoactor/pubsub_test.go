@@ -85,7 +85,8 @@ func (s *scripts) testPubSub(t *testing.T) {
 	}
 	s.on("steady", j.recorder("steady"))
 	s.on("restless", func(ctx actor.Context) {
-		if j.recorder("restless")(ctx); text(ctx) != "" {
+		j.recorder("restless")(ctx)
+		if text(ctx) != "" {
 			ctx.Poison(ctx.Self())
 		}
 	})
@@ -104,7 +105,8 @@ func (s *scripts) testPubSub(t *testing.T) {
 func (s *scripts) testStopInBatch(t *testing.T) {
 	var j journal
 	s.on("quitter", func(ctx actor.Context) {
-		if j.recorder("quitter")(ctx); strings.HasPrefix(text(ctx), "stop") {
+		j.recorder("quitter")(ctx)
+		if strings.HasPrefix(text(ctx), "stop") {
 			ctx.Stop(ctx.Self())
 		}
 	})

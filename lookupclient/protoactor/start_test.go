@@ -48,7 +48,8 @@ func (s *scripts) testRecoveredStartPanic(t *testing.T) {
 		if _, ok := ctx.Message().(*cluster.ClusterInit); ok && starts.Add(1) == 1 {
 			panic("in Init")
 		}
-		if recordLifecycle(&j, ctx); text(ctx) != "" {
+		recordLifecycle(&j, ctx)
+		if text(ctx) != "" {
 			j.add("lifecycle", fmt.Sprint("request after start ", starts.Load()))
 		}
 	})

@@ -161,7 +161,8 @@ func (f failure) handle() {
 			return
 		}
 	}
-	if g.guard.onFailure(f.Message); !g.guard.instance.started && !g.accepts() {
+	g.guard.onFailure(f.Message)
+	if !g.guard.instance.started && !g.accepts() {
 		g.discarding.Store(true) // further starts would only delay the stop
 	}
 	if g.discarding.Load() {

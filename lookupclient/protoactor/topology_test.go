@@ -27,7 +27,8 @@ func TestUnblockDuringGossip(t *testing.T) {
 		})
 		for unblock(list, cluster.Members{{Id: "member"}}) {
 		}
-		if gossip.Wait(); list.IsBlocked("member") || list.Len() != len(departed) {
+		gossip.Wait()
+		if list.IsBlocked("member") || list.Len() != len(departed) {
 			t.Fatalf("round %d: blocked = %t among %d IDs, want false among %d", round, list.IsBlocked("member"), list.Len(), len(departed))
 		}
 	}

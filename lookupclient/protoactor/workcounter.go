@@ -13,7 +13,8 @@ type workCounter struct {
 
 // begin reports whether an operation may begin. If so, the caller must call end.
 func (w *workCounter) begin() bool {
-	if w.count.Add(1); w.closed.Load() {
+	w.count.Add(1)
+	if w.closed.Load() {
 		w.end()
 		return false
 	}

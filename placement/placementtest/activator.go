@@ -83,7 +83,8 @@ func ActivatorCases() []Case {
 			full := func(placement.Identity) error { return errors.New("the disk is full") }
 			x.place.Host("member-1", map[string]func(placement.Identity) error{"cart": full})
 			_, err := x.Ensure(x.callContext(), identity("1"))
-			if x.checkErr("Ensure when the only host fails", err, placement.ErrNoHost); err != nil && !strings.Contains(err.Error(), "the disk is full") {
+			x.checkErr("Ensure when the only host fails", err, placement.ErrNoHost)
+			if err != nil && !strings.Contains(err.Error(), "the disk is full") {
 				x.Errorf("the error lacks the host's reason: %v", err)
 			}
 			x.addCountingHost("member-2", "cart")

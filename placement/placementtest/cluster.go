@@ -178,7 +178,8 @@ func ClusterCases() []Case {
 				c.Errorf("%d visible activations; Ensure returned %+v", n, a)
 			}
 			_, err := r.Ensure(c.callContext(), placement.Identity{Kind: "room", Key: "1"})
-			if c.checkErr("Ensure of a kind that no member hosts", err, placement.ErrNoHost); err != nil && !strings.Contains(err.Error(), "member-2 does not host the kind") {
+			c.checkErr("Ensure of a kind that no member hosts", err, placement.ErrNoHost)
+			if err != nil && !strings.Contains(err.Error(), "member-2 does not host the kind") {
 				c.Errorf("the error lacks the members' reasons: %v", err)
 			}
 		}),

@@ -91,7 +91,8 @@ func (r *Resolver) resolve(ctx context.Context, id placement.Identity, f *resolu
 	defer close(f.done)
 	defer f.cancel()
 	for try := range resolveTries {
-		if f.a, f.err = r.try(ctx, id); f.err == nil || errors.Is(f.err, placement.ErrNoHost) || !sleep(ctx, time.Duration(try+1)*resolveBackoff) {
+		f.a, f.err = r.try(ctx, id)
+		if f.err == nil || errors.Is(f.err, placement.ErrNoHost) || !sleep(ctx, time.Duration(try+1)*resolveBackoff) {
 			break
 		}
 	}

@@ -86,7 +86,8 @@ func Run(t *testing.T, f Factory) {
 	}
 	if i := f.injector; i != nil {
 		t.Cleanup(func() { // runs after parallel cases too
-			if t.Logf("%d failures were injected", i.injected.Load()); i.injected.Load() == 0 {
+			t.Logf("%d failures were injected", i.injected.Load())
+			if i.injected.Load() == 0 {
 				t.Error("no failure was injected")
 			}
 		})

@@ -44,7 +44,8 @@ func startProcess(command []string, patience time.Duration, kill <-chan struct{}
 		// In its own group, the service does not get the terminal's Ctrl-C before its keys are saved.
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		tree, err := proctree.Start(cmd, "BERTH_AGENT_RUN")
-		if started <- err; err == nil {
+		started <- err
+		if err == nil {
 			p.watch(tree, children, kill, onExit)
 			p.err = killTree(tree)
 		}
@@ -57,7 +58,8 @@ func (p *process) watch(tree *proctree.Tree, children <-chan os.Signal, kill <-c
 	for {
 		select {
 		case <-children:
-			if tree.Reap(); tree.Exited {
+			tree.Reap()
+			if tree.Exited {
 				onExit(tree.Status)
 				return
 			}

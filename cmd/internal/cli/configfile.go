@@ -132,7 +132,8 @@ func setFromYAML(f *pflag.Flag, value *yaml.Node) error {
 		}
 	}
 	for i, item := range items {
-		switch item = resolveAlias(item); {
+		item = resolveAlias(item)
+		switch {
 		case item.Kind != yaml.ScalarNode:
 			return errors.New("want a single value, not a list or nested keys")
 		case item.ShortTag() == "!!null":

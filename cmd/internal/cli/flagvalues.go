@@ -168,7 +168,8 @@ func TrimPair(s string) string {
 }
 
 func rewriteBool(s string) string {
-	switch s = strings.ToLower(strings.TrimSpace(s)); s {
+	s = strings.ToLower(strings.TrimSpace(s))
+	switch s {
 	case "yes", "on":
 		return "true"
 	case "no", "off":

@@ -63,7 +63,8 @@ func (b *bulkRemoval) removeBatch(ctx context.Context, ids []placement.Identity)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	for i, id := range ids {
-		if slots <- struct{}{}; stopped.Load() {
+		slots <- struct{}{}
+		if stopped.Load() {
 			return errs[:i]
 		}
 		tasks.Go(func() {

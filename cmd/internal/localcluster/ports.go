@@ -112,7 +112,8 @@ func (c *Config) choosePorts(s *State) error {
 	}
 	var first error
 	if previous := s.assignedPorts(); previous != nil {
-		if first = checkFree(previous); first == nil {
+		first = checkFree(previous)
+		if first == nil {
 			return nil
 		}
 	}

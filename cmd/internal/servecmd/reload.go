@@ -32,7 +32,8 @@ func watchHangups(ctx context.Context, stop, reload func()) {
 				return
 			}
 			if attached {
-				if time.Sleep(terminalDelay); !hasTerminal() {
+				time.Sleep(terminalDelay)
+				if !hasTerminal() {
 					stop()
 					return
 				}

@@ -41,7 +41,8 @@ func (r *release) restore() {
 	}
 	lost := r.cluster
 	r.cluster, r.epochs = "", nil // the old member's placements end with its lease
-	if r.settle(3); r.cluster == lost {
+	r.settle(3)
+	if r.cluster == lost {
 		t.Errorf("the restored cluster has the lost one's ID, %s", lost)
 	}
 	wantText(t, must(t, r.client("alice", "kind list")), "third")

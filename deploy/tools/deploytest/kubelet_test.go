@@ -206,7 +206,8 @@ func (k *kubelet) serveDNS(conn net.PacketConn) {
 		q := m.Questions[0]
 		m.Response, m.Authoritative, m.Additionals, m.RCode = true, true, nil, dnsmessage.RCodeNameError
 		for _, address := range k.resolve(q.Name.String()) {
-			if m.RCode = dnsmessage.RCodeSuccess; q.Type == dnsmessage.TypeA {
+			m.RCode = dnsmessage.RCodeSuccess
+			if q.Type == dnsmessage.TypeA {
 				m.Answers = append(m.Answers, dnsmessage.Resource{
 					Header: dnsmessage.ResourceHeader{Name: q.Name, Class: dnsmessage.ClassINET}, Body: &dnsmessage.AResource{A: address.As4()},
 				})

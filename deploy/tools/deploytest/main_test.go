@@ -45,7 +45,8 @@ func TestMain(m *testing.M) {
 	if repository, err = filepath.Abs("../../.."); err != nil {
 		log.Fatal(err)
 	}
-	if scratch = os.Getenv(scratchVariable); scratch != "" {
+	scratch = os.Getenv(scratchVariable)
+	if scratch != "" {
 		os.Exit(m.Run())
 	}
 	if err := runIsolated(); err != nil {

@@ -47,7 +47,8 @@ const (
 
 func main() {
 	log.SetFlags(0)
-	if flag.Parse(); flag.NArg() > 0 {
+	flag.Parse()
+	if flag.NArg() > 0 {
 		log.Fatalf("cart: unexpected argument %q: see -help", flag.Arg(0))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

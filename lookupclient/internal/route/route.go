@@ -118,7 +118,8 @@ func Begin(ctx context.Context, id placement.Identity) (hops int, err error) {
 	if err := id.Validate(); err != nil {
 		return 0, fmt.Errorf("%w: %w", ErrInvalidRoute, err)
 	}
-	if hops, _ = ctx.Value(hopsKey{}).(int); hops >= HopsMax {
+	hops, _ = ctx.Value(hopsKey{}).(int)
+	if hops >= HopsMax {
 		return 0, ErrLoop
 	}
 	return hops, nil

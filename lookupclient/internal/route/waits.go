@@ -60,10 +60,12 @@ func (s *Waits) Begin(w *Wait) {
 	if w.stage != stageUnlisted {
 		return
 	}
-	if w.stage, w.next = stageNew, s.first; w.next != nil {
+	w.stage, w.next = stageNew, s.first
+	if w.next != nil {
 		w.next.prev = w
 	}
-	if s.first = w; !s.sweeping {
+	s.first = w
+	if !s.sweeping {
 		s.sweeping = true
 		time.AfterFunc(sweepInterval, s.sweep)
 	}
@@ -103,7 +105,8 @@ func (s *Waits) sweep() {
 			w.stage = stageEnded
 		}
 	}
-	if s.sweeping = s.first != nil; s.sweeping {
+	s.sweeping = s.first != nil
+	if s.sweeping {
 		time.AfterFunc(sweepInterval, s.sweep)
 	}
 }
