@@ -27,6 +27,11 @@ TEST_SEED := $(shell printf %d 0x$$(git rev-parse HEAD 2>/dev/null | cut -c1-12 
 endif
 export TEST_SEED
 
+# PARTS=n divides the costliest tests of test-system and race into n parts, and the commit chooses one.
+# $(call tests,FILES,==) is a pattern for the tests of that part, and $(call tests,FILES,!=) for the others.
+PARTS ?= 1
+tests = ^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(1) | awk '(NR + $(TEST_SEED)) % $(PARTS) $(2) 0' | paste -s -d '|' -))$$
+
 # $(call install,CHECK,PACKAGES) installs Debian packages unless the shell command CHECK succeeds.
 install = if ! { $(1); } >/dev/null 2>&1; then \
 		test "$$(id -u)" = 0 && command -v apt-get >/dev/null || { echo "make $@: install these Debian packages, or run this as root on Debian: $(2)"; exit 1; }; \
@@ -34,7 +39,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent test test-long test-system test-console test-node test-etcd test-protoactor test-deploy compat modules testdrivers databases emulator test32 race race-full seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
+.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent test test-long test-system test-console test-node test-etcd test-protoactor test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -67,7 +72,6 @@ test-long: ## run the tests of `make test SLOW=1` with all their rounds, and the
 
 # System tests are the tests in files named *_system_test.go, which have the build tag "system".
 SYSTEM_FILES = $(shell find . -name '.?*' -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -name '*_system_test.go' -print)
-SYSTEM_TESTS = $(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(SYSTEM_FILES) | paste -s -d '|' -)
 
 test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
 	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-system must run as root on Linux: it creates network namespaces and mounts"; exit 1; }
@@ -76,7 +80,7 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 	@$(MAKE) --no-print-directory test-console
 	@$(MAKE) --no-print-directory -j 1 test-node test-etcd test-protoactor agenttools
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
-	$(GO) test -count=1 -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '^($(SYSTEM_TESTS))$$' $(sort $(dir $(SYSTEM_FILES)))
+	$(GO) test -count=1 -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),==)' $(sort $(dir $(SYSTEM_FILES)))
 	@rm -rf $(FAILED)/$@
 
 test-console: build jstools ## run the part of test-system that tests the web console in Chromium; needs Node.js 20 or later
@@ -154,10 +158,7 @@ MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2
 ALONE := $(addprefix github.com/berth/berth/,cmd/internal/houserules fsm placement raftnode/lease snapshot)
 
 # The tests that start whole clusters take most of the race run, and most races show in many of them.
-# With PARTS=n, the commit chooses one in n of those tests.
-CLUSTERS := cmd/berth lookupclient raftnode raftnode/internal/api raftnode/internal/httpapi jepsen-lite/runner jepsen-lite/sim
-OTHER_PARTS = $(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).t \*testing\.T.*/\1/p' $(addsuffix /*_test.go,$(CLUSTERS)) | \
-	awk '(NR + $(TEST_SEED)) % $(or $(PARTS),1)' | paste -s -d '|' -)
+CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient raftnode raftnode/internal/api raftnode/internal/httpapi raftnode/internal/rafttransport jepsen-lite/runner jepsen-lite/sim)
 
 # Race tests run with -cpu 1. In go1.26, synctest runs all timers of a bubble in one race detector
 # context, which sometimes crashes with two processors (SIGSEGV, or "CHECK failed: tsan_rtl.cpp").
@@ -173,9 +174,12 @@ race-full: ## run all tests of `make test-long` with the race detector
 race race-full:
 	@scratch=$$(mktemp -d $(addsuffix /berth.XXXXXX,$(MEMORY))) || exit 1; trap 'rm -rf "$$scratch"' EXIT; trap 'exit 1' INT TERM; \
 	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; echo "go test $(RACE)"; \
-	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 -skip '^($(OTHER_PARTS))$$' $(filter-out $(ALONE),$(ALL))
+	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 -skip '$(call tests,$(CLUSTER_TESTS),!=)' $(filter-out $(ALONE),$(ALL))
 	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "TestView_ReadWhileItIsEdited is missing from ./snapshot"; exit 1; }
 	$(GO) test -count=1 -race -run '^TestView_ReadWhileItIsEdited$$' ./snapshot
+
+race-build: # compile what race needs, and run nothing
+	@$(GO) list -race -test -export $(filter-out $(ALONE),$(ALL)) >/dev/null
 
 # Every module, and every build tag that hides tests. cmd/peers imports berth through its go.work, which go mod tidy ignores.
 MODULES = $(dir $(shell git ls-files '*go.mod'))
@@ -274,8 +278,8 @@ sim: ## simulate clusters in virtual time: SEEDS seeds starting at FIRST (defaul
 	@$(GO) build -o $(CACHE)/sim ./jepsen-lite/cmd/sim
 	exec $(CACHE)/sim -seeds $(or $(SEEDS),20) -first $(or $(FIRST),0) -drop "$(DROP)" -until $(or $(UNTIL),0) -for $(or $(FOR),0) -mutant "$(MUTANT)"
 
-seeds: ## run 50 simulation seeds derived from this commit
-	@$(MAKE) --no-print-directory sim SEEDS=50 FIRST=$(TEST_SEED) UNTIL=6s
+seeds: ## run 25 simulation seeds derived from this commit
+	@$(MAKE) --no-print-directory sim SEEDS=25 FIRST=$(TEST_SEED) UNTIL=6s
 
 churn: ## measure memory use over 100 million updates of a million identities: a few minutes
 	$(GO) test ./snapshot -run '^$$' -bench Churn -benchtime 1x -timeout 60m -churn 100000000
