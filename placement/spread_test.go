@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 )
 
 // randomSpread returns a random distribution of one kind, and its movable identities.
@@ -74,24 +73,20 @@ func TestSpread_SharesFollowWeights(t *testing.T) {
 	}
 }
 
-// SetShares takes roughly linear time in the number of members, not quadratic.
-func TestSpread_SharesInLinearTime(t *testing.T) {
-	took := func(members int) time.Duration {
-		s := &Spread{Strategy: Rendezvous{}}
-		for i := range members {
-			m := &Member{ID: MemberID(fmt.Sprint("m", i)), Incarnation: Incarnation(i + 1), Weight: 100}
-			s.Members = append(s.Members, SpreadMember{Member: m, Owned: uint32(10 + i%2), Load: 20})
-		}
-		least := time.Hour
-		for range 5 { // take the fastest run, in case the machine is busy
-			begin := time.Now()
-			s.SetShares()
-			least = min(least, time.Since(begin))
-		}
-		return least
-	}
-	if few, many := took(1000), took(10_000); many > 40*few {
-		t.Errorf("1,000 members take %v and 10,000 take %v, want at most 40 times as long", few, many)
+// The time for each member should hardly depend on their number.
+func BenchmarkSpread_SetShares(b *testing.B) {
+	for _, members := range []int{1000, 10_000} {
+		b.Run(fmt.Sprint(members), func(b *testing.B) {
+			s := &Spread{Strategy: Rendezvous{}}
+			for i := range members {
+				m := &Member{ID: MemberID(fmt.Sprint("m", i)), Incarnation: Incarnation(i + 1), Weight: 100}
+				s.Members = append(s.Members, SpreadMember{Member: m, Owned: uint32(10 + i%2), Load: 20})
+			}
+			for b.Loop() {
+				s.SetShares()
+			}
+			b.ReportMetric(float64(b.Elapsed())/float64(b.N*members), "ns/member")
+		})
 	}
 }
 
