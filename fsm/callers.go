@@ -28,13 +28,21 @@ func validateCaller(name string) error {
 	return nil
 }
 
+// scopeOf returns the scope of a caller's request IDs, or zero if there is no caller.
+func scopeOf(name []byte) uint64 {
+	if len(name) == 0 {
+		return 0
+	}
+	return max(1, xxh3.Hash(name))
+}
+
 // callerNamed returns the caller with a name from the log, or false if the name is invalid. It
 // allocates only for a name that it has not seen recently.
 func (m *Machine) callerNamed(name []byte) (caller, bool) {
 	if c, ok := m.callers[string(name)]; ok {
 		return c, true
 	}
-	c := caller{name: string(name), scope: max(1, xxh3.Hash(name))}
+	c := caller{name: string(name), scope: scopeOf(name)}
 	if validateCaller(c.name) != nil {
 		return caller{}, false
 	}

@@ -181,6 +181,9 @@ func (m *Machine) applyGroup(first int, commands [][]byte) error {
 		if id, ok := c.identity(); ok {
 			ids = append(ids, id)
 		}
+		if c.request != (snapshot.RequestID{}) {
+			m.edit.ExpectRequest(scopeOf(c.caller), c.request)
+		}
 	}
 	m.edit.Expect(ids)
 	for i := range commands {

@@ -323,7 +323,7 @@ func (d *decoder) decodeResults(payload []byte) error {
 				Attempt: uint8(r.Attempt), Draining: r.Draining, Reason: placement.Reason(r.Reason), Removed: r.Removed,
 			},
 		}
-		d.e.resultsByID[result.key()] = d.e.v.results.add(result)
+		d.e.addResult(&result)
 	}
 	return nil
 }

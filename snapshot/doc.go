@@ -65,8 +65,9 @@
 //
 // Sessions, locks, blocks, moves and crash records are treaps with random priorities, so clients
 // cannot choose keys that unbalance them. Incarnations, kinds and servers are maps with 256 shards.
-// Request results are a queue that is discarded in chunks of 256. The timeline has up to 1,024 pairs
-// of log index and time, thinned so that a time is known to about 2% of its age.
+// Request results are a queue that is discarded in chunks of 256, and the editor finds them through a
+// hash table with a random seed. The timeline has up to 1,024 pairs of log index and time, thinned so
+// that a time is known to about 2% of its age.
 //
 // # Files
 //

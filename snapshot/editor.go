@@ -41,9 +41,8 @@ type Editor struct {
 	gcCursor     int              // the next bucket that Collect scans
 	free         []uint32         // unused slots
 
-	resultsByID map[resultKey]*Result
-
 	// Secondary indexes. NewEditor derives them from the view, and they are never published.
+	resultsByID    resultIndex                            // retained results, by request
 	blockDeadlines tree[string, struct{}]                 // blocks that expire, by deadlineKey
 	movesTo        map[placement.MemberID]map[string]bool // keys of the moves to each member
 	crashDeadlines tree[string, struct{}]                 // crash records, by deadlineKey
@@ -62,14 +61,14 @@ type tombstoneGroup struct {
 
 // NewEditor returns an editor that starts from v. It makes one pass over the whole view.
 func NewEditor(v *View) *Editor {
-	e := &Editor{v: *v, resultsByID: map[resultKey]*Result{}, movesTo: map[placement.MemberID]map[string]bool{}}
+	e := &Editor{v: *v, movesTo: map[placement.MemberID]map[string]bool{}}
 	e.v.gen++
 	// Clip the slices, so that two editors of the same view do not append to the same array.
 	e.v.kindNames = slices.Clip(e.v.kindNames)
 	e.v.timeline.marks = slices.Clip(e.v.timeline.marks)
 	e.v.results.full = slices.Clip(e.v.results.full)
 	e.v.results.tail = append(make([]Result, 0, resultChunk), e.v.results.tail...)
-	e.v.results.all(func(r *Result) { e.resultsByID[r.key()] = r })
+	e.resultsByID.rebuild(&e.v.results)
 	e.rebuildSlotLists()
 	e.rebuildTombstones()
 	e.rebuildBlockDeadlines()
@@ -326,19 +325,26 @@ func (e *Editor) Recall(id RequestID) *Result { return e.RecallIn(0, id) }
 // RecallIn is like [Editor.Recall] for a request in the given [Result.Scope]. Recall uses scope
 // zero.
 func (e *Editor) RecallIn(scope uint64, id RequestID) *Result {
-	return e.resultsByID[resultKey{scope, id}]
+	return e.resultsByID.find(&e.v.results, resultKey{scope, id})
+}
+
+// ExpectRequest prefetches the memory that [Editor.RecallIn] and [Editor.Remember] will need for a
+// request. It is optional and does not affect results.
+func (e *Editor) ExpectRequest(scope uint64, id RequestID) {
+	e.resultsByID.prefetch(resultKey{scope, id})
 }
 
 // Remember retains the result of a request, and discards the oldest results if there are more than
 // [ResultsMax]. A later result for the same request supersedes an earlier one.
 func (e *Editor) Remember(r Result) {
-	e.resultsByID[r.key()] = e.v.results.add(r)
+	e.addResult(&r)
 	for e.v.results.count > ResultsMax {
-		dropped := e.v.results.dropOldest()
-		for i := range dropped {
-			if old := &dropped[i]; e.resultsByID[old.key()] == old {
-				delete(e.resultsByID, old.key())
-			}
-		}
+		e.v.results.dropOldest()
 	}
+}
+
+// addResult retains a copy of r and discards nothing.
+func (e *Editor) addResult(r *Result) {
+	e.v.results.add(r)
+	e.resultsByID.addLast(&e.v.results)
 }

@@ -64,11 +64,19 @@ const resultChunk = 256
 // results is a copy-on-write queue of results in log order. It consists of full chunks and an
 // append-only tail, which views share with different lengths.
 type results struct {
-	full           [][]Result
+	full           []fullChunk
 	tail           []Result
+	tailDigest     uint64 // sum of the digests in tail
 	count          int
 	digest         uint64 // sum of the entries' digests
 	discardedIndex uint64 // log index of the latest discarded result
+}
+
+// fullChunk is resultChunk results and the sum of their digests, which saves reading them again
+// when they are discarded.
+type fullChunk struct {
+	results *[resultChunk]Result
+	digest  uint64
 }
 
 func (r *Result) digest() uint64 {
@@ -92,37 +100,41 @@ func (r *Result) digest() uint64 {
 	return x
 }
 
-// add appends a result and returns a pointer to it, which is valid while the result is retained.
-func (q *results) add(r Result) *Result {
-	if len(q.tail) == cap(q.tail) {
-		if q.tail != nil {
-			q.full = append(q.full, q.tail)
-		}
-		q.tail = make([]Result, 0, resultChunk)
+// add appends a copy of r.
+func (q *results) add(r *Result) {
+	if len(q.tail) == resultChunk {
+		q.full = append(q.full, fullChunk{(*[resultChunk]Result)(q.tail), q.tailDigest})
+		q.tail, q.tailDigest = make([]Result, 0, resultChunk), 0
 	}
-	q.tail = append(q.tail, r)
+	q.tail = append(q.tail, *r)
 	q.count++
-	q.digest += r.digest()
-	return &q.tail[len(q.tail)-1]
+	d := r.digest()
+	q.digest += d
+	q.tailDigest += d
 }
 
-// dropOldest removes and returns the oldest chunk.
-func (q *results) dropOldest() []Result {
+// at returns the i-th oldest result.
+func (q *results) at(i int) *Result {
+	if c := i / resultChunk; c < len(q.full) {
+		return &q.full[c].results[i%resultChunk]
+	}
+	return &q.tail[i%resultChunk]
+}
+
+// dropOldest removes the oldest chunk.
+func (q *results) dropOldest() {
 	old := q.full[0]
 	q.full = q.full[1:]
-	q.count -= len(old)
-	for i := range old {
-		q.digest -= old[i].digest()
-	}
-	q.discardedIndex = old[len(old)-1].Index
-	return old
+	q.count -= resultChunk
+	q.digest -= old.digest
+	q.discardedIndex = old.results[resultChunk-1].Index
 }
 
 // all calls f for every result, in log order.
 func (q *results) all(f func(*Result)) {
 	for _, c := range q.full {
-		for i := range c {
-			f(&c[i])
+		for i := range c.results {
+			f(&c.results[i])
 		}
 	}
 	for i := range q.tail {

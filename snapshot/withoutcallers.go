@@ -28,13 +28,13 @@ func (v *View) WithoutCallers() *View {
 		}
 	}
 	e.v.results = results{discardedIndex: v.results.discardedIndex}
-	clear(e.resultsByID)
+	e.resultsByID.rebuild(&e.v.results)
 	v.results.all(func(r *Result) {
 		// Two callers may have used one ID in the same log entry, which a single scope cannot hold.
 		if old := e.Recall(r.Request); old == nil || old.Index < r.Index {
 			unscoped := *r
 			unscoped.Scope = 0
-			e.resultsByID[unscoped.key()] = e.v.results.add(unscoped)
+			e.addResult(&unscoped)
 		}
 	})
 	return e.Publish()

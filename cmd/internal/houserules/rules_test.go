@@ -160,7 +160,7 @@ var pure = []string{"placement", "snapshot", "fsm", "raftnode/lease"}
 // impureNodes allows only durations from time, and usesContext allows context only in type
 // declarations.
 var impure = []string{
-	"bufio", "crypto/rand", "log", "log/slog", "math", "math/rand", "math/rand/v2", "net", "net/http", "os", "os/exec",
+	"bufio", "crypto/rand", "hash/maphash", "log", "log/slog", "math", "math/rand", "math/rand/v2", "net", "net/http", "os", "os/exec",
 	"os/signal", "runtime", "sync", "sync/atomic", "syscall", "testing", "unique",
 }
 
@@ -169,6 +169,8 @@ var exempt = map[string]string{
 	// The tree's shape affects no result, and must not be predictable from names that untrusted
 	// clients choose.
 	"snapshot/tree.go": "math/rand/v2",
+	// The same holds for the hash chains of request IDs.
+	"snapshot/resultindex.go": "hash/maphash",
 }
 
 // goPackage is a package in the output of `go list`.
