@@ -300,12 +300,25 @@ func (f *field) text() string { return unsafe.String(unsafe.SliceData(f.bytes), 
 
 // nextField decodes the first field of b and returns the remaining bytes.
 func nextField(b []byte) (f field, rest []byte, err error) {
+	rest, err = f.decode(b)
+	return f, rest, err
+}
+
+// decode is nextField without the copy of the field, for the commands that are frequent.
+func (f *field) decode(b []byte) (rest []byte, err error) {
+	// Most fields are short strings with a tag and a length of one byte each.
+	if len(b) >= 2 && b[0]&0x87 == byte(protowire.BytesType) && b[0]>>3 != 0 && b[1] < 0x80 {
+		if end := 2 + int(b[1]); end <= len(b) {
+			f.number, f.kind, f.value, f.bytes = protowire.Number(b[0]>>3), protowire.BytesType, 0, b[2:end]
+			return b[end:], nil
+		}
+	}
 	number, kind, n := protowire.ConsumeTag(b)
 	if n < 0 {
-		return f, nil, errTruncated
+		return nil, errTruncated
 	}
 	b = b[n:]
-	f = field{number: number, kind: kind}
+	f.number, f.kind, f.value, f.bytes = number, kind, 0, nil
 	switch kind {
 	case protowire.VarintType:
 		f.value, n = protowire.ConsumeVarint(b)
@@ -314,12 +327,12 @@ func nextField(b []byte) (f field, rest []byte, err error) {
 	case protowire.BytesType:
 		f.bytes, n = protowire.ConsumeBytes(b)
 	default:
-		return f, nil, fmt.Errorf("field %d has wire type %d", number, kind)
+		return nil, fmt.Errorf("field %d has wire type %d", number, kind)
 	}
 	if n < 0 {
-		return f, nil, errTruncated
+		return nil, errTruncated
 	}
-	return f, b[n:], nil
+	return b[n:], nil
 }
 
 // is reports whether f has the given number and wire type.

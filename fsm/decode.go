@@ -20,15 +20,14 @@ type entry struct {
 
 // decodeEntry splits a log entry into its header and its still encoded commands. It reuses into's
 // memory.
-func decodeEntry(data []byte, into *entry) error {
+func decodeEntry(data []byte, into *entry) (err error) {
 	*into = entry{commands: into.commands[:0]}
 	var start []byte
+	var f field
 	for len(data) > 0 {
-		f, rest, err := nextField(data)
-		if err != nil {
+		if data, err = f.decode(data); err != nil {
 			return err
 		}
-		data = rest
 		switch {
 		case f.is(4, protowire.BytesType):
 			if len(into.commands) == placement.BatchCommandsMax {
@@ -53,7 +52,6 @@ func decodeEntry(data []byte, into *entry) error {
 	if len(into.commands) > 0 || into.batch.Term != 0 || into.batch.Barrier != 0 {
 		return fmt.Errorf("a Start shares its entry with a batch")
 	}
-	var err error
 	into.start, err = decodeStart(start, into.batch.Time)
 	return err
 }
@@ -101,12 +99,11 @@ func (f *field) request(into *snapshot.RequestID) error {
 }
 
 func decodeCommand(b []byte) (c command, err error) {
+	var f field
 	for len(b) > 0 {
-		f, rest, err := nextField(b)
-		if err != nil {
+		if b, err = f.decode(b); err != nil {
 			return c, err
 		}
-		b = rest
 		switch {
 		case f.is(1, protowire.BytesType):
 			if err := f.request(&c.request); err != nil {
@@ -141,12 +138,12 @@ func (c *command) identity() (id placement.Identity, ok bool) {
 	if c.op < opPlace || c.op > opEvict {
 		return id, false
 	}
-	kind, rest, err := nextField(c.body)
+	var kind, key field
+	rest, err := kind.decode(c.body)
 	if err != nil || !kind.is(1, protowire.BytesType) {
 		return id, false
 	}
-	key, _, err := nextField(rest)
-	if err != nil || !key.is(2, protowire.BytesType) {
+	if _, err := key.decode(rest); err != nil || !key.is(2, protowire.BytesType) {
 		return id, false
 	}
 	return placement.Identity{Kind: kind.text(), Key: key.text()}, true

@@ -16,12 +16,11 @@ type placementRef struct {
 
 // decodePlace decodes the body of Place. Its strings alias the log entry.
 func decodePlace(b []byte) (c Place, err error) {
+	var f field
 	for len(b) > 0 {
-		f, rest, err := nextField(b)
-		if err != nil {
+		if b, err = f.decode(b); err != nil {
 			return c, err
 		}
-		b = rest
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Identity.Kind = f.text()
@@ -49,12 +48,11 @@ func decodePlace(b []byte) (c Place, err error) {
 // decodePlacementRef decodes the body of Confirm or Evict. incarnation and epoch are the field
 // numbers of those values, or zero if the command has no such field.
 func decodePlacementRef(b []byte, incarnation, epoch protowire.Number) (h placementRef, err error) {
+	var f field
 	for len(b) > 0 {
-		f, rest, err := nextField(b)
-		if err != nil {
+		if b, err = f.decode(b); err != nil {
 			return h, err
 		}
-		b = rest
 		switch {
 		case f.is(1, protowire.BytesType):
 			h.identity.Kind = f.text()
@@ -75,12 +73,11 @@ func decodePlacementRef(b []byte, incarnation, epoch protowire.Number) (h placem
 
 // decodeFail decodes the body of Fail. Its strings alias the log entry, except the failure's text.
 func decodeFail(b []byte) (c Fail, err error) {
+	var f field
 	for len(b) > 0 {
-		f, rest, err := nextField(b)
-		if err != nil {
+		if b, err = f.decode(b); err != nil {
 			return c, err
 		}
-		b = rest
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Identity.Kind = f.text()
@@ -102,12 +99,11 @@ func decodeFail(b []byte) (c Fail, err error) {
 // decodeRelease decodes the body of Release. Its strings alias the log entry, except the failure's
 // text.
 func decodeRelease(b []byte) (c Release, err error) {
+	var f field
 	for len(b) > 0 {
-		f, rest, err := nextField(b)
-		if err != nil {
+		if b, err = f.decode(b); err != nil {
 			return c, err
 		}
-		b = rest
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Identity.Kind = f.text()

@@ -209,7 +209,11 @@ func decodeSession(b []byte) (id placement.SessionID, err error) {
 
 // decodeAcquireLock decodes the body of AcquireLock. The name aliases the log entry.
 func decodeAcquireLock(b []byte) (c AcquireLock, err error) {
-	err = forEachField(b, func(f *field) error {
+	var f field
+	for len(b) > 0 {
+		if b, err = f.decode(b); err != nil {
+			return c, err
+		}
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Name = f.text()
@@ -226,16 +230,19 @@ func decodeAcquireLock(b []byte) (c AcquireLock, err error) {
 		case f.is(7, protowire.VarintType):
 			c.Patience = f.duration()
 		default:
-			return f.unknown("an AcquireLock")
+			return c, f.unknown("an AcquireLock")
 		}
-		return nil
-	})
-	return c, err
+	}
+	return c, nil
 }
 
 // decodeReleaseLock decodes the body of ReleaseLock. The name aliases the log entry.
 func decodeReleaseLock(b []byte) (c ReleaseLock, err error) {
-	err = forEachField(b, func(f *field) error {
+	var f field
+	for len(b) > 0 {
+		if b, err = f.decode(b); err != nil {
+			return c, err
+		}
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Name = f.text()
@@ -246,13 +253,14 @@ func decodeReleaseLock(b []byte) (c ReleaseLock, err error) {
 		case f.is(4, protowire.VarintType):
 			c.WaitingAlone = f.value != 0
 		case f.is(5, protowire.BytesType):
-			return f.request(&c.Cancels)
+			if err := f.request(&c.Cancels); err != nil {
+				return c, err
+			}
 		default:
-			return f.unknown("a ReleaseLock")
+			return c, f.unknown("a ReleaseLock")
 		}
-		return nil
-	})
-	return c, err
+	}
+	return c, nil
 }
 
 // decodeLockToken decodes the body of BreakLock or EndLockDelay. The name aliases the log entry.

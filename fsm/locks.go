@@ -18,7 +18,7 @@ func (m *Machine) applyAcquireLock(b []byte) (Result, error) {
 		return Result{Verdict: placement.SessionGone}, nil
 	}
 	lock, _ := v.Lock(c.Name)
-	if claim, held, ok := v.ClaimOf(c.Session, c.Name); ok {
+	if claim, held, ok := v.ClaimOn(c.Session, lock); ok {
 		return existingClaimResult(&c, lock, claim, held), nil
 	}
 	immediate := lock.Use.AdmitsAtOnce(c.Mode)
@@ -33,11 +33,11 @@ func (m *Machine) applyAcquireLock(b []byte) (Result, error) {
 	}
 	name := strings.Clone(c.Name) // c.Name aliases the log entry
 	claim := placement.Claim{Token: m.epoch(), Session: c.Session, Mode: c.Mode, Delay: c.Delay, Patience: c.Patience}
-	m.edit.AddClaim(name, c.Permits, claim)
 	if immediate {
-		m.edit.Grant(name)
+		m.edit.AddHolder(name, c.Permits, claim)
 		m.lockChanged(LockGranted, name, claim)
 	} else {
+		m.edit.AddClaim(name, c.Permits, claim)
 		m.lockChanged(LockQueued, name, claim)
 	}
 	return Result{Verdict: placement.Done, Token: claim.Token, Queued: !immediate}, nil
@@ -62,17 +62,18 @@ func (m *Machine) applyReleaseLock(b []byte) (Result, error) {
 	}
 	m.cancelRequest(c.Cancels, c.Session)
 	v := m.edit.View()
-	if _, ok := v.Lock(c.Name); !ok {
+	lock, ok := v.Lock(c.Name)
+	if !ok {
 		return Result{Verdict: placement.LockNotFound}, nil
 	}
-	claim, held, ok := v.ClaimOf(c.Session, c.Name)
+	claim, held, ok := v.ClaimOn(c.Session, lock)
 	switch {
 	case !ok, c.Token != 0 && c.Token != claim.Token:
 		return Result{Verdict: placement.NotHolder}, nil
 	case held && c.WaitingAlone:
 		return Result{Verdict: placement.LockGranted, Token: claim.Token}, nil
 	}
-	m.removeClaim(strings.Clone(c.Name), claim, LockReleased)
+	m.removeClaim(lock.Name, claim, LockReleased)
 	return Result{Verdict: placement.Done, Token: claim.Token}, nil
 }
 
@@ -162,7 +163,7 @@ func (m *Machine) applyEndLockDelay(b []byte) (Result, error) {
 	case claim.Lost == placement.LockKept:
 		return Result{Verdict: placement.LockGranted, Token: token}, nil
 	}
-	m.removeClaim(strings.Clone(name), claim, LockReleased)
+	m.removeClaim(lock.Name, claim, LockReleased)
 	return Result{Verdict: placement.Done, Token: token}, nil
 }
 
@@ -181,8 +182,12 @@ func (m *Machine) loseClaim(name string, c placement.Claim, how placement.LockLo
 
 // removeClaim removes a claim, then grants the lock to the waiters that have become admissible.
 func (m *Machine) removeClaim(name string, c placement.Claim, t ChangeType) {
+	locks := m.edit.View().LockCount()
 	m.edit.RemoveClaim(name, c.Token)
 	m.lockChanged(t, name, c)
+	if m.edit.View().LockCount() < locks {
+		return // it was the lock's last claim
+	}
 	for {
 		lock, _ := m.edit.View().Lock(name)
 		next, ok := lock.Next()

@@ -29,13 +29,14 @@ type Lock struct {
 	record *lockRecord
 }
 
-// Lock returns the named lock. ok is false if it has no holders or waiters.
+// Lock returns the named lock. ok is false if it has no holders or waiters. Otherwise l.Name is the
+// view's own copy of the name.
 func (v *View) Lock(name string) (l Lock, ok bool) {
-	r := v.lockTables.locks.get(name)
-	if r == nil {
+	n := v.lockTables.locks.node(name)
+	if n == nil {
 		return Lock{Name: name}, false
 	}
-	return lockOf(name, r), true
+	return lockOf(n.key, &n.value), true
 }
 
 func lockOf(name string, r *lockRecord) Lock {
@@ -104,15 +105,26 @@ func (l Lock) Next() (c placement.Claim, ok bool) {
 
 // ClaimOf returns a session's claim on the named lock.
 func (v *View) ClaimOf(id placement.SessionID, name string) (c placement.Claim, held, ok bool) {
+	l, _ := v.Lock(name)
+	return v.ClaimOn(id, l)
+}
+
+// ClaimOn is like [View.ClaimOf] for a lock of this view that the caller has already looked up.
+func (v *View) ClaimOn(id placement.SessionID, l Lock) (c placement.Claim, held, ok bool) {
+	if l.record == nil {
+		return c, false, false
+	}
 	s := v.lockTables.sessions.get(id)
 	if s == nil {
 		return c, false, false
 	}
-	token := s.claims.get(name)
+	if first := l.record.claims.root; first.value.Session == id { // always, for an uncontended lock
+		return l.Claim(first.key)
+	}
+	token := s.claims.get(l.Name)
 	if token == nil {
 		return c, false, false
 	}
-	l, _ := v.Lock(name)
 	return l.Claim(*token)
 }
 
@@ -123,25 +135,42 @@ func (v *View) ClaimOf(id placement.SessionID, name string) (c placement.Claim, 
 // than all previous tokens of the lock, and the mode and permits must be compatible with the
 // existing claims.
 func (e *Editor) AddClaim(name string, permits uint32, c placement.Claim) {
-	if _, open := e.v.Session(c.Session); !open || c.Lost != placement.LockKept {
-		panic(fmt.Sprintf("snapshot: claim %+v on lock %q is lost or has no open session", c, name))
-	}
-	e.addClaim(name, permits, c)
+	e.checkNewClaim(name, &c)
+	e.addClaim(name, permits, c, false)
 }
 
-func (e *Editor) addClaim(name string, permits uint32, c placement.Claim) {
-	t := &e.v.lockTables
-	if t.locks.get(name) == nil {
-		t.locks.add(e.v.gen, name, lockRecord{permits: permits})
-		t.digest += lockDigest(name, &lockRecord{permits: permits})
+// AddHolder is a faster [Editor.AddClaim] followed by [Editor.Grant], for a lock without waiting
+// claims.
+func (e *Editor) AddHolder(name string, permits uint32, c placement.Claim) {
+	e.checkNewClaim(name, &c)
+	e.addClaim(name, permits, c, true)
+}
+
+func (e *Editor) checkNewClaim(name string, c *placement.Claim) {
+	if e.v.lockTables.sessions.get(c.Session) == nil || c.Lost != placement.LockKept {
+		panic(fmt.Sprintf("snapshot: claim %+v on lock %q is lost or has no open session", *c, name))
 	}
-	l := t.locks.edit(e.v.gen, name)
-	if l.permits != permits || c.Token <= l.granted {
-		panic(fmt.Sprintf("snapshot: claim %+v has the wrong permits or a stale token for lock %q", c, name))
+}
+
+func (e *Editor) addClaim(name string, permits uint32, c placement.Claim, holds bool) {
+	t := &e.v.lockTables
+	var l *lockRecord
+	if t.locks.get(name) == nil {
+		l = t.locks.add(e.v.gen, name, lockRecord{permits: permits})
+	} else {
+		l = t.locks.edit(e.v.gen, name)
+		t.digest -= lockDigest(name, l)
+	}
+	if l.permits != permits || c.Token <= l.granted || holds && l.held != l.claims.count {
+		panic(fmt.Sprintf("snapshot: claim %+v has the wrong permits, a stale token or waiters before it on lock %q", c, name))
 	}
 	l.claims.add(e.v.gen, c.Token, c)
+	if holds {
+		l.granted = c.Token
+		l.held++
+	}
 	t.claims++
-	t.digest += claimDigest(name, &c)
+	t.digest += lockDigest(name, l) + claimDigest(name, &c)
 	if t.sessions.get(c.Session) != nil { // a lost claim outlives its session
 		t.sessions.edit(e.v.gen, c.Session).claims.add(e.v.gen, name, c.Token)
 		t.digest += linkDigest(c.Session, name, c.Token)
@@ -175,17 +204,18 @@ func (e *Editor) SetClaim(name string, c placement.Claim) {
 // RemoveClaim removes a claim, which must exist. Removing the last claim deletes the lock.
 func (e *Editor) RemoveClaim(name string, token placement.Epoch) {
 	t := &e.v.lockTables
-	l := t.locks.edit(e.v.gen, name)
+	l := t.locks.get(name)
 	c := *l.claims.get(token)
 	t.digest -= claimDigest(name, &c) + lockDigest(name, l)
 	t.claims--
-	l.claims.remove(e.v.gen, token)
-	if token <= l.granted {
-		l.held--
-	}
-	if l.claims.count == 0 {
+	if l.claims.count == 1 {
 		t.locks.remove(e.v.gen, name)
 	} else {
+		l = t.locks.edit(e.v.gen, name)
+		l.claims.remove(e.v.gen, token)
+		if token <= l.granted {
+			l.held--
+		}
 		t.digest += lockDigest(name, l)
 	}
 	if t.sessions.get(c.Session) == nil {

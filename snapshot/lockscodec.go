@@ -132,7 +132,7 @@ func (d *decoder) claims(p *snapshotpb.Lock) string {
 			return "holders exclude each other"
 		}
 		last = c.Token
-		e.addClaim(name, p.GetPermits(), c)
+		e.addClaim(name, p.GetPermits(), c, false)
 	}
 	e.setGranted(name, placement.Epoch(p.GetGranted()), use.Held)
 	l, _ := e.v.Lock(name)

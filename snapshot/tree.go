@@ -31,18 +31,26 @@ type treeNode[K cmp.Ordered, V any] struct {
 
 // get returns a read-only pointer to the value of a key, or nil if the key is not present.
 func (t *tree[K, V]) get(k K) *V {
-	n := t.root
-	for n != nil {
-		switch c := cmp.Compare(k, n.key); {
-		case c < 0:
-			n = n.left
-		case c > 0:
-			n = n.right
-		default:
-			return &n.value
-		}
+	if n := t.node(k); n != nil {
+		return &n.value
 	}
 	return nil
+}
+
+// node returns the read-only node of a key, or nil if the key is not present.
+func (t *tree[K, V]) node(k K) *treeNode[K, V] {
+	var floor *treeNode[K, V] // the last node whose key is at most k; it saves a comparison per level
+	for n := t.root; n != nil; {
+		if k < n.key {
+			n = n.left
+		} else {
+			floor, n = n, n.right
+		}
+	}
+	if floor == nil || floor.key != k {
+		return nil
+	}
+	return floor
 }
 
 // find returns a copy of the value of a key. ok is false if the key is not present.
@@ -80,14 +88,14 @@ func (t *tree[K, V]) put(gen uint64, k K, v V) {
 	*t.edit(gen, k) = v
 }
 
-// add inserts a key, which must not be present.
-func (t *tree[K, V]) add(gen uint64, k K, v V) {
+// add inserts a key, which must not be present. It returns a pointer to the value, as edit does.
+func (t *tree[K, V]) add(gen uint64, k K, v V) *V {
 	priority := rand.Uint64()
 	at := &t.root
 	for *at != nil && (*at).priority >= priority {
 		n := (*at).mutable(gen)
 		*at = n
-		if cmp.Less(k, n.key) {
+		if k < n.key {
 			at = &n.left
 		} else {
 			at = &n.right
@@ -96,6 +104,7 @@ func (t *tree[K, V]) add(gen uint64, k K, v V) {
 	left, right := split(gen, *at, k)
 	*at = &treeNode[K, V]{gen: gen, priority: priority, key: k, value: v, left: left, right: right}
 	t.count++
+	return &(*at).value
 }
 
 // remove deletes a key, which must be present.
@@ -104,7 +113,7 @@ func (t *tree[K, V]) remove(gen uint64, k K) {
 	for (*at).key != k {
 		n := (*at).mutable(gen)
 		*at = n
-		if cmp.Less(k, n.key) {
+		if k < n.key {
 			at = &n.left
 		} else {
 			at = &n.right
@@ -130,7 +139,7 @@ func split[K cmp.Ordered, V any](gen uint64, n *treeNode[K, V], k K) (below, abo
 		return nil, nil
 	}
 	n = n.mutable(gen)
-	if cmp.Less(n.key, k) {
+	if n.key < k {
 		n.right, above = split(gen, n.right, k)
 		return n, above
 	}
@@ -158,7 +167,7 @@ func join[K cmp.Ordered, V any](gen uint64, a, b *treeNode[K, V]) *treeNode[K, V
 // after returns the smallest key greater than k, and its value. ok is false if there is none.
 func (t *tree[K, V]) after(k K) (key K, value *V, ok bool) {
 	for n := t.root; n != nil; {
-		if cmp.Less(k, n.key) {
+		if k < n.key {
 			key, value, ok = n.key, &n.value, true
 			n = n.left
 		} else {
@@ -177,7 +186,7 @@ func (n *treeNode[K, V]) walk(k K, yield func(K, *V) bool) bool {
 	if n == nil {
 		return true
 	}
-	if !cmp.Less(k, n.key) {
+	if k >= n.key {
 		return n.right.walk(k, yield)
 	}
 	return n.left.walk(k, yield) && yield(n.key, &n.value) && n.right.walk(k, yield)
