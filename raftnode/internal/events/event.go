@@ -128,40 +128,50 @@ type Detail struct {
 }
 
 // detailTypes maps each change type other than PlacementChanged to its event type.
-var detailTypes = map[fsm.ChangeType]Type{
+var detailTypes = [...]Type{
 	fsm.MemberJoined: MemberJoined, fsm.MemberChanged: MemberChanged, fsm.MemberEnded: MemberEnded,
 	fsm.RemovalsCompleted: RemovalsCompleted, fsm.SessionOpened: SessionOpened, fsm.SessionEnded: SessionEnded,
 	fsm.LockQueued: LockQueued, fsm.LockGranted: LockGranted, fsm.LockReleased: LockReleased, fsm.LockLost: LockLost,
 	fsm.KindChanged: KindChanged, fsm.BlockAdded: BlockAdded, fsm.BlockRemoved: BlockRemoved, fsm.RetryThrottled: RetryThrottled,
 }
 
-// detailEvent returns the event for a change other than PlacementChanged. from is the barrier
-// before the change.
-func detailEvent(out *fsm.Output, c *fsm.Change, from uint64, v *snapshot.View) Event {
-	e := Event{
-		Index: out.Index, Time: out.Time, Position: c.Position, Type: detailTypes[c.Type], Cause: c.Cause, Request: c.Request, Identity: c.Identity,
-		Caller: c.Caller, Detail: &Detail{Member: c.Member, Session: c.Session, Lock: c.Lock, Block: c.Block},
-	}
-	m := c.Member
-	if e.Type == RetryThrottled {
-		m, e.Epoch, e.Failure = c.Former, c.Before.Epoch, *c.Failed
-	}
+// setOrigin sets the fields that all events of a change share. Like the other setters it fills in a
+// zeroed event in place, because an event is too large to copy cheaply.
+func (e *Event) setOrigin(out *fsm.Output, c *fsm.Change) {
+	e.Index, e.Time, e.Position = out.Index, out.Time, c.Position
+	e.Cause, e.Request, e.Caller, e.Identity = c.Cause, c.Request, c.Caller, c.Identity
+}
+
+// setMember sets the event's member, unless m is nil.
+func (e *Event) setMember(m *placement.Member) {
 	if m != nil {
 		e.Member, e.Incarnation = m.ID, m.Incarnation
 	}
+}
+
+// setDetailed makes e the event of a change other than PlacementChanged, with d as its detail. from
+// is the barrier before the change.
+func (e *Event) setDetailed(out *fsm.Output, c *fsm.Change, d *Detail, from uint64, v *snapshot.View) {
+	e.setOrigin(out, c)
+	e.Type, e.Detail = detailTypes[c.Type], d
+	d.Member, d.Session, d.Lock, d.Block = c.Member, c.Session, c.Lock, c.Block
+	m := c.Member
 	switch {
+	case e.Type == RetryThrottled:
+		m, e.Epoch, e.Failure = c.Former, c.Before.Epoch, *c.Failed
 	case e.Type == RemovalsCompleted:
-		e.Detail.From, e.Detail.To = from, out.Barrier
+		d.From, d.To = from, out.Barrier
 	case e.Type == MemberEnded && v != nil && v.Index == out.Index:
-		e.Detail.Owned = v.Owned(c.Member.Incarnation)
+		d.Owned = v.Owned(c.Member.Incarnation)
 	}
-	return e
+	e.setMember(m)
 }
 
 // cutEvent returns the Removed event for the pending placement that c replaced after its member
 // ended. See Event.Cut.
-func cutEvent(base *Event, c *fsm.Change) *Event {
-	e := *base
+func cutEvent(out *fsm.Output, c *fsm.Change) *Event {
+	var e Event
+	e.setOrigin(out, c)
 	e.Type, e.Was, e.Cause, e.Request, e.Caller = Removed, c.Cut.Phase, fsm.CauseExpire, snapshot.RequestID{}, ""
 	if c.Former.State == placement.MemberLeft {
 		e.Cause = fsm.CauseLeave
@@ -170,43 +180,44 @@ func cutEvent(base *Event, c *fsm.Change) *Event {
 	return &e
 }
 
-// placementEvents returns the zero, one or two events of a placement change.
-func placementEvents(out *fsm.Output, c *fsm.Change) (list [2]Event, n int) {
-	base := Event{Index: out.Index, Time: out.Time, Position: c.Position, Cause: c.Cause, Request: c.Request, Caller: c.Caller, Identity: c.Identity}
-	add := func(t Type, m *placement.Member, epoch placement.Epoch) *Event {
-		e := &list[n]
-		n++
-		*e = base
-		e.Type, e.Epoch = t, epoch
-		if m != nil {
-			e.Member, e.Incarnation = m.ID, m.Incarnation
-		}
-		return e
+// setEnded makes e the event for the placement that c ended.
+func (e *Event) setEnded(out *fsm.Output, c *fsm.Change) {
+	e.setOrigin(out, c)
+	e.setMember(c.Former)
+	e.Type, e.Epoch, e.Was = Removed, c.Before.Epoch, c.Before.Phase
+	if c.Cause == fsm.CauseFail {
+		e.Type = Failed
 	}
-	before, after := &c.Before, &c.Entry
-	if before.Owner != 0 && before.Epoch != after.Epoch {
-		ended := Removed
-		if c.Cause == fsm.CauseFail {
-			ended = Failed
-		}
-		e := add(ended, c.Former, before.Epoch)
-		e.Was = before.Phase
-		if c.Failed != nil {
-			e.Failure = *c.Failed
-		}
+	if c.Failed != nil {
+		e.Failure = *c.Failed
 	}
-	switch {
+}
+
+// ownerEventType returns the type of the event for the placement that c leaves, or zero if it has
+// none.
+func ownerEventType(c *fsm.Change) Type {
+	switch before, after := &c.Before, &c.Entry; {
 	case after.Owner == 0:
 	case before.Epoch != after.Epoch:
-		e := add(Placed, c.Member, after.Epoch)
-		e.Reason, e.Now = after.Reason, after.Phase
-		if c.Cut != nil {
-			e.Cut = cutEvent(&base, c)
-		}
+		return Placed
 	case before.Phase != after.Phase:
-		add(Settled, c.Member, after.Epoch)
+		return Settled
 	case after.Draining && !before.Draining:
-		add(Stopping, c.Member, after.Epoch)
+		return Stopping
 	}
-	return list, n
+	return 0
+}
+
+// setOwned makes e the event of type t for the placement that c leaves.
+func (e *Event) setOwned(t Type, out *fsm.Output, c *fsm.Change) {
+	e.setOrigin(out, c)
+	e.setMember(c.Member)
+	e.Type, e.Epoch = t, c.Entry.Epoch
+	if t != Placed {
+		return
+	}
+	e.Reason, e.Now = c.Entry.Reason, c.Entry.Phase
+	if c.Cut != nil {
+		e.Cut = cutEvent(out, c)
+	}
 }

@@ -18,10 +18,11 @@ func (r *Ring) loadExtent() *extent {
 	return &extent{}
 }
 
-// tryGet returns the entry with a sequence number, or nil if it was evicted. It needs no lock.
+// tryGet returns the entry with a sequence number, which must be within a published extent. It
+// returns nil if the entry's slab was evicted since. It needs no lock.
 func (r *Ring) tryGet(number uint64) *entry {
-	if k := r.slots[number%EventsMax].Load(); k != nil && k.number == number {
-		return k
+	if s := r.slabOf(number).Load(); s != nil && number-s.first < slabEvents {
+		return &s.entries[number%slabEvents]
 	}
 	return nil
 }
@@ -66,11 +67,15 @@ func (r *Ring) Read(at Reading, to []Event) (n int, through uint64, ok bool) {
 // state is no longer retained. [snapshot.View.ScanEnded] lists the member's placements in it.
 // Holding the view retains the old versions of all state that has changed since.
 func (r *Ring) View(at Reading) *snapshot.View {
-	views, end := r.loadExtent().views, r.tryGet(uint64(at))
+	ext, number := r.loadExtent(), uint64(at)
+	if number < ext.first || number >= ext.next {
+		return nil
+	}
+	end := r.tryGet(number)
 	if end == nil || end.Type != MemberEnded {
 		return nil
 	}
-	for _, x := range views {
+	for _, x := range ext.views {
 		if x.view.Index == end.Index {
 			return x.view
 		}

@@ -245,9 +245,9 @@ func TestRing_Views_AreFew(t *testing.T) {
 	if len(m.ring.views) != 0 {
 		t.Errorf("%d views are kept of what has made room", len(m.ring.views))
 	}
-	for i := range m.ring.slots {
-		if k := m.ring.slots[i].Load(); k != nil && k.Detail != nil {
-			t.Fatalf("a detail is kept at %d", i)
+	for i := range m.ring.slabs {
+		if s := m.ring.slabs[i].Load(); s != nil && s.first+slabEvents <= m.ring.first {
+			t.Fatalf("the slab from event %d is kept, want none before event %d", s.first, m.ring.first)
 		}
 	}
 }

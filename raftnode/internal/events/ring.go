@@ -26,8 +26,10 @@ const (
 	// evicted with its event.
 	ViewsMax = 16
 
-	slabEvents = 64 // entries per allocation
-	headsMask  = 1<<16 - 1
+	slabEvents = 64 // entries or details per allocation
+	// slabsMax is the number of slabs that EventsMax consecutive events can touch.
+	slabsMax  = EventsMax/slabEvents + 2
+	headsMask = 1<<16 - 1
 )
 
 // Ring is a ring buffer of the most recent events, with one writer and any number of readers.
@@ -39,11 +41,16 @@ type Ring struct {
 	// barrier is the log index up to which removals are complete.
 	barrier   uint64
 	textBytes int
-	slab      []entry
 	heads     [headsMask + 1]uint64 // by hash: sequence number of the newest event plus one, or zero
+	// sizes holds the textBytes of each event, by sequence number modulo EventsMax. It saves reading
+	// an event to evict it, which would miss the CPU cache.
+	sizes   [EventsMax]uint32
+	tail    *slab    // the slab of the newest event, or nil
+	evicted *entry   // the last event that the current Add has evicted, or nil
+	details []Detail // allocated and not yet used
 
-	slots     [EventsMax]atomic.Pointer[entry] // by sequence number modulo EventsMax
-	published atomic.Pointer[extent]           // copy of extent for lock-free readers; initially nil
+	slabs     [slabsMax]atomic.Pointer[slab] // see slabOf
+	published atomic.Pointer[extent]         // copy of extent for lock-free readers; initially nil
 
 	notifier notifier
 }
@@ -66,11 +73,22 @@ type endView struct {
 	view   *snapshot.View
 }
 
-// entry is an event with its sequence number. prev links the hash chain: it is the sequence number
-// of the previous event with the same hash plus one, or zero.
+// entry is an event in a hash chain. prev is the sequence number of the previous event with the same
+// hash plus one, or zero.
 type entry struct {
 	Event
-	number, prev uint64
+	prev uint64
+}
+
+// slab holds the entries with the sequence numbers from first on, a multiple of slabEvents.
+type slab struct {
+	entries [slabEvents]entry
+	first   uint64
+}
+
+// slabOf returns the place of the slab that holds a sequence number while it is retained.
+func (r *Ring) slabOf(number uint64) *atomic.Pointer[slab] {
+	return &r.slabs[number/slabEvents%slabsMax]
 }
 
 // Begin discards all events and restarts the ring at v, whose history is unknown. Existing cursors
@@ -79,10 +97,13 @@ func (r *Ring) Begin(v *snapshot.View) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.heads[:])
-	for i := range r.slots {
-		r.slots[i].Store(nil)
+	for i := range r.slabs {
+		r.slabs[i].Store(nil)
 	}
-	r.next++ // invalidates even the cursors that were up to date
+	r.tail, r.details = nil, nil
+	// Skip to a new slab, which a reader of an earlier extent cannot mistake for its own. This also
+	// invalidates the cursors that were up to date.
+	r.next += slabEvents - r.next%slabEvents
 	r.after, r.last, r.first, r.textBytes, r.views = v.Index, v.Index, r.next, 0, nil
 	if r.barrier = v.Barrier; v.OldestRemoval() == 0 {
 		r.barrier = v.Index // no removal up to this index is incomplete
@@ -97,21 +118,12 @@ func (r *Ring) Add(outputs []*fsm.Output, v *snapshot.View) {
 	defer r.mu.Unlock()
 	for _, out := range outputs {
 		if out.Started {
-			r.addLocked(&Event{Index: out.Index, Time: out.Time, Type: LeaderChanged, Detail: &Detail{Server: out.Server, Term: out.Term}})
+			e := r.nextLocked()
+			*e = Event{Index: out.Index, Time: out.Time, Type: LeaderChanged, Detail: &Detail{Server: out.Server, Term: out.Term}}
+			r.commitLocked(e)
 		}
 		for i := range out.Changes {
-			c := &out.Changes[i]
-			if c.Type == fsm.PlacementChanged {
-				list, n := placementEvents(out, c)
-				for j := range n {
-					r.addLocked(&list[j])
-				}
-				continue
-			}
-			e := detailEvent(out, c, r.barrier, v)
-			if r.addLocked(&e); e.Type == MemberEnded && e.Detail.Owned > 0 {
-				r.retainViewLocked(v)
-			}
+			r.addChangeLocked(out, &out.Changes[i], v)
 		}
 		for len(r.views) > 0 && (r.views[0].number < r.first || len(r.views) > ViewsMax) {
 			// copy, so that the old array does not retain the evicted view
@@ -119,7 +131,32 @@ func (r *Ring) Add(outputs []*fsm.Output, v *snapshot.View) {
 		}
 		r.barrier, r.last = max(r.barrier, out.Barrier), max(r.last, out.Index)
 	}
+	if r.evicted != nil {
+		r.after, r.evicted = r.evicted.Index, nil
+	}
 	r.publishLocked()
+}
+
+// addChangeLocked appends the events of one change. A placement change has zero, one or two.
+func (r *Ring) addChangeLocked(out *fsm.Output, c *fsm.Change, v *snapshot.View) {
+	if c.Type != fsm.PlacementChanged {
+		e := r.nextLocked()
+		e.setDetailed(out, c, r.newDetailLocked(), r.barrier, v)
+		if r.commitLocked(e); e.Type == MemberEnded && e.Detail.Owned > 0 {
+			r.retainViewLocked(v)
+		}
+		return
+	}
+	if c.Before.Owner != 0 && c.Before.Epoch != c.Entry.Epoch {
+		e := r.nextLocked()
+		e.setEnded(out, c)
+		r.commitLocked(e)
+	}
+	if t := ownerEventType(c); t != 0 {
+		e := r.nextLocked()
+		e.setOwned(t, out, c)
+		r.commitLocked(e)
+	}
 }
 
 // retainViewLocked retains v for the newest event. Members that end in the same log entry share one
@@ -139,28 +176,45 @@ func (r *Ring) publishLocked() {
 	r.notifier.notify()
 }
 
-func (r *Ring) addLocked(e *Event) {
+// nextLocked makes room for one more event and returns it, zeroed. The caller fills it in and passes
+// it to commitLocked.
+func (r *Ring) nextLocked() *Event {
 	for r.first < r.next && (r.next-r.first == EventsMax || r.textBytes > TextBytesMax) {
-		old := r.get(r.first)
-		r.after = old.Index
-		r.textBytes -= textBytes(&old.Event)
-		r.slots[r.first%EventsMax].Store(nil)
-		r.first++
+		r.evicted = r.get(r.first)
+		r.textBytes -= int(r.sizes[r.first%EventsMax])
+		if r.first++; r.first%slabEvents == 0 {
+			r.slabOf(r.first - 1).Store(nil)
+		}
 	}
-	if len(r.slab) == cap(r.slab) {
-		r.slab = make([]entry, 0, slabEvents)
+	if r.next%slabEvents == 0 {
+		r.tail = &slab{first: r.next}
+		r.slabOf(r.next).Store(r.tail)
 	}
-	head := &r.heads[hashOf(e)&headsMask]
-	r.slab = append(r.slab, entry{*e, r.next, *head})
-	r.slots[r.next%EventsMax].Store(&r.slab[len(r.slab)-1])
+	return &r.tail.entries[r.next%slabEvents].Event
+}
+
+// commitLocked appends e, which nextLocked returned.
+func (r *Ring) commitLocked(e *Event) {
+	head, size := &r.heads[hashOf(e)&headsMask], textBytes(e)
+	r.tail.entries[r.next%slabEvents].prev, r.sizes[r.next%EventsMax] = *head, uint32(size)
 	r.next++
 	*head = r.next
-	r.textBytes += textBytes(e)
+	r.textBytes += size
+}
+
+// newDetailLocked returns a zeroed Detail.
+func (r *Ring) newDetailLocked() *Detail {
+	if len(r.details) == 0 {
+		r.details = make([]Detail, slabEvents)
+	}
+	d := &r.details[0]
+	r.details = r.details[1:]
+	return d
 }
 
 // get returns the entry with a sequence number, which must be retained.
 func (r *Ring) get(number uint64) *entry {
-	return r.slots[number%EventsMax].Load()
+	return &r.slabOf(number).Load().entries[number%slabEvents]
 }
 
 // textBytes returns the memory that an event references outside its own struct. It omits e.Member,
