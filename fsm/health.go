@@ -104,15 +104,26 @@ func (p *plan) splitByHealth(kind string) {
 // choose returns the strategy's choice. It is an unhealthy member only if no healthy one is left.
 func (p *plan) choose(q *placement.Query) placement.Choice {
 	if len(p.unhealthy) == 0 {
-		return p.strategy.Choose(q, p.candidates)
+		return p.chooseHealthy(q, p.candidates)
 	}
 	if int(q.Attempt) >= len(p.candidates) {
 		return placement.Choice{} // neither part can tell that every candidate has been tried
 	}
-	if c := p.strategy.Choose(q, p.healthy); c.Owner != 0 {
+	if c := p.chooseHealthy(q, p.healthy); c.Owner != 0 {
 		return c
 	}
 	return p.strategy.Choose(q, p.unhealthy)
+}
+
+// chooseHealthy returns the strategy's choice among healthy, which is all the healthy candidates.
+func (p *plan) chooseHealthy(q *placement.Query, healthy []*placement.Member) placement.Choice {
+	if _, ok := p.strategy.(placement.Rendezvous); !ok {
+		return p.strategy.Choose(q, healthy)
+	}
+	if p.table == nil {
+		p.table = placement.NewRendezvousTable(healthy)
+	}
+	return p.table.Choose(q)
 }
 
 // healthyMembers returns the members that are eligible and healthy for a kind, sorted by name.

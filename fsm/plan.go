@@ -15,6 +15,8 @@ type plan struct {
 	applied    int // length of the prefix of planCache.changed that candidates reflects
 
 	healthy, unhealthy []*placement.Member // the candidates, split; see splitByHealth
+
+	table *placement.RendezvousTable // see chooseHealthy; nil until it is needed
 }
 
 // planCache caches a plan per kind. It logs roster changes, and each plan applies them lazily on
@@ -89,6 +91,7 @@ func (p *plan) has(inc placement.Incarnation) bool {
 // updateMember applies a roster change to the candidates, so that they match View.Eligible. member
 // is the current incarnation of name, or nil.
 func (p *plan) updateMember(kind string, name placement.MemberID, member *placement.Member) {
+	p.table = nil
 	i, found := slices.BinarySearchFunc(p.candidates, name, func(m *placement.Member, name placement.MemberID) int {
 		return strings.Compare(string(m.ID), string(name))
 	})

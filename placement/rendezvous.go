@@ -54,12 +54,14 @@ type score struct {
 	member *Member
 }
 
-func scoreOf(key uint64, m *Member) score {
-	hash := m.hash
-	if hash == 0 {
-		hash = memberKey(m.ID)
+func scoreOf(key uint64, m *Member) score { return score{u: mix(key, m.key()), member: m} }
+
+// key returns the memberKey of m, which need not be normalized.
+func (m *Member) key() uint64 {
+	if m.hash == 0 {
+		return memberKey(m.ID)
 	}
-	return score{u: mix(key, hash), member: m}
+	return m.hash
 }
 
 // less orders by -log2(u)/weight, compared as products under 2^59, then by the larger u, then by

@@ -79,12 +79,15 @@ func (e *Editor) clearCordons() {
 	}
 }
 
-// slotCacheSize is the number of entries in Editor.slotCache.
-const slotCacheSize = 256
+// slotCacheSize is the number of entries in Editor.slotCache. A thousand members rarely share one.
+const (
+	slotCacheSize = 1 << slotCacheBits
+	slotCacheBits = 12
+)
 
 // cachedSlot returns the slot of an incarnation, checking the cache first.
 func (e *Editor) cachedSlot(inc placement.Incarnation) (uint32, bool) {
-	cached := &e.slotCache[uint64(inc)*0x9e3779b97f4a7c15>>56]
+	cached := &e.slotCache[uint64(inc)*0x9e3779b97f4a7c15>>(64-slotCacheBits)]
 	if int(*cached) < e.v.slots.count {
 		if m := e.v.slots.at(*cached).member; m != nil && m.Incarnation == inc {
 			return *cached, true
