@@ -10,7 +10,9 @@ import (
 	"github.com/oklog/ulid/v2"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
 
@@ -109,7 +111,10 @@ func lacksMembers(err error) bool {
 	if !ok || !e.Is(ErrNoMember) {
 		return false
 	}
-	for key, why := range e.Metadata {
+	if code, ok := e.Metadata[rpcinfo.ExclusionKey]; ok {
+		return code == rpcinfo.ExclusionAbsent
+	}
+	for key, why := range e.Metadata { // servers up to 0.2.0 send no code
 		for _, prefix := range lastingExclusions {
 			if strings.HasPrefix(key, "member.") && strings.HasPrefix(why, prefix) {
 				return false
@@ -130,7 +135,8 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 	}
 	created := false
 	fetch := func(ctx context.Context) (p Placement, err error) {
-		if p, created, err = c.lookUpOrPlace(ctx, id, *own); created {
+		p, created, err = c.lookUpOrPlace(ctx, id, *own)
+		if created {
 			*own = p.Epoch
 		}
 		return p, err
@@ -158,7 +164,7 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 
 // lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled.
 func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own placement.Epoch) (p Placement, created bool, err error) {
-	notePlacing(ctx, id)
+	workpool.NotePlacing(ctx, id)
 	ctx = withoutMetadata(ctx)
 	for {
 		// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
@@ -171,7 +177,7 @@ func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own p
 		}
 		// The caller needs an owner now, whatever became of an earlier placement or attempt.
 		var e *Error
-		forgotten := errors.As(err, &e) && e.Metadata["forgotten"] != ""
+		forgotten := errors.As(err, &e) && e.Metadata[rpcinfo.ForgottenKey] != ""
 		if !forgotten && !errors.Is(err, ErrFenced) || ctx.Err() != nil {
 			return Placement{}, false, err
 		}

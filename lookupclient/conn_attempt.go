@@ -10,22 +10,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
 )
-
-// leaderMethods are frequent calls that only the leader can serve. They go directly to the leader
-// once it is known, because forwarding by a follower adds about 50% to their cost.
-var leaderMethods = map[string]bool{
-	apiv1.Placements_Place_FullMethodName:      true,
-	apiv1.Placements_BatchPlace_FullMethodName: true,
-	apiv1.Placements_Remove_FullMethodName:     true,
-	apiv1.Placements_Move_FullMethodName:       true,
-	apiv1.Sessions_KeepSession_FullMethodName:  true,
-	apiv1.Locks_AcquireLock_FullMethodName:     true,
-	apiv1.Locks_RenewLock_FullMethodName:       true,
-	apiv1.Locks_ReleaseLock_FullMethodName:     true,
-}
 
 // looksUpFirst reports whether args is a Place request that any server can serve as a lookup.
 func looksUpFirst(args any) bool {
@@ -35,17 +23,18 @@ func looksUpFirst(args any) bool {
 
 // prefersNear reports whether a call should go to a near server.
 func (c *Conn) prefersNear(method string, args any) bool {
-	return isLookup(method) || looksUpFirst(args) && !c.reachPlaces.Load()
+	return rpcinfo.Of(method).Hedged || looksUpFirst(args) && !c.reachPlaces.Load()
 }
 
 // mayHedge reports whether a second server is queried if the first is slow.
 func (c *Conn) mayHedge(method string, args any) bool {
-	return c.config.HedgeAfter >= 0 && (isLookup(method) || looksUpFirst(args))
+	return c.config.HedgeAfter >= 0 && (rpcinfo.Of(method).Hedged || looksUpFirst(args))
 }
 
 // attempt makes one attempt of a call. A lookup goes to a near server and may be hedged; other
-// calls go to any healthy server. last indicates that the call will not be retried.
-func (c *Conn) attempt(ctx context.Context, first firstAttempt, last bool, method string, args, reply any, opts []grpc.CallOption) (metadata.MD, error) {
+// calls go to any healthy server.
+func (c *Conn) attempt(ctx context.Context, rpc *call) (metadata.MD, error) {
+	first, method, args := rpc.first, rpc.method, rpc.args
 	c.prober.ProbeUnhealthy()
 	if batch, ok := args.(*apiv1.BatchPlaceRequest); ok {
 		n := int64(min(len(batch.GetIdentities()), BatchMax))
@@ -56,30 +45,31 @@ func (c *Conn) attempt(ctx context.Context, first firstAttempt, last bool, metho
 		c.advanceKnownIndex(batch)
 	}
 	near := c.prefersNear(method, args)
-	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && leaderMethods[method], Explore: first.explore}
+	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && rpcinfo.Of(method).Direct, Explore: first.explore}
 	if first.call != nil {
 		route.SentTo(first.call.Server())
 	}
-	message, ok := reply.(proto.Message)
-	if !ok || !c.mayHedge(method, args) || !onlyStaticOptions(opts) {
-		return c.invokeOnce(ctx, first, route, last, method, args, reply, opts)
+	message, ok := rpc.reply.(proto.Message)
+	if !ok || !c.mayHedge(method, args) || !onlyStaticOptions(rpc.opts) {
+		return c.invokeOnce(ctx, rpc, route)
 	}
 	c.hedgeBudget.countLookup()
 	// Get the response type now: when the hedge is sent, the first response may be being written
 	// into reply.
-	x := &hedgedCall{conn: c, method: method, args: args, reply: message, replyType: message.ProtoReflect().Type(), last: last, first: route}
-	return x.run(ctx, first, opts)
+	x := &hedgedCall{conn: c, rpc: *rpc, reply: message, replyType: message.ProtoReflect().Type(), first: route}
+	return x.run(ctx)
 }
 
 // invokeOnce sends a call to one server. If the call is slow, the server is probed. If the server
 // is then unresponsive or not ready, and another server is ready, a call that can fail over is
 // canceled with errNotReady. So is one whose server is no longer the leader.
-func (c *Conn) invokeOnce(ctx context.Context, first firstAttempt, r *balancer.Route, last bool, method string, args, reply any, opts []grpc.CallOption) (header metadata.MD, err error) {
+func (c *Conn) invokeOnce(ctx context.Context, rpc *call, r *balancer.Route) (header metadata.MD, err error) {
+	first, method, args, reply := rpc.first, rpc.method, rpc.args, rpc.reply
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	begin := time.Now().Add(-first.elapsed())
 	var failOver context.CancelFunc
-	if !last && canFailOver(method, args) { // the last attempt has nothing to gain from a failover
+	if !rpc.last && canFailOver(method, args) { // the last attempt has nothing to gain from a failover
 		failOver = cancel
 	}
 	watched := c.prober.Watch(ctx, r, failOver)
@@ -89,7 +79,7 @@ func (c *Conn) invokeOnce(ctx context.Context, first firstAttempt, r *balancer.R
 	}
 	pipelined, err := first.await(ctx, r, reply)
 	if !pipelined {
-		err = c.cc.Invoke(c.withClusterID(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, opts...)...)
+		err = c.cc.Invoke(c.withClusterID(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, rpc.opts...)...)
 	}
 	err = c.skipForeignCluster(r.Server(), r.WrapError(markInvalidRequest(args, err)))
 	if r.PreferLeader {
@@ -120,7 +110,8 @@ func (c *Conn) invokeOnce(ctx context.Context, first firstAttempt, r *balancer.R
 func (c *Conn) observeLeader(at string, reply any, err error) {
 	if a, ok := reply.(readResponse); err == nil && ok {
 		leads := servedByLeader(a.GetRead())
-		if c.stats.SetLeader(at, leads); leads && a.GetRead().GetTerm() != 0 {
+		c.stats.SetLeader(at, leads)
+		if leads && a.GetRead().GetTerm() != 0 {
 			c.leaders.observe(at, a.GetRead())
 		}
 	}
@@ -139,7 +130,8 @@ func canFailOver(method string, args any) bool {
 	if lock, ok := args.(*apiv1.AcquireLockRequest); ok && !lock.Stay {
 		return false
 	}
-	return !writesWithoutRequestID[method] || apiv1.Repeatable(args)
+	info := rpcinfo.Of(method)
+	return !info.Write || info.RequestID || apiv1.Repeatable(args)
 }
 
 // servedByLeader reports whether the server that received a leader-only call is the leader. Any
@@ -160,4 +152,35 @@ func measuresLatency(reply any) bool {
 	}
 	a, ok := reply.(readResponse)
 	return ok && a.GetRead().GetLevel() == apiv1.Level_LEASED
+}
+
+const (
+	// batchWindow is how many identities a client's BatchPlace calls may have in flight. It is
+	// twice what a leader works on concurrently. More would only be encoded, decoded and rejected,
+	// which takes time from the work that the leader has admitted.
+	batchWindow = 16 * BatchMax
+	// batchWindowWait is how long an attempt waits for room in the window.
+	batchWindowWait = time.Second
+)
+
+// enterBatchWindow waits for room for n identities. If there is none in time, it returns OVERLOADED,
+// as the leader would. Otherwise the caller must release n from c.batchWindow.
+func (c *Conn) enterBatchWindow(ctx context.Context, n int64) error {
+	if c.batchWindow.TryAcquire(n) {
+		return nil
+	}
+	wait := batchWindowWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2) // the rest is for the call itself
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	if c.batchWindow.Acquire(waitCtx, n) == nil {
+		return nil
+	}
+	if err := ctx.Err(); err != nil {
+		return balancer.MarkUnsent(status.FromContextError(err).Err())
+	}
+	const message = "this client has too many placements in flight; nothing was changed"
+	return balancer.MarkUnsent(apiv1.Status(apiv1.ReasonOverloaded, message, nil, 0).Err())
 }

@@ -43,8 +43,9 @@ func (w *world) replaceWith(old *raftnodetest.Server, name string, users ...stri
 		if err == nil && (status.Role == apiv1.Role_FOLLOWER || status.Role == apiv1.Role_LEADER) {
 			break
 		}
-		if time.Sleep(10 * time.Millisecond); ctx.Err() != nil {
-			w.t.Fatalf("%s has no vote: %v, %v", name, status, err)
+		time.Sleep(10 * time.Millisecond)
+		if ctx.Err() != nil {
+			w.t.Fatalf("%s did not become a voter: %v, %v", name, status, err)
 		}
 	}
 	if _, err := api.RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: old.Name}); err != nil {
@@ -56,7 +57,7 @@ func (w *world) replaceWith(old *raftnodetest.Server, name string, users ...stri
 	select {
 	case <-old.Node.Done(): // it learns that it was removed
 	case <-ctx.Done():
-		w.t.Fatalf("%s goes on", old.Name)
+		w.t.Fatalf("%s did not stop after its removal", old.Name)
 	}
 	old.Stop()
 	if len(users) == 0 {
@@ -75,7 +76,7 @@ func (w *world) order(s *raftnodetest.Server, last bool) []*raftnodetest.Server 
 }
 
 // Clients keep working after all three configured servers have been replaced.
-func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
+func TestDiscovery_AllServersReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -84,9 +85,9 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 		last  bool // the leader is replaced last
 		after time.Duration
 	}{
-		{"the leader first", false, 3 * time.Second},
-		{"the leader last, and in haste", true, 0},
-		{"over a long time", false, 40 * time.Second},
+		{"leader first", false, 3 * time.Second},
+		{"leader last, without delay", true, 0},
+		{"slowly", false, 40 * time.Second},
 	}[:longtest.Rounds(3, 1)] {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, w *world) {
@@ -102,19 +103,19 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 				}
 				incarnation := m.State().Incarnation
 				var tasks sync.WaitGroup
-				var told atomic.Uint64 // the newest index that the watch delivered
+				var watched atomic.Uint64 // the newest index that the watch delivered
 				order := w.order(w.c.Leader(nil), tt.last)
-				given := order[0]
+				configured := order[0]
 				if tt.after > 30*time.Second {
-					given = order[2] // a client that is connected only to this one relies on periodic discovery
+					configured = order[2] // a client that is connected only to this one relies on periodic discovery
 				}
-				watcher := w.clientWith("watcher", func(c *lookupclient.Config) { c.Servers = []string{given.Host + ":7420"} })
+				watcher := w.clientWith("watcher", func(c *lookupclient.Config) { c.Servers = []string{configured.Host + ":7420"} })
 				tasks.Go(func() {
 					for u, err := range watcher.Watch(ctx, lookupclient.WatchConfig{}) {
 						if err != nil && ctx.Err() == nil {
 							t.Errorf("watch: %v", err)
 						}
-						told.Store(max(told.Load(), u.Position.Index))
+						watched.Store(max(watched.Load(), u.Position.Index))
 					}
 				})
 				for n, client := range []*lookupclient.Client{c, cached} {
@@ -122,7 +123,7 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 						for i := 1; ctx.Err() == nil; i++ {
 							got, err := client.Lookup(context.Background(), cart(0))
 							if err != nil || got.Epoch != p.Epoch {
-								t.Errorf("lookup: %+v, %v", got, err)
+								t.Errorf("lookup: %+v, %v; want epoch %d", got, err, p.Epoch)
 							}
 							if i%20 == 0 {
 								if _, _, err := client.Place(context.Background(), cart(10000*n+i)); err != nil {
@@ -144,17 +145,17 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				got, _, err := c.Place(context.Background(), cart(1))
 				if err != nil {
-					t.Errorf("placed at last: %v", err)
+					t.Errorf("final Place: %v", err)
 				}
 				time.Sleep(2 * time.Second)
-				if told.Load() < got.Index {
-					t.Errorf("the watch tells what was until %d, and there is %d", told.Load(), got.Index)
+				if watched.Load() < got.Index {
+					t.Errorf("the watch is at index %d, want at least %d", watched.Load(), got.Index)
 				}
 				if s := m.State(); s.Incarnation != incarnation || s.Lost != 0 || s.LeaseLeft <= 0 || s.Held == 0 {
-					t.Errorf("the member: %+v, it was %d", s, incarnation)
+					t.Errorf("member state = %+v, want incarnation %d with its lease", s, incarnation)
 				}
 				if err := lock.Check(); err != nil {
-					t.Errorf("the lock: %v", err)
+					t.Errorf("the lock was lost: %v", err)
 				}
 				cancel()
 				tasks.Wait()
@@ -166,7 +167,7 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 // Vanished machines cause timeouts. A member dials all servers concurrently, so its lease outlasts
 // those. With a lease of 20s, it abandons the stream after 10s, and an attempt on one server takes
 // up to 3s more.
-func TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation(t *testing.T) {
+func TestDiscovery_MemberSurvivesVanishedServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -182,14 +183,14 @@ func TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation(t *testing.T) {
 			w.replaceWith(w.c.Leader(nil), "s7", "m") // a server that no client was configured with
 			time.Sleep(40 * time.Second)
 			if s := m.State(); s.Incarnation != incarnation || s.LeaseLeft <= 0 || s.Server == "" {
-				t.Errorf("the member: %+v, it was %d", s, incarnation)
+				t.Errorf("member state = %+v, want incarnation %d with its lease", s, incarnation)
 			}
 		})
 	}
 }
 
 // If the first server is unresponsive, there is always another one to hedge a lookup to.
-func TestClient_MachinesOfAllServersVanish_GoesOn(t *testing.T) {
+func TestDiscovery_LookupsSurviveVanishedServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -210,7 +211,7 @@ func TestClient_MachinesOfAllServersVanish_GoesOn(t *testing.T) {
 						t.Errorf("lookup: %v", err)
 					}
 					if took := time.Since(begin); took > 100*time.Millisecond {
-						t.Errorf("a lookup took %v", took)
+						t.Errorf("a lookup took %v, want at most 100ms", took)
 					}
 					time.Sleep(200 * time.Millisecond)
 				}
@@ -228,13 +229,13 @@ func TestClient_MachinesOfAllServersVanish_GoesOn(t *testing.T) {
 	}
 }
 
-// dialling counts a client's dials by address.
-type dialling struct {
+// dialCounter counts a client's dials by address.
+type dialCounter struct {
 	mu    sync.Mutex
 	count map[string]int
 }
 
-func (d *dialling) dial(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+func (d *dialCounter) dial(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
 	d.count = map[string]int{}
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		d.mu.Lock()
@@ -245,7 +246,7 @@ func (d *dialling) dial(dial func(context.Context, string) (net.Conn, error)) fu
 }
 
 // to returns the number of dials to the given servers since the last call.
-func (d *dialling) to(servers ...string) (n int) {
+func (d *dialCounter) to(servers ...string) (n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range servers {
@@ -260,8 +261,8 @@ func seconds(all, few int) time.Duration {
 	return time.Duration(longtest.Rounds(all, few)) * time.Second
 }
 
-// askOften repeatedly looks up an identity that is not placed.
-func askOften(t *testing.T, c *lookupclient.Client, lasts time.Duration) {
+// lookupRepeatedly repeatedly looks up an identity that is not placed.
+func lookupRepeatedly(t *testing.T, c *lookupclient.Client, lasts time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(lasts); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		if _, err := c.Lookup(context.Background(), cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
@@ -278,51 +279,51 @@ func unreachable(t *testing.T, c *lookupclient.Client) *lookupclient.Error {
 	_, err := c.Lookup(ctx, cart(1))
 	var e *lookupclient.Error
 	if !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable {
-		t.Fatalf("no server is reachable: %v", err)
+		t.Fatalf("Lookup = %v, want UNREACHABLE", err)
 	}
 	return e
 }
 
 // Advertised addresses may be unreachable from a client. They are not dialed while a configured
 // server is available, including after it recovers.
-func TestClient_ServersOutOfReach_AreNotDialled(t *testing.T) {
+func TestDiscovery_DialsOnlyAsFallback(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
-		var d dialling
+		var d dialCounter
 		c := w.clientWith("client", func(c *lookupclient.Config) {
 			c.Servers, c.Dial = []string{"s1:7420"}, d.dial(c.Dial)
 		})
 		w.c.Network.Isolate("client", true, "s2", "s3")
-		askOften(t, c, seconds(40, 10))
+		lookupRepeatedly(t, c, seconds(40, 10))
 		if n := d.to("s2", "s3"); n != 0 {
-			t.Errorf("%d dials to servers that were not given", n)
+			t.Errorf("%d dials to discovered servers, want 0", n)
 		}
 		w.c.Servers[0].Kill()
 		e := unreachable(t, c)
 		for _, s := range []string{"s1:7420: connection refused", "s2:7420: connection timed out", "s3:7420: connection timed out"} {
 			if !strings.Contains(e.Error(), s) {
-				t.Errorf("%v does not say %q", e, s)
+				t.Errorf("error = %v, want it to contain %q", e, s)
 			}
 		}
 		w.c.Servers[0].Start()
-		askOften(t, c, 5*time.Second)
+		lookupRepeatedly(t, c, 5*time.Second)
 		d.to("s2", "s3")
-		askOften(t, c, seconds(40, 10))
+		lookupRepeatedly(t, c, seconds(40, 10))
 		if n := d.to("s2", "s3"); n != 0 {
-			t.Errorf("%d dials to servers that were not given, after the given one had come back", n)
+			t.Errorf("%d dials to discovered servers after the configured one recovered, want 0", n)
 		}
 	})
 }
 
 // Discovered servers are used only while the configured ones are down.
-func TestClient_GivenServerIsBack_IsUsedAgain(t *testing.T) {
+func TestDiscovery_ReturnsToConfiguredServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
-		var d dialling
+		var d dialCounter
 		c := w.clientWith("client", func(c *lookupclient.Config) {
 			c.Servers, c.Dial = []string{"s1:7420"}, d.dial(c.Dial)
 		})
@@ -342,68 +343,68 @@ func TestClient_GivenServerIsBack_IsUsedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s := by(5 * time.Second); len(s) != 1 || !s["s1"] {
-			t.Errorf("served by %v, with s1 there", s)
+			t.Errorf("served by %v while s1 is up, want only s1", s)
 		}
 		w.c.Servers[0].Kill()
 		// Both are used in that time, because one in 64 lookups ignores latency.
 		if s := by(15 * time.Second); !s["s2"] || !s["s3"] {
-			t.Errorf("served by %v, with s1 away", s)
+			t.Errorf("served by %v while s1 is down, want s2 and s3", s)
 		}
 		w.c.Servers[0].Start()
 		by(5 * time.Second)
 		d.to("s1", "s2", "s3")
 		if s := by(seconds(60, 10)); len(s) != 1 || !s["s1"] || d.to("s2", "s3") != 0 {
-			t.Errorf("served by %v, with s1 back", s)
+			t.Errorf("served by %v after s1 recovered, want only s1 and no other dials", s)
 		}
 	})
 }
 
 // With ServersOnly, the client uses only the configured servers, and sends no discovery requests.
-func TestClient_ServersOnly_NobodyElseIsAsked(t *testing.T) {
+func TestDiscovery_ServersOnly(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
-		var d dialling
+		var d dialCounter
 		c := w.clientWith("client", func(c *lookupclient.Config) {
 			c.Servers, c.ServersOnly, c.Dial = []string{"s1:7420"}, true, d.dial(c.Dial)
 		})
-		askOften(t, c, seconds(60, 10))
+		lookupRepeatedly(t, c, seconds(60, 10))
 		w.c.Servers[0].Kill()
 		if e := unreachable(t, c); strings.Contains(e.Error(), "s2") {
-			t.Errorf("%v names servers that are not asked", e)
+			t.Errorf("error = %v, want it to name only s1", e)
 		}
 		if n := d.to("s2", "s3"); n != 0 {
-			t.Errorf("%d dials to other servers", n)
+			t.Errorf("%d dials to discovered servers, want 0", n)
 		}
 	})
 }
 
 // A client is idle for a minute while all servers but one are replaced. It keeps working when that
 // one is replaced too.
-func TestClient_IdleDuringReplacements_GoesOn(t *testing.T) {
+func TestDiscovery_AfterIdle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		c := w.client("client")
-		askOften(t, c, time.Second)
+		lookupRepeatedly(t, c, time.Second)
 		servers := w.order(w.c.Leader(nil), false)
 		w.replace(servers[0], "s4")
 		time.Sleep(time.Minute)
 		w.replace(servers[1], "s5")
-		askOften(t, c, time.Second)
+		lookupRepeatedly(t, c, time.Second)
 		w.replace(servers[2], "s6")
-		askOften(t, c, time.Second)
+		lookupRepeatedly(t, c, time.Second)
 	})
 }
 
 // gRPC closes connections that are idle for 30 minutes. If all discovered servers were replaced in
 // that time, the client gets the current list from a server that remains.
-func TestClient_IdleForHalfAnHourDuringReplacements_GoesOn(t *testing.T) {
-	var answers []answer
+func TestDiscovery_AfterIdleConnectionsClose(t *testing.T) {
+	var handlers []lookupHandler
 	for i := range 6 {
-		answers = append(answers, found(fmt.Sprint("s", i+1), 0))
+		handlers = append(handlers, respondAs(fmt.Sprint("s", i+1), 0))
 	}
-	given := func(c *lookupclient.Config) { c.Cluster, c.Servers = "c", c.Servers[:3] }
-	toldWith(t, nil, given, answers, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	configured := func(c *lookupclient.Config) { c.Cluster, c.Servers = "c", c.Servers[:3] }
+	withFakeHealthServers(t, nil, configured, handlers, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		var replaced atomic.Uint64
 		for _, s := range servers {
 			s.servers = func() *apiv1.Servers {
@@ -418,7 +419,7 @@ func TestClient_IdleForHalfAnHourDuringReplacements_GoesOn(t *testing.T) {
 		replace := func() {
 			servers[replaced.Add(1)-1].stop()
 		}
-		look := func() {
+		lookupFor := func() {
 			for range 20 {
 				if _, err := c.Lookup(context.Background(), cart(1)); err != nil {
 					t.Fatal(err)
@@ -426,19 +427,19 @@ func TestClient_IdleForHalfAnHourDuringReplacements_GoesOn(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 		}
-		look()
+		lookupFor()
 		replace()
 		time.Sleep(35 * time.Minute)
 		replace()
-		look()
+		lookupFor()
 		replace()
-		look()
+		lookupFor()
 	})
 }
 
 // A discovered address may lead to another cluster, because it was reused or resolves differently
 // for the client. The client skips it, and no member stops.
-func TestClient_LearnedServerIsOfAnotherCluster_IsPassedOver(t *testing.T) {
+func TestDiscovery_SkipsForeignCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -466,37 +467,31 @@ func TestClient_LearnedServerIsOfAnotherCluster_IsPassedOver(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		member, err := w.clientWith("m", elsewhere).Join(context.Background(), lookupclient.MemberConfig{
-			Name: "m", Address: "m:9000", Kinds: map[string]lookupclient.Kind{"cart": {Run: w.run("m")}}, Now: memberNow,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.members = append(w.members, member)
-		askOften(t, c, 10*time.Second)
+		member := w.memberOf(w.clientWith("m", elsewhere), "m", nil)
+		lookupRepeatedly(t, c, 10*time.Second)
 		w.c.Servers[0].Kill()
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
-		_, _, err = c.Place(ctx, cart(1))
+		_, _, err := c.Place(ctx, cart(1))
 		var e *lookupclient.Error
 		if !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable || !strings.Contains(err.Error(), "s2:7420: the server belongs to another cluster") || !strings.Contains(err.Error(), "s3:7420: the server belongs to another cluster") {
-			t.Errorf("only another cluster's servers are there: %v", err)
+			t.Errorf("Place = %v, want UNREACHABLE because s2 and s3 belong to another cluster", err)
 		}
 		home.Store(true)
 		ctx, cancel = context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if _, err := c.Lookup(ctx, cart(2)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("the addresses lead to the cluster again: %v", err)
+			t.Errorf("Lookup after the addresses were fixed: %v, want ErrNotPlaced", err)
 		}
 		if member.Err() != nil {
-			t.Errorf("the member has ended: %v", member.Err())
+			t.Errorf("the member stopped: %v", member.Err())
 		}
 	})
 }
 
 // A member has one configured server, and the discovered addresses lead to another cluster. It must
 // not stop when the configured server is briefly down.
-func TestMember_LearnedServersAreOfAnotherCluster_GivenOneRestarts_GoesOn(t *testing.T) {
+func TestDiscovery_MemberSkipsForeignCluster(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		other := raftnodetest.NewCluster(t, 1, nil)
 		defer other.Close()
@@ -525,13 +520,13 @@ func TestMember_LearnedServersAreOfAnotherCluster_GivenOneRestarts_GoesOn(t *tes
 		s3.Start()
 		time.Sleep(10 * time.Second)
 		if m.Err() != nil {
-			t.Errorf("the member has ended: %v", m.Err())
+			t.Errorf("the member stopped: %v", m.Err())
 		}
 	})
 }
 
 // All configured servers were replaced, and another cluster now uses their addresses.
-func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
+func TestDiscovery_ConfiguredAddressesReused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -542,9 +537,9 @@ func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
 			other.Leader(nil)
 			var moved atomic.Bool
 			elsewhere := func(c *lookupclient.Config) {
-				own, given := c.Dial, c.Servers[:taken]
+				own, configured := c.Dial, c.Servers[:taken]
 				c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-					if moved.Load() && slices.Contains(given, address) {
+					if moved.Load() && slices.Contains(configured, address) {
 						return other.Network.Host("client").Dial(ctx, "s1:7420")
 					}
 					return own(ctx, address)
@@ -558,7 +553,7 @@ func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			w.locking = append(w.locking, session)
+			w.sessions = append(w.sessions, session)
 			lock := acquire(t, session, "nightly", lookupclient.LockOptions{})
 			time.Sleep(5 * time.Second)
 			for i, s := range w.order(w.c.Leader(nil), false) {
@@ -578,61 +573,61 @@ func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
 			w.c.Leader(leader)
 			time.Sleep(10 * time.Second)
 			if s := m.State(); m.Err() != nil || s.Incarnation != incarnation || s.LeaseLeft <= 0 {
-				t.Errorf("the member: %+v, it was %d; %v", s, incarnation, m.Err())
+				t.Errorf("member state = %+v, want incarnation %d with its lease; error: %v", s, incarnation, m.Err())
 			}
 			if err := lock.Check(); err != nil {
-				t.Errorf("the lock: %v", err)
+				t.Errorf("the lock was lost: %v", err)
 			}
 		})
 	}
 }
 
 // Discovery calls are infrequent, and invisible to the application.
-func TestClient_AsksWhereServersAre_SeldomAndSilently(t *testing.T) {
+func TestDiscovery_InfrequentAndUntraced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	recorder := tracetest.NewSpanRecorder()
 	var methods sync.Map
-	var asked atomic.Int64
-	toldWith(t, nil, func(c *lookupclient.Config) {
+	var discovers atomic.Int64
+	withFakeHealthServers(t, nil, func(c *lookupclient.Config) {
 		c.Cluster = "c"
 		c.Hooks.Call = func(x lookupclient.Call) { methods.Store(x.Method, true) }
 		c.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
-	}, []answer{found("s1", 0), found("s2", 0), found("s3", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	}, []lookupHandler{respondAs("s1", 0), respondAs("s2", 0), respondAs("s3", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		for _, s := range servers {
 			s.servers = func() *apiv1.Servers {
-				asked.Add(1)
+				discovers.Add(1)
 				return &apiv1.Servers{Addresses: []string{"s1:7420", "s2:7420", "s3:7420", "s4:7420"}, Index: 7}
 			}
 		}
-		look := func(lasts time.Duration) {
+		lookupFor := func(lasts time.Duration) {
 			for end := time.Now().Add(lasts); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 				if _, err := c.Lookup(context.Background(), cart(1)); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
-		look(time.Second)
-		if n := asked.Load(); n != 1 {
-			t.Errorf("asked %d times in the beginning, want once", n)
+		lookupFor(time.Second)
+		if n := discovers.Load(); n != 1 {
+			t.Errorf("%d Discover calls at the start, want 1", n)
 		}
 		minutes := int64(longtest.Rounds(10, 2))
-		look(time.Duration(minutes) * time.Minute)
-		if n := asked.Load() - 1; n < 19*minutes/10 || n > 31*minutes/10+1 {
-			t.Errorf("asked %d times in %d minutes", n, minutes)
+		lookupFor(time.Duration(minutes) * time.Minute)
+		if n := discovers.Load() - 1; n < 19*minutes/10 || n > 31*minutes/10+1 {
+			t.Errorf("%d Discover calls in %d minutes, want 2 to 3 per minute", n, minutes)
 		}
-		before := asked.Load()
+		before := discovers.Load()
 		time.Sleep(time.Duration(2*minutes) * time.Minute)
-		if n := asked.Load(); n != before {
-			t.Errorf("asked %d times while idle", n-before)
+		if n := discovers.Load(); n != before {
+			t.Errorf("%d Discover calls while idle, want none", n-before)
 		}
 		if _, ok := methods.Load(apiv1.Cluster_Discover_FullMethodName); ok {
-			t.Error("a hook was called")
+			t.Error("Hooks.Call reported Discover")
 		}
 		for _, s := range recorder.Ended() {
 			if strings.Contains(s.Name(), "Discover") || s.Status().Code == codes.Error {
-				t.Errorf("there is a span %q", s.Name())
+				t.Errorf("got span %q, want no span for Discover and none with an error", s.Name())
 			}
 		}
 	})

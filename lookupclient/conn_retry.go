@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
 )
@@ -54,12 +55,13 @@ func (p backoffPolicy) next(e *Error) time.Duration {
 // readResponse is a response that carries a log index.
 type readResponse interface{ GetRead() *apiv1.Read }
 
-// writesWithoutRequestID are the calls that change state but carry no request ID.
-var writesWithoutRequestID = map[string]bool{
-	apiv1.Members_ExpireMember_FullMethodName:       true,
-	apiv1.Cluster_FinalizeUpgrade_FullMethodName:    true,
-	apiv1.Cluster_RemoveServer_FullMethodName:       true,
-	apiv1.Cluster_TransferLeadership_FullMethodName: true,
+// call is a unary call, and the state of its current attempt.
+type call struct {
+	method      string
+	args, reply any
+	opts        []grpc.CallOption
+	first       firstAttempt // zero for retries and hedges
+	last        bool         // the attempt will not be retried
 }
 
 // Invoke makes a unary call, with retries. If a write has no request ID, Invoke sends a copy with a
@@ -73,10 +75,11 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts 
 
 // invokeOwned is like Invoke, but modifies the Retry field of args.
 func (c *Conn) invokeOwned(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	rpc := &call{method: method, args: args, reply: reply, opts: opts}
 	if c.tracing == nil {
-		return c.call(ctx, method, args, reply, opts)
+		return c.call(ctx, rpc)
 	}
-	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, method, args, reply, opts) })
+	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, rpc) })
 }
 
 // defaultTimeout returns the timeout of a request whose context has no deadline.
@@ -88,51 +91,53 @@ func (c *Conn) defaultTimeout(args any) time.Duration {
 	return c.config.Timeout
 }
 
-func (c *Conn) call(ctx context.Context, method string, args, reply any, opts []grpc.CallOption) (err error) {
+func (c *Conn) call(ctx context.Context, rpc *call) (err error) {
 	begin := time.Now()
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		deadline = begin.Add(c.defaultTimeout(args))
+		deadline = begin.Add(c.defaultTimeout(rpc.args))
 	}
 	now := begin
-	if req, ok := args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {
+	if req, ok := rpc.args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {
 		r := apiv1.RetryOf(req)
 		r.RequestId, r.KnownIndex = ulid.Make().String(), c.freshIndex(ctx, begin)
 		now = time.Now() // freshIndex may have made a call
 	}
 	attempts := 1
-	first := c.startPipelined(ctx, now, deadline, method, args, reply, opts)
-	if first.call == nil || !c.succeedsQuickly(ctx, first, method, args, reply) {
-		attempts, err = c.callWithRetries(ctx, first, deadline, method, args, reply, opts)
+	rpc.first = c.startPipelined(ctx, now, deadline, rpc)
+	if rpc.first.call == nil || !c.succeedsQuickly(ctx, rpc) {
+		attempts, err = c.callWithRetries(ctx, deadline, rpc)
 	}
 	if err == nil { // the server that was called may itself be too old to check this
-		if ignored := apiv1.CheckIgnored(args, reply); ignored != nil {
+		if ignored := apiv1.CheckIgnored(rpc.args, rpc.reply); ignored != nil {
 			err = toError(ignored, false)
 		}
 	}
 	if h := c.config.Hooks.Call; h != nil {
-		h(Call{Method: method, Attempts: attempts, Err: err, Took: time.Since(begin)})
+		h(Call{Method: rpc.method, Attempts: attempts, Err: err, Took: time.Since(begin)})
 	}
 	return err
 }
 
-func (c *Conn) callWithRetries(ctx context.Context, first firstAttempt, deadline time.Time, method string, args, reply any, opts []grpc.CallOption) (attempts int, err error) {
+func (c *Conn) callWithRetries(ctx context.Context, deadline time.Time, rpc *call) (attempts int, err error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline)
 		defer cancel()
 	}
+	method, args := rpc.method, rpc.args
 	req, hasID := args.(apiv1.Retried)
 	x := &retrier{
 		conn: c, method: method, req: req, backoff: newBackoffPolicy(),
-		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || writesWithoutRequestID[method],
+		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || rpcinfo.Of(method).Write,
 	}
-	err = x.run(ctx, first.call != nil, func() (metadata.MD, error) {
-		defer func() { first = firstAttempt{} }()
-		return c.attempt(ctx, first, x.attempts == c.config.Attempts, method, args, reply, opts)
+	err = x.run(ctx, rpc.first.call != nil, func() (metadata.MD, error) {
+		defer func() { rpc.first = firstAttempt{} }()
+		rpc.last = x.attempts == c.config.Attempts
+		return c.attempt(ctx, rpc)
 	})
 	if err == nil {
-		c.observeIndex(reply)
+		c.observeIndex(rpc.reply)
 	}
 	return x.attempts, err
 }
@@ -146,9 +151,9 @@ type retrier struct {
 	isWrite    bool
 	backoff    backoffPolicy
 
-	attempts         int
-	last             *Error    // the error to return if there is no further attempt
-	unreachableSince time.Time // zero if the last attempt reached a server
+	attempts int
+	last     *Error // the error to return if there is no further attempt
+	outage   outage
 }
 
 // run calls attempt until it succeeds or should not be retried. If inFlight is set, the first
@@ -211,7 +216,8 @@ func (c *Conn) advanceKnownIndex(req apiv1.Retried) {
 // have been applied. Until then, the request's known index may advance.
 func (x *retrier) updateRequest(e *Error) {
 	r := x.req.GetRetry()
-	if r.Again = r.Again || isUnknown(e); r.Again {
+	r.Again = r.Again || isUnknown(e)
+	if r.Again {
 		return
 	}
 	r.KnownIndex = max(r.KnownIndex, apiv1.LateIndex(e.Metadata))
@@ -235,25 +241,33 @@ func (x *retrier) recordFailure(ctx context.Context, e *Error) {
 		x.last = e
 	}
 	x.last.Attempts, x.last.LastReason = x.attempts, e.Reason
-	if e.Reason != apiv1.ReasonUnreachable {
-		x.unreachableSince = time.Time{}
-	} else if x.unreachableSince.IsZero() {
-		x.unreachableSince = time.Now()
-	}
+	x.outage.observe(e)
 }
 
 // shouldRetry reports whether to make another attempt after error e.
 func (x *retrier) shouldRetry(ctx context.Context, e *Error) bool {
 	c := x.conn
-	if !e.retryable(x.idempotent, x.isWrite) || ctx.Err() != nil || c.unreachableTooLong(x.unreachableSince) || c.closed.Load() {
+	if !e.retryable(x.idempotent, x.isWrite) || ctx.Err() != nil || x.outage.exceeds(c.config.GiveUpAfter) || c.closed.Load() {
 		return false
 	}
 	return c.config.Attempts == 0 || x.attempts < c.config.Attempts
 }
 
-// unreachableTooLong reports whether no server has been reachable for Config.GiveUpAfter.
-func (c *Conn) unreachableTooLong(since time.Time) bool {
-	return !since.IsZero() && c.config.GiveUpAfter > 0 && time.Since(since) >= c.config.GiveUpAfter
+// outage is a series of attempts that reached no server.
+type outage struct{ since time.Time }
+
+// observe records the error of an attempt, which may be nil.
+func (o *outage) observe(e *Error) {
+	if e == nil || e.Reason != apiv1.ReasonUnreachable {
+		o.since = time.Time{}
+	} else if o.since.IsZero() {
+		o.since = time.Now()
+	}
+}
+
+// exceeds reports whether the outage has lasted for limit. Zero means no limit.
+func (o *outage) exceeds(limit time.Duration) bool {
+	return !o.since.IsZero() && limit > 0 && time.Since(o.since) >= limit
 }
 
 func isUnknown(e *Error) bool { return e.Reason == apiv1.ReasonOutcomeUnknown }
@@ -283,7 +297,7 @@ func (e *Error) retryable(idempotent, isWrite bool) bool {
 	case e.isUnavailable(), errors.Is(e, ErrOverloaded):
 		return true
 	case isUnknown(e):
-		return idempotent && e.Metadata["forgotten"] == ""
+		return idempotent && e.Metadata[rpcinfo.ForgottenKey] == ""
 	case errors.Is(e, ErrUnsettled):
 		return !isWrite
 	}

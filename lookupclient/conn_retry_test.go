@@ -15,7 +15,7 @@ import (
 
 // A call is attempted Config.Attempts times or, by default, until its deadline. The error reports
 // the number of attempts and the last reason.
-func TestClient_Attempts_AreAtMostSoMany(t *testing.T) {
+func TestAttempts_LimitWrites(t *testing.T) {
 	for _, x := range []struct {
 		attempts int
 		reasons  []apiv1.Reason
@@ -30,37 +30,37 @@ func TestClient_Attempts_AreAtMostSoMany(t *testing.T) {
 		{5, []apiv1.Reason{apiv1.ReasonNoLeader, apiv1.ReasonNoEligibleMember}, lookupclient.ErrNoMember, 2, apiv1.ReasonNoEligibleMember},
 		{0, []apiv1.Reason{apiv1.ReasonNoLeader}, lookupclient.ErrUnavailable, 0, apiv1.ReasonNoLeader},
 	} {
-		serve(t, &scripted{reasons: x.reasons}, func(c *lookupclient.Config) { c.Attempts, c.Timeout = x.attempts, 3*time.Second }, func(t *testing.T, c *lookupclient.Client, s *scripted) {
+		withFailingServer(t, &failingServer{reasons: x.reasons}, func(c *lookupclient.Config) { c.Attempts, c.Timeout = x.attempts, 3*time.Second }, func(t *testing.T, c *lookupclient.Client, s *failingServer) {
 			begin := time.Now()
 			_, _, err := c.Place(context.Background(), cart(1))
 			var e *lookupclient.Error
 			if !errors.Is(err, x.want) || !errors.As(err, &e) || e.Attempts != int(s.calls.Load()) || e.LastReason != x.last {
-				t.Fatalf("%+v: %v, %+v after %d calls", x, err, e, s.calls.Load())
+				t.Fatalf("%+v: got %v, %+v after %d calls; want the case's error, last reason and that many attempts", x, err, e, s.calls.Load())
 			}
 			if x.made > 0 && e.Attempts != x.made || x.made == 0 && (e.Attempts < 5 || time.Since(begin) != 3*time.Second) {
-				t.Errorf("%+v: %d attempts in %v", x, e.Attempts, time.Since(begin))
+				t.Errorf("%+v: %d attempts in %v; want the case's number, or at least 5 in 3s", x, e.Attempts, time.Since(begin))
 			}
-			if said := strings.Contains(err.Error(), "attempts, the last: "+string(x.last)); said != (e.Attempts > 1) {
-				t.Errorf("%+v: %v", x, err)
+			if inText := strings.Contains(err.Error(), "attempts, the last: "+string(x.last)); inText != (e.Attempts > 1) {
+				t.Errorf("%+v: got %v, want the last reason in the text only after a retry", x, err)
 			}
 		})
 	}
 	for _, attempts := range []int{-1, lookupclient.AttemptsMax + 1} {
 		if _, err := lookupclient.Open(lookupclient.Config{Attempts: attempts}); err == nil || !strings.Contains(err.Error(), "Attempts") {
-			t.Errorf("Attempts %d: %v", attempts, err)
+			t.Errorf("Attempts %d: %v, want an error that names Attempts", attempts, err)
 		}
 	}
 }
 
 // Config.Attempts also limits lookups, including cache misses.
-func TestClient_Attempts_OfLookups(t *testing.T) {
+func TestAttempts_LimitLookups(t *testing.T) {
 	for _, cache := range []int{0, 10} {
 		for _, why := range []apiv1.Reason{apiv1.ReasonUnsettled, apiv1.ReasonNoQuorum} {
-			told(t, func(c *lookupclient.Config) { c.Attempts, c.Cache = 2, cache }, []answer{refused(why, 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+			withFakeServers(t, func(c *lookupclient.Config) { c.Attempts, c.Cache = 2, cache }, []lookupHandler{rejectWith(why, 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 				_, err := c.Lookup(context.Background(), cart(1))
 				var e *lookupclient.Error
-				if asked, _ := times(servers); !errors.As(err, &e) || e.Reason != why || e.Attempts != 2 || asked != 2 {
-					t.Errorf("cache %d: %v after %d calls", cache, err, asked)
+				if lookups, _ := totalCalls(servers); !errors.As(err, &e) || e.Reason != why || e.Attempts != 2 || lookups != 2 {
+					t.Errorf("cache %d: %v after %d calls, want %s after 2", cache, err, lookups, why)
 				}
 			})
 		}
@@ -69,8 +69,8 @@ func TestClient_Attempts_OfLookups(t *testing.T) {
 
 // A lookup that times out during an attempt returns the previous attempt's error. If no server
 // responded, or none is still reachable, it reports that instead.
-func TestClient_EndsInAnAttempt_SaysWhatItWasToldBefore(t *testing.T) {
-	patient := func(c *lookupclient.Config) { c.Timeout, c.HedgeAfter = time.Second, -1 }
+func TestAttempts_TimeoutReportsPreviousError(t *testing.T) {
+	longTimeout := func(c *lookupclient.Config) { c.Timeout, c.HedgeAfter = time.Second, -1 }
 	for _, x := range []struct {
 		takes time.Duration
 		gone  bool // the server stops after its first response
@@ -89,7 +89,7 @@ func TestClient_EndsInAnAttempt_SaysWhatItWasToldBefore(t *testing.T) {
 				return nil, ctx.Err()
 			}
 		}
-		told(t, patient, []answer{behind}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		withFakeServers(t, longTimeout, []lookupHandler{behind}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 			if x.gone {
 				time.AfterFunc(x.takes+time.Millisecond, servers[0].stop)
 			}
@@ -97,13 +97,13 @@ func TestClient_EndsInAnAttempt_SaysWhatItWasToldBefore(t *testing.T) {
 			_, err := c.Lookup(context.Background(), cart(1))
 			var e *lookupclient.Error
 			if !errors.As(err, &e) || e.Reason != x.want || e.LastReason != apiv1.ReasonUnreachable || time.Since(begin) != time.Second {
-				t.Fatalf("%+v: %v after %v", x, err, time.Since(begin))
+				t.Fatalf("%+v: %v after %v; want the case's reason after 1s, with UNREACHABLE as the last", x, err, time.Since(begin))
 			}
 			if x.made == 1 && !strings.Contains(e.Message, "s1:7420 did not respond") {
-				t.Errorf("%+v: it does not say who did not: %v", x, err)
+				t.Errorf("%+v: got %v, want it to name the unresponsive server", x, err)
 			}
 			if x.made > 0 && e.Attempts != x.made {
-				t.Errorf("%+v: %d attempts", x, e.Attempts)
+				t.Errorf("%+v: %d attempts, want %d", x, e.Attempts, x.made)
 			}
 		})
 	}
@@ -111,7 +111,7 @@ func TestClient_EndsInAnAttempt_SaysWhatItWasToldBefore(t *testing.T) {
 
 // Passing one request to two calls makes two writes, because a call does not modify the caller's
 // request.
-func TestConn_RequestIsUsedAgain_IsAnotherChange(t *testing.T) {
+func TestConn_ReusedRequestIsNewWrite(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c := w.client("client")
@@ -119,13 +119,13 @@ func TestConn_RequestIsUsedAgain_IsAnotherChange(t *testing.T) {
 		block, unblock := &apiv1.BlockRequest{Kind: "cart", Key: "1", Reason: "x"}, &apiv1.UnblockRequest{Kind: "cart", Key: "1"}
 		for n := range 2 {
 			if resp, err := api.Block(t.Context(), block); err != nil || !resp.Changed {
-				t.Fatalf("block %d: %v, %v", n, resp, err)
+				t.Fatalf("block %d: %v, %v; want a change", n, resp, err)
 			}
 			if _, _, err := c.Place(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrBlocked) {
-				t.Errorf("after block %d it is placed: %v", n, err)
+				t.Errorf("Place after block %d: %v, want ErrBlocked", n, err)
 			}
 			if resp, err := api.Unblock(t.Context(), unblock); err != nil || !resp.Changed {
-				t.Fatalf("unblock %d: %v, %v", n, resp, err)
+				t.Fatalf("unblock %d: %v, %v; want a change", n, resp, err)
 			}
 			if _, _, err := c.Place(t.Context(), cart(1)); err != nil {
 				t.Errorf("after unblock %d: %v", n, err)
@@ -135,20 +135,20 @@ func TestConn_RequestIsUsedAgain_IsAnotherChange(t *testing.T) {
 			}
 		}
 		if block.Retry != nil || unblock.Retry != nil {
-			t.Errorf("the calls left %v and %v in the requests", block.Retry, unblock.Retry)
+			t.Errorf("the calls left %v and %v in the requests, want them unmodified", block.Retry, unblock.Retry)
 		}
 	})
 }
 
 // An unknown outcome stays unknown if the client is closed during the backoff.
-func TestClient_Close_InAPause_UnknownStaysUnknown(t *testing.T) {
+func TestClose_DuringBackoff(t *testing.T) {
 	for why, want := range map[apiv1.Reason]error{apiv1.ReasonOutcomeUnknown: lookupclient.ErrUnknown, apiv1.ReasonOverloaded: lookupclient.ErrClosed} {
-		serve(t, &scripted{reasons: []apiv1.Reason{why}}, nil, func(t *testing.T, c *lookupclient.Client, s *scripted) {
+		withFailingServer(t, &failingServer{reasons: []apiv1.Reason{why}}, nil, func(t *testing.T, c *lookupclient.Client, s *failingServer) {
 			begin := time.Now()
 			time.AfterFunc(5*time.Millisecond, func() { _ = c.Close() })
 			_, _, err := c.Place(context.Background(), cart(1))
 			if took := time.Since(begin); !errors.Is(err, want) || s.calls.Load() != 1 || took != 5*time.Millisecond {
-				t.Errorf("%v: %v after %d calls and %v", why, err, s.calls.Load(), took)
+				t.Errorf("%v: %v after %d calls and %v, want %v after 1 call and 5ms", why, err, s.calls.Load(), took, want)
 			}
 		})
 	}
@@ -156,7 +156,7 @@ func TestClient_Close_InAPause_UnknownStaysUnknown(t *testing.T) {
 
 // A write that is waiting for a connection when the client is closed was never sent, so its outcome
 // is known.
-func TestClient_Close_NothingWasSent_SaysSo(t *testing.T) {
+func TestClose_BeforeWriteIsSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent := func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: silent})
@@ -171,7 +171,7 @@ func TestClient_Close_NothingWasSent_SaysSo(t *testing.T) {
 }
 
 // Closing the client ends a Join that gets no response, like any other call.
-func TestClient_Close_WhileItJoins_JoinEnds(t *testing.T) {
+func TestClose_CancelsJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent := func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: silent})
@@ -190,7 +190,7 @@ func TestClient_Close_WhileItJoins_JoinEnds(t *testing.T) {
 }
 
 // A closed client or member rejects all calls.
-func TestClient_Closed_RefusesEverything(t *testing.T) {
+func TestClose_RejectsLaterCalls(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		m := w.member("m", nil)
 		c := w.client("client")
@@ -199,7 +199,7 @@ func TestClient_Closed_RefusesEverything(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.locking = append(w.locking, s)
+		w.sessions = append(w.sessions, s)
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -232,7 +232,7 @@ func TestClient_Closed_RefusesEverything(t *testing.T) {
 			},
 		} {
 			if err := call(); !errors.Is(err, lookupclient.ErrClosed) || errors.Is(err, lookupclient.ErrUnknown) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want ErrClosed and a known outcome", name, err)
 			}
 		}
 		if err := c.Close(); err != nil {
@@ -241,13 +241,13 @@ func TestClient_Closed_RefusesEverything(t *testing.T) {
 		m.Close()
 		other := w.client("other")
 		if _, err := m.Activate(ctx, cart(7)); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("Activate of a member that has ended: %v", err)
+			t.Errorf("Activate of a closed member: %v, want ErrClosed", err)
 		}
 		if err := m.Leave(ctx); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("Leave of a member that has ended: %v", err)
+			t.Errorf("Leave of a closed member: %v, want ErrClosed", err)
 		}
 		if p, err := other.Lookup(ctx, cart(7)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("it was placed: %+v, %v", p, err)
+			t.Errorf("Lookup after the rejected Activate = %+v, %v; want ErrNotPlaced", p, err)
 		}
 	})
 }

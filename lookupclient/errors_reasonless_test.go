@@ -16,31 +16,6 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// serveAll serves every method at address with handler, until the test ends.
-func serveAll(t *testing.T, network *raftnodetest.Network, address string, handler func(grpc.ServerStream) error) {
-	t.Helper()
-	host, _, _ := strings.Cut(address, ":")
-	l, err := network.Host(host).Listen(address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error { return handler(s) }))
-	go func() { _ = server.Serve(l) }()
-	t.Cleanup(server.Stop)
-}
-
-// openOn opens a client on the network, until the test ends.
-func openOn(t *testing.T, network *raftnodetest.Network, config lookupclient.Config) *lookupclient.Client {
-	t.Helper()
-	config.Dial = network.Host("client").Dial
-	c, err := lookupclient.Open(config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	return c
-}
-
 func errorReason(err error) apiv1.Reason {
 	var e *lookupclient.Error
 	if !errors.As(err, &e) {
@@ -73,7 +48,7 @@ func TestReasonlessError_Write(t *testing.T) {
 				t.Errorf("RemoveServer, %v: %v, want %s after one attempt", code, err, want)
 			}
 			if _, err := c.Lookup(t.Context(), cart(1)); err == nil || errors.Is(err, lookupclient.ErrUnknown) {
-				t.Errorf("Lookup, %v: %v", code, err)
+				t.Errorf("Lookup, %v: %v; want an error other than ErrUnknown", code, err)
 			}
 		})
 	}
@@ -88,7 +63,7 @@ func TestReasonlessError_InvalidRequest(t *testing.T) {
 		for name, key := range map[string]string{"not UTF-8": "\xff", "too large": strings.Repeat("k", 5<<20)} {
 			_, err := api.Place(context.Background(), &apiv1.PlaceRequest{Kind: "cart", Key: key})
 			if !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want ErrInvalid", name, err)
 			}
 		}
 	})

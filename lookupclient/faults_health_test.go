@@ -19,8 +19,8 @@ import (
 
 type activateFunc = func(context.Context, *lookupclient.Activation) error
 
-func (w *world) memberThat(name string, activate activateFunc) {
-	w.member(name, func(c *lookupclient.MemberConfig) { c.Kinds["cart"] = lookupclient.Kind{Activate: activate} })
+func (w *world) memberWithActivate(name string, activate activateFunc) {
+	w.memberWith(name, lookupclient.Kind{Activate: activate})
 }
 
 func hangs(ctx context.Context, _ *lookupclient.Activation) error { <-ctx.Done(); return ctx.Err() }
@@ -64,10 +64,11 @@ func TestHealth_SkipsAndProbes(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, w *world) {
 				var cured atomic.Bool
 				var calls atomic.Int32
-				w.memberThat("a", nil)
-				w.memberThat("b", nil)
-				w.memberThat("sick", func(ctx context.Context, a *lookupclient.Activation) error {
-					if calls.Add(1); cured.Load() {
+				w.memberWithActivate("a", nil)
+				w.memberWithActivate("b", nil)
+				w.memberWithActivate("sick", func(ctx context.Context, a *lookupclient.Activation) error {
+					calls.Add(1)
+					if cured.Load() {
 						return nil
 					}
 					return fault(ctx, a)
@@ -79,7 +80,7 @@ func TestHealth_SkipsAndProbes(t *testing.T) {
 					round++
 					failed := w.placeRound(c, round)
 					if n, got := calls.Load(), w.unhealthy(c); failed > 0 || n < least || n > most || !slices.Equal(got, unhealthy) {
-						t.Fatalf("%s: %d calls failed, %d went to the sick member, unhealthy: %v", when, failed, n, got)
+						t.Fatalf("%s: %d calls failed, %d went to the sick member, unhealthy: %v; want 0, %d to %d, and %v", when, failed, n, got, least, most, unhealthy)
 					}
 				}
 				expect("at first", 3, 30, "sick")
@@ -90,10 +91,10 @@ func TestHealth_SkipsAndProbes(t *testing.T) {
 					t.Fatal(err)
 				}
 				if x := resp.Explanation.Candidates[2]; x.Member != "sick" || !strings.Contains(x.Excluded, "unhealthy") {
-					t.Errorf("explanation: %v", x)
+					t.Errorf("explanation: %v, want sick excluded as unhealthy", x)
 				}
 				if n := w.gauge("berth_members_unhealthy"); n != 1 {
-					t.Errorf("the metric is %v", n)
+					t.Errorf("berth_members_unhealthy = %v, want 1", n)
 				}
 
 				time.Sleep(10 * time.Second)
@@ -147,13 +148,13 @@ func TestHealth_BlamesOnlyTheMember(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 1, func(t *testing.T, w *world) {
-				w.memberThat("a", activate[0])
-				w.memberThat("b", activate[1])
+				w.memberWithActivate("a", activate[0])
+				w.memberWithActivate("b", activate[1])
 				c, ids := w.clientWith("client", func(c *lookupclient.Config) { c.Timeout = 0 }), 0
 				for round := range 3 {
 					ids += 30 - w.placeRound(c, round)
 					if got := w.unhealthy(c); len(got) > 0 {
-						t.Fatalf("unhealthy: %v", got)
+						t.Fatalf("unhealthy: %v, want none", got)
 					}
 				}
 				if want := map[string]int{"bad identities": 81, "busy": 90}[name]; ids != want {
@@ -166,11 +167,11 @@ func TestHealth_BlamesOnlyTheMember(t *testing.T) {
 
 func TestHealth_OffInMixedVersions(t *testing.T) {
 	bubbleWith(t, 1, func(c *raftnode.Config) { c.Seams.FeatureLevel = 2 }, func(t *testing.T, w *world) {
-		w.memberThat("a", nil)
-		w.memberThat("sick", fails)
+		w.memberWithActivate("a", nil)
+		w.memberWithActivate("sick", fails)
 		c := w.client("client")
 		if failed, got := w.placeRound(c, 0), w.unhealthy(c); failed > 0 || len(got) > 0 {
-			t.Errorf("%d calls failed, unhealthy: %v", failed, got)
+			t.Errorf("%d calls failed, unhealthy: %v; want none of either", failed, got)
 		}
 	})
 }
@@ -183,8 +184,8 @@ func TestHealth_OffUntilFinalized(t *testing.T) {
 		level = 0
 		w.c.Servers[0].Stop()
 		w.c.Servers[0].Start()
-		w.memberThat("a", nil)
-		w.memberThat("sick", fails)
+		w.memberWithActivate("a", nil)
+		w.memberWithActivate("sick", fails)
 		c := w.client("client")
 		failed, got := w.placeRound(c, 0), w.unhealthy(c)
 		if level := w.c.Save().Cluster.FeatureLevel; failed > 0 || len(got) > 0 || level != 1 {
@@ -233,7 +234,7 @@ func TestTimeouts_SecondCandidate(t *testing.T) {
 			bubble(t, 1, func(t *testing.T, w *world) {
 				var tried atomic.Bool
 				for _, name := range []string{"a", "b"} {
-					w.memberThat(name, func(ctx context.Context, a *lookupclient.Activation) error {
+					w.memberWithActivate(name, func(ctx context.Context, a *lookupclient.Activation) error {
 						if !tried.Swap(true) {
 							return hangs(ctx, a)
 						}

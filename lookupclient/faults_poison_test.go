@@ -115,7 +115,8 @@ func TestPoison_OneCallKillsOneMember(t *testing.T) {
 	}
 	reach := func(ctx context.Context, f *fleet, c *lookupclient.Client) error {
 		return c.Reach(ctx, poison, func(_ context.Context, p lookupclient.Placement) error {
-			if time.Sleep(time.Millisecond); !f.isAlive(p.Member) {
+			time.Sleep(time.Millisecond)
+			if !f.isAlive(p.Member) {
 				return lookupclient.ErrGone
 			}
 			return nil
@@ -138,11 +139,11 @@ func TestPoison_OneCallKillsOneMember(t *testing.T) {
 				defer cancel()
 				err := tc.call(ctx, f, w.client("client"))
 				if e, _ := errors.AsType[*lookupclient.Error](err); !errors.Is(err, lookupclient.ErrUnsettled) || e.Metadata["suspected"] == "" {
-					t.Errorf("the call returned %v", err)
+					t.Errorf("the call returned %v, want ErrUnsettled with a suspected identity", err)
 				}
 				time.Sleep(15 * time.Second)
 				if n := f.deaths.Load(); n != 1 {
-					t.Errorf("%d members died", n)
+					t.Errorf("%d members died, want 1", n)
 				}
 			})
 		})
@@ -163,7 +164,8 @@ func TestPoison_AlwaysOn(t *testing.T) {
 				_, _ = apiv1.NewPlacementsClient(c.Conn()).Place(t.Context(), &apiv1.PlaceRequest{Kind: poison.Kind, Key: poison.Key, Keep: true})
 				for quiet := 0; quiet < 5; quiet++ { // until no member has died for 45s
 					before := f.deaths.Load()
-					if f.restart(); f.deaths.Load() > before {
+					f.restart()
+					if f.deaths.Load() > before {
 						quiet = -1
 					}
 					if n := f.deaths.Load(); n > 12 {
@@ -205,14 +207,14 @@ func TestPoison_OrdinaryDeathsBlockNothing(t *testing.T) {
 						limit = 4 * time.Second
 					}
 					if took := time.Since(begin); took > limit {
-						t.Errorf("after %d deaths, the recovery took %v", round, took)
+						t.Errorf("after %d deaths, the recovery took %v, want at most %v", round, took, limit)
 					}
 					time.Sleep(uptime)
 					f.kill("m0")
 					f.restart()
 				}
 				if blocks := w.blocks(c); len(blocks) > 0 {
-					t.Errorf("blocks: %v", blocks)
+					t.Errorf("blocks: %v, want none", blocks)
 				}
 			})
 		})

@@ -36,7 +36,7 @@ func (w *world) wantRunning(after time.Duration, want int) {
 }
 
 func (w *world) memberWith(name string, kind lookupclient.Kind) *lookupclient.Member {
-	return w.member(name, func(c *lookupclient.MemberConfig) { c.Kinds["cart"] = kind })
+	return w.member(name, hostCart(kind))
 }
 
 func TestRecovery_Panics(t *testing.T) {
@@ -168,7 +168,8 @@ func TestRecovery_ColdStart(t *testing.T) {
 				return nil
 			}})
 		}
-		if w.wantRunning(14*time.Second, n); loads.Load() != n {
+		w.wantRunning(14*time.Second, n)
+		if loads.Load() != n {
 			t.Errorf("got %d loads, want %d", loads.Load(), n)
 		}
 	})
@@ -203,7 +204,8 @@ func TestRecovery_QueuedActivation(t *testing.T) {
 			}
 			return nil
 		}})
-		if w.keepAll(w.client("client"), 2); loads.Load() != 2 {
+		w.keepAll(w.client("client"), 2)
+		if loads.Load() != 2 {
 			t.Errorf("got %d loads, want 2", loads.Load())
 		}
 		w.wantRunning(time.Second, 2)

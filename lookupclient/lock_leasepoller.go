@@ -26,11 +26,12 @@ func (p *leasePoller) fence(l *incarnation, bootClock bool) {
 	p.leases[l] = bootClock
 	p.mu.Unlock()
 
-	l.fenceEvery(time.Hour)
+	l.fence(time.Hour)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if delete(p.leases, l); len(p.leases) == 0 {
+	delete(p.leases, l)
+	if len(p.leases) == 0 {
 		close(p.stop)
 	}
 }

@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,23 +38,21 @@ type SessionConfig struct {
 type Session struct {
 	client *Client
 	id     placement.SessionID
-	ttl    time.Duration
-	now    func() time.Duration
+	ttl    time.Duration        // as granted by the cluster
+	now    func() time.Duration // the clock of the lease
 	lease  *incarnation
-	tasks  sync.WaitGroup
-	closed atomic.Bool // the cluster has acknowledged Close
+	tasks  sync.WaitGroup // the goroutines that Close waits for
+	closed atomic.Bool    // the cluster has acknowledged Close
 
 	mu     sync.Mutex
-	claims map[string]*Lock // locks that are held or being acquired; the latter have no token
-	lost   map[placement.Epoch]bool
+	claims map[string]*Lock         // locks that are held or being acquired; the latter have no token
+	lost   map[placement.Epoch]bool // the tokens that the latest keepalive reported as lost
 }
 
 // OpenSession opens a session. It returns [ErrInvalid], [ErrLimit], [ErrUnavailable],
 // [ErrOverloaded] or [ErrOutcomeUnknown], or [ErrLeaseLost] if the response took longer than the TTL.
 func (c *Client) OpenSession(ctx context.Context, config SessionConfig) (*Session, error) {
-	if config.TTL == 0 {
-		config.TTL = SessionTTLDefault
-	}
+	config.TTL = cmp.Or(config.TTL, SessionTTLDefault)
 	bootClock := config.Now == nil
 	if bootClock {
 		config.Now = BootClock
@@ -115,7 +114,8 @@ func (s *Session) keepAlive(requestedAt time.Duration) {
 		ctx, cancel := context.WithTimeout(s.lease.ctx, s.ttl/2)
 		resp, err := api.KeepSession(ctx, &apiv1.KeepSessionRequest{Session: uint64(s.id)})
 		cancel()
-		if wait = s.ttl / 4; err == nil {
+		wait = s.ttl / 4
+		if err == nil {
 			s.handleKeepalive(requestedAt, resp)
 			s.retryReleases()
 			continue

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
@@ -90,22 +91,22 @@ func (c *MemberConfig) validate() error {
 // concurrent use.
 type Member struct {
 	client     *Client
-	config     MemberConfig
-	ctx        context.Context
+	config     MemberConfig // never changes
+	loop       *memberLoop
+	table      *activationTable
+	ctx        context.Context // canceled, with the reason, when the member begins to stop
 	cancel     context.CancelCauseFunc
-	tasks      sync.WaitGroup
-	joined     chan struct{} // closed at the first Welcome
-	done       chan struct{} // closed when the loop has exited
-	eventsDone chan struct{} // closed when the loop no longer handles events
-	leave      chan *leaveOp
-	events     chan func()
-	loop       *memberLoop             // its fields belong to its goroutine, except for activations
-	stopSearch atomic.Bool             // makes the current search dial no further servers
+	tasks      sync.WaitGroup          // the goroutines that Close waits for
+	joined     chan struct{}           // closed at the first Welcome
+	done       chan struct{}           // closed when the loop has exited
+	eventsDone chan struct{}           // closed when the loop no longer handles events
+	leave      chan *leaveOp           // passes calls of Leave to the loop
+	events     chan func()             // functions to run on the loop; see post
 	firstLeave atomic.Pointer[leaveOp] // nil before Leave is called
 	endLinger  atomic.Bool             // see EndLinger
 
 	mu          sync.Mutex
-	state       MemberState
+	state       MemberState  // as the loop last published it
 	incarnation *incarnation // the incarnation that state describes, or nil
 	searchErr   error        // the error of the last failed search for the leader
 }
@@ -150,6 +151,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
+	x.table = newActivationTable(x)
 	x.loop = newMemberLoop(x)
 	if err := c.metrics.observeMember(x); err != nil {
 		x.cancel(ErrClosed)
@@ -163,8 +165,8 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	case <-ctx.Done():
 		x.cancel(ErrClosed)
 		<-x.done
-		if err := x.lastSearchError(); err != nil {
-			return nil, fmt.Errorf("join: %w: %w", context.Cause(ctx), err)
+		if x.searchErr != nil { // needs no lock: all searches have returned
+			return nil, fmt.Errorf("join: %w: %w", context.Cause(ctx), x.searchErr)
 		}
 		return nil, fmt.Errorf("join: %w", context.Cause(ctx))
 	case <-c.conn.ctx.Done(): // the client is closed
@@ -183,12 +185,6 @@ func (m *Member) recordSearchError(err error) {
 	if err != nil && (m.searchErr == nil || m.ctx.Err() == nil) {
 		m.searchErr = err
 	}
-}
-
-func (m *Member) lastSearchError() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.searchErr
 }
 
 // State returns the member's current status. Like [Activation.Check], it reads the clock: Held is
@@ -243,7 +239,8 @@ func (m *Member) Leave(ctx context.Context) error {
 	case m.leave <- x:
 		l = <-x.active
 	case <-m.ctx.Done(): // the member is stopping or has stopped
-		if l = m.firstLeave.Load(); l != nil {
+		l = m.firstLeave.Load()
+		if l != nil {
 			break
 		}
 		select {
@@ -300,29 +297,6 @@ func (e *LeaveError) Error() string {
 // Unwrap returns Err.
 func (e *LeaveError) Unwrap() error { return e.Err }
 
-// leaveOp is the state of one call to Member.Leave.
-type leaveOp struct {
-	ctx     context.Context
-	active  chan *leaveOp // receives the operation in progress: this one, or an earlier one
-	done    chan struct{} // closed when the operation has finished
-	err     error         // its result
-	start   time.Duration // by the member's clock
-	stopped int           // activations stopped so far, by the member or the cluster
-
-	queue      []*Activation        // activations that Leave has yet to stop
-	more       bool                 // the loop should stop more of them without waiting for an event
-	unreleased []placement.Identity // identities that were not released when the lease expired
-}
-
-func (x *leaveOp) finish(err error) {
-	select {
-	case <-x.done:
-	default:
-		x.err = err
-		close(x.done)
-	}
-}
-
 // post runs f on the member's loop, unless the member has stopped.
 func (m *Member) post(f func()) {
 	select {
@@ -331,4 +305,20 @@ func (m *Member) post(f func()) {
 	}
 }
 
-var errNoServer = errors.New("no server accepted the member")
+// Address returns the address that lookups return for the member. It differs from
+// [MemberConfig.Address] only if that was a wildcard.
+func (m *Member) Address() string { return m.config.Address }
+
+// replaceWildcard replaces a wildcard in config.Address, which would send each caller to its own
+// machine.
+func (c *Client) replaceWildcard(ctx context.Context, config *MemberConfig) {
+	servers := c.conn.config.Servers
+	if c.conn.config.Dial != nil {
+		servers = nil // the machine's DNS and routes say nothing about them
+	}
+	if address := advertise.ReplaceWildcard(ctx, config.Address, servers); address != config.Address {
+		c.conn.config.Logger.Warn("callers cannot dial the member's wildcard address, so it was replaced; set the address if the replacement is wrong",
+			"member", config.Name, "address", config.Address, "replacement", address)
+		config.Address = address
+	}
+}

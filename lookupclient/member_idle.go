@@ -4,6 +4,9 @@ import (
 	"container/list"
 	"sync"
 	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 )
 
 // This file implements Kind.IdleTimeout and Kind.MaxResident.
@@ -98,13 +101,64 @@ func (r *recencyList) takeExcess(k *Kind, limit int) (excess []*Activation) {
 
 // passivate gives a kind's free slots to its scheduled stops, and then to activations that are idle
 // or above its maximum.
-func (l *memberLoop) passivate(k *hostedKind) {
+func (t *activationTable) passivate(k *hostedKind) {
 	k.stops.expireReservations()
-	l.beginScheduledStops(k)
+	t.beginScheduledStops(k)
 	if k.IdleTimeout == 0 && k.MaxResident == 0 {
 		return
 	}
 	for _, a := range k.recent.takeExcess(&k.Kind, k.freeSlots()) {
-		l.stopActivation(a, a.stopCause())
+		t.stopActivation(a, a.stopCause())
+	}
+}
+
+// unusedQueue holds the placements of one kind that have no activation, for Kind.IdleTimeout. A kind
+// that settles on placement gets no activation orders, so the member learns of them only from the
+// leader's Owned messages. The member's loop owns it.
+type unusedQueue struct {
+	queue  []unusedPlacement // oldest first
+	queued map[activationKey]bool
+}
+
+type unusedPlacement struct {
+	activationKey
+	incarnation *incarnation
+	since       time.Time
+}
+
+// inUse reports whether id has an activation, or an order or a caller that waits for one.
+func (t *activationTable) inUse(id placement.Identity) bool {
+	return t.activations[id] != nil || t.orphans[id] != nil || t.deferred[id] != nil || t.waiters[id] != nil
+}
+
+// handleOwned starts the idle time of those placements that have no activation.
+func (t *activationTable) handleOwned(list []*apiv1.Held) {
+	now := time.Now()
+	for _, h := range list {
+		p := keyOfHeld(h)
+		k := t.kinds[p.Kind]
+		if k == nil || k.IdleTimeout == 0 || k.unused.queued[p] || t.inUse(p.Identity) {
+			continue
+		}
+		if k.unused.queued == nil {
+			k.unused.queued = map[activationKey]bool{}
+		}
+		k.unused.queued[p] = true
+		k.unused.queue = append(k.unused.queue, unusedPlacement{p, t.incarnation, now})
+	}
+}
+
+// releaseUnused releases the placements of a kind that still have no activation after its idle
+// timeout. If one was activated and has stopped since, its epoch has ended, and the cluster ignores
+// the release.
+func (t *activationTable) releaseUnused(k *hostedKind) {
+	u := &k.unused
+	for n := 0; n < stopsPerStep && len(u.queue) > 0 && time.Since(u.queue[0].since) >= k.IdleTimeout; n++ {
+		p := u.queue[0]
+		u.queue[0], u.queue = unusedPlacement{}, u.queue[1:]
+		delete(u.queued, p.activationKey)
+		if p.incarnation == t.incarnation && !t.inUse(p.Identity) && t.reports.open[p.activationKey] == nil {
+			t.reports.add(p.activationKey, reportReleased, "")
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
 
@@ -111,29 +112,32 @@ func checkRange[T int | time.Duration](field string, value, low, high T) error {
 // hostedKind is a Kind with its defaults applied, and the state that its activations share.
 type hostedKind struct {
 	Kind
-	loop   *memberLoop
-	pool   activatePool
-	starts startList
-	recent recencyList
-	unused unusedQueue
-	stops  stopQueue
+	table  *activationTable
+	pool   workpool.Pool // limits the calls of Activate
+	starts startList     // calls of Activate that the leader has yet to learn of
+	recent recencyList   // activations that may become idle or be evicted
+	unused unusedQueue   // placements without an activation
+	stops  stopQueue     // limits the calls of Deactivate
 
 	metrics *kindMetrics // nil without Config.MeterProvider
 }
 
-func newHostedKind(l *memberLoop, name string, k Kind) *hostedKind {
+func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
 	k.MaxActivating = cmp.Or(k.MaxActivating, MaxConcurrentActivations)
 	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
 	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
 	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
-	return &hostedKind{Kind: k, loop: l, pool: activatePool{kind: name, limit: k.MaxActivating}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
+	return &hostedKind{Kind: k, table: t, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
 }
 
-// activationLimits returns the concurrency of each kind, for the leader.
-func (l *memberLoop) activationLimits() map[string]uint32 {
-	limits := map[string]uint32{}
-	for name, k := range l.kinds {
-		limits[name] = uint32(k.MaxActivating)
+// limits returns, for the leader, the concurrency of each kind, and the idle timeouts that are set.
+func (t *activationTable) limits() (activating map[string]uint32, idleMs map[string]uint64) {
+	activating, idleMs = map[string]uint32{}, map[string]uint64{}
+	for name, k := range t.kinds {
+		activating[name] = uint32(k.MaxActivating)
+		if k.IdleTimeout != 0 {
+			idleMs[name] = uint64(k.IdleTimeout.Milliseconds())
+		}
 	}
-	return limits
+	return activating, idleMs
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaderdial"
 )
 
 // This file implements MemberConfig.Linger.
@@ -31,7 +32,7 @@ type linger struct {
 	stopBy    time.Time
 	nextScan  time.Time // for always-on activations
 	requested time.Time // when Cordon was first sent on stream
-	stream    *memberStream
+	stream    *leaderdial.Stream
 	cordoned  bool // the cluster has acknowledged Cordon
 	warned    bool
 }
@@ -62,7 +63,7 @@ func (g *linger) expired(now time.Time, n int, rate uint32) bool {
 // activations, which never finish by themselves.
 func (l *memberLoop) lingerStep() {
 	g, now := l.lingering, time.Now()
-	if len(l.activations) == 0 || g.expired(now, len(l.activations), l.m.config.LeaveRate) || g.leave.ctx.Err() != nil || l.m.endLinger.Load() {
+	if len(l.table.activations) == 0 || g.expired(now, len(l.table.activations), l.m.config.LeaveRate) || g.leave.ctx.Err() != nil || l.m.endLinger.Load() {
 		l.endLinger()
 		return
 	}
@@ -71,7 +72,7 @@ func (l *memberLoop) lingerStep() {
 	}
 	if len(g.leave.queue) == 0 && !now.Before(g.nextScan) {
 		var kept []*Activation
-		for _, a := range l.activations {
+		for _, a := range l.table.activations {
 			if a.kept && !a.stopRequested {
 				kept = append(kept, a)
 			}
@@ -85,8 +86,8 @@ func (l *memberLoop) lingerStep() {
 // endLinger makes a lingering member stop everything. It does nothing for any other member.
 func (l *memberLoop) endLinger() {
 	if g := l.lingering; g != nil {
-		l.lingering, l.leaving = nil, g.leave
-		l.leaving.enqueue(slices.Collect(maps.Values(l.activations)), l.m.config.Now()) // no activation starts from now on
+		l.lingering, l.leaving, l.table.leaving = nil, g.leave, true
+		l.leaving.enqueue(slices.Collect(maps.Values(l.table.activations)), l.m.config.Now()) // no activation starts from now on
 	}
 }
 
@@ -96,9 +97,9 @@ func (l *memberLoop) requestCordon(now time.Time) {
 	if g.stream != l.stream {
 		g.stream, g.requested = l.stream, now
 	}
-	l.stream.sendPeriodically("cordon", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Cordon{Cordon: &apiv1.Cordon{}}})
-	if now.Sub(g.requested) >= 2*resendInterval {
-		l.warnNotCordoned("leader " + l.stream.server + " does not respond to the request; it may be too old")
+	l.stream.SendPeriodically("cordon", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Cordon{Cordon: &apiv1.Cordon{}}})
+	if now.Sub(g.requested) >= 2*leaderdial.ResendInterval {
+		l.warnNotCordoned("leader " + l.stream.Server + " does not respond to the request; it may be too old")
 	}
 }
 
@@ -130,9 +131,9 @@ func (l *memberLoop) refuseOrder(h *apiv1.Held) bool {
 		return false
 	}
 	p := keyOfHeld(h)
-	if l.activations[p.Identity] != nil || l.orphans[p.Identity] != nil || l.reports.open[p] != nil {
+	if l.table.activations[p.Identity] != nil || l.table.orphans[p.Identity] != nil || l.table.reports.open[p] != nil {
 		return false // activate knows how the order relates to what the member has
 	}
-	l.reject(p, ErrLeaving)
+	l.table.reject(p, ErrLeaving)
 	return true
 }

@@ -36,7 +36,7 @@ func (c *clientMetrics) observeMember(m *Member) error {
 		handlers:    b.durations("berth.member.handler.duration", "Duration of handlers, except subscribers. Attributes: member, kind, outcome (ok, error or panic)."),
 		member:      attrMember.String(string(m.config.Name)),
 	}
-	for name, hosted := range m.loop.kinds {
+	for name, hosted := range m.table.kinds {
 		k := shared
 		k.kind, k.outcomes = attrKind.String(name), map[string]metric.MeasurementOption{}
 		k.plain = withAttributes(k.member, k.kind)
@@ -137,7 +137,8 @@ func (t *requestTimer) admitted(ctx context.Context, err error) {
 		outcome = "gone"
 	}
 	k.queue.Record(ctx, now.Sub(t.since).Seconds(), k.outcomes[outcome])
-	if t.since = now; t.subscriber && err == nil {
+	t.since = now
+	if t.subscriber && err == nil {
 		k.subscribers.Add(ctx, 1, k.plain)
 	}
 }

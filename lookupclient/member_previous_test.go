@@ -36,14 +36,16 @@ func TestLeaseLost_NoticeAndRejoin(t *testing.T) {
 				time.Sleep(15 * time.Second)
 				_, _, err := client.Place(t.Context(), cart(1))
 				if c.noRejoin {
-					if <-m.Done(); !errors.Is(m.Err(), lookupclient.ErrLeaseLost) || !errors.Is(err, lookupclient.ErrNoMember) {
-						t.Errorf("the member's error: %v; place: %v", m.Err(), err)
+					<-m.Done()
+					if !errors.Is(m.Err(), lookupclient.ErrLeaseLost) || !errors.Is(err, lookupclient.ErrNoMember) {
+						t.Errorf("the member's error: %v; place: %v, want ErrLeaseLost and ErrNoMember", m.Err(), err)
 					}
 				} else if previous := m.State().Previous; errors.Join(err, m.Leave(t.Context())) != nil || previous != first {
 					t.Errorf("place: %v; previous incarnation %d, want %d", err, previous, first)
 				}
-				if synctest.Wait(); notices.Load() != 1 {
-					t.Errorf("%d notices", notices.Load())
+				synctest.Wait()
+				if notices.Load() != 1 {
+					t.Errorf("%d notices, want 1", notices.Load())
 				}
 			})
 		})
@@ -57,18 +59,18 @@ func TestDeclareStopped_AfterRestart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		stranger, m := w.member("b", nil), w.member("a", nil)
+		other, m := w.member("b", nil), w.member("a", nil)
 		synctest.Wait()
 		previous := old.State().Incarnation
-		for what, inc := range map[string]placement.Incarnation{"another name": stranger.State().Incarnation, "itself": m.State().Incarnation, "a later one": 1 << 60} {
+		for what, inc := range map[string]placement.Incarnation{"another name": other.State().Incarnation, "itself": m.State().Incarnation, "a later one": 1 << 60} {
 			if err := m.DeclareStopped(t.Context(), inc); !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("%s: %v, want ErrInvalid", what, err)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		if err := m.DeclareStopped(ctx, previous); !errors.Is(err, context.DeadlineExceeded) || old.State().Held != 1 {
-			t.Fatalf("an incarnation that is connected: %v, %+v", err, old.State())
+			t.Fatalf("an incarnation that is connected: %v, %+v; want DeadlineExceeded and its activation intact", err, old.State())
 		}
 
 		old.Close()
@@ -79,7 +81,7 @@ func TestDeclareStopped_AfterRestart(t *testing.T) {
 			}
 		}
 		if p, _, err := c.Place(t.Context(), cart(1)); err != nil || p.Epoch <= before.Epoch || time.Since(begin) > time.Second {
-			t.Errorf("after %v: %+v, %v", time.Since(begin), p, err)
+			t.Errorf("after %v: %+v, %v; want a later epoch within 1s", time.Since(begin), p, err)
 		}
 	})
 }
@@ -87,25 +89,21 @@ func TestDeclareStopped_AfterRestart(t *testing.T) {
 // The member declares its own incarnation stopped only after that incarnation's callbacks return.
 func TestDeclareStopped_WaitsForCallbacks(t *testing.T) {
 	release := func(*lookupclient.Activation, lookupclient.Deactivation) { time.Sleep(3 * time.Second) }
-	rehearse(t, lookupclient.Kind{Deactivate: release}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
-		s := <-l.sessions
-		s.hear()
-		s.say(welcome(1))
-		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
-		s.say(outcome(s.hear().GetConfirm().Held[0], true))
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
+	withFakeLeader(t, lookupclient.Kind{Deactivate: release}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
+		s := l.accept(1)
+		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
+		s.send(outcome(s.next().GetConfirm().Held[0], true))
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
 		begin := time.Now()
-		s = <-l.sessions
-		s.hear()
-		s.say(welcome(2))
+		s = l.accept(2)
 		m, result := joined(), make(chan error, 1)
 		go func() { result <- m.DeclareStopped(t.Context(), m.State().Previous) }()
 		for range 2 { // it is repeated until the leader responds
-			if got := s.hear(); got.GetDeclareStopped().GetIncarnation() != 1 || time.Since(begin) < 3*time.Second {
-				t.Fatalf("after %v: %v", time.Since(begin), got)
+			if got := s.next(); got.GetDeclareStopped().GetIncarnation() != 1 || time.Since(begin) < 3*time.Second {
+				t.Fatalf("after %v: %v, want DeclareStopped of incarnation 1 after at least 3s", time.Since(begin), got)
 			}
 		}
-		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_DeclaredStopped{DeclaredStopped: &apiv1.DeclaredStopped{Incarnation: 1}}})
+		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_DeclaredStopped{DeclaredStopped: &apiv1.DeclaredStopped{Incarnation: 1}}})
 		if err := <-result; err != nil {
 			t.Error(err)
 		}
@@ -148,6 +146,6 @@ func TestDeclareStopped_AfterOutage(t *testing.T) {
 	}
 	with, without := gap(true), gap(false)
 	if with > without-1500*time.Millisecond {
-		t.Errorf("the identity was free %v after the member rejoined, and %v without the declaration", with, without)
+		t.Errorf("the identity was free %v after the member rejoined, and %v without the declaration; want a gain of at least 1.5s", with, without)
 	}
 }

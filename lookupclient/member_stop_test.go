@@ -20,34 +20,34 @@ func TestDeactivate_NeverConfirmed(t *testing.T) {
 	stop := &apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: []*apiv1.Held{held}}}}
 	for name, c := range map[string]struct {
 		result error
-		play   func(*script, *lookupclient.Member)
+		play   func(*leaderStream, *lookupclient.Member)
 		want   int32
 	}{
-		"rejected":               {nil, func(s *script, _ *lookupclient.Member) { s.say(outcome(s.hear().GetConfirm().Held[0], false)) }, 1},
-		"stopped while starting": {nil, func(s *script, _ *lookupclient.Member) { s.say(stop); s.hear() }, 1},
-		"closed while starting":  {nil, func(_ *script, m *lookupclient.Member) { m.Close() }, 1},
-		"closed when ready":      {nil, func(s *script, m *lookupclient.Member) { s.hear(); m.Close() }, 1},
-		"failed":                 {errors.New("no disk"), func(s *script, _ *lookupclient.Member) { s.hear() }, 0},
+		"rejected":               {nil, func(s *leaderStream, _ *lookupclient.Member) { s.send(outcome(s.next().GetConfirm().Held[0], false)) }, 1},
+		"stopped while starting": {nil, func(s *leaderStream, _ *lookupclient.Member) { s.send(stop); s.next() }, 1},
+		"closed while starting":  {nil, func(_ *leaderStream, m *lookupclient.Member) { m.Close() }, 1},
+		"closed when ready":      {nil, func(s *leaderStream, m *lookupclient.Member) { s.next(); m.Close() }, 1},
+		"failed":                 {errors.New("no disk"), func(s *leaderStream, _ *lookupclient.Member) { s.next() }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var calls atomic.Int32
-			rehearse(t, lookupclient.Kind{
+			withFakeLeader(t, lookupclient.Kind{
 				Activate: func(context.Context, *lookupclient.Activation) error { time.Sleep(time.Second); return c.result },
 				Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
-					if calls.Add(1); d.LeaseHeld || d.Cause == nil || d.Context().Err() == nil || a.Check() == nil {
-						t.Errorf("it may act: %+v, Check %v", d, a.Check())
+					calls.Add(1)
+					if d.LeaseHeld || d.Cause == nil || d.Context().Err() == nil || a.Check() == nil {
+						t.Errorf("deactivation = %+v, Check = %v; want no lease, a cause and a failing Check", d, a.Check())
 					}
 				},
-			}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
-				s := <-l.sessions
-				s.hear()
-				s.say(welcome(1))
-				s.say(activate(held))
+			}, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
+				s := l.accept(1)
+				s.send(activate(held))
 				synctest.Wait()
 				c.play(s, joined())
 				synctest.Wait()
 				before := calls.Load()
-				if joined().Close(); before != c.want || calls.Load() != c.want {
+				joined().Close()
+				if before != c.want || calls.Load() != c.want {
 					t.Errorf("%d calls, and %d after Close, want %d", before, calls.Load(), c.want)
 				}
 			})
@@ -62,7 +62,7 @@ func TestDeactivate_HangsOrPanics(t *testing.T) {
 		}
 		<-d.Context().Done()
 		if cause := context.Cause(d.Context()); !errors.Is(cause, lookupclient.ErrStopTimeout) || a.Check() == nil {
-			t.Errorf("cause %v, Check %v", cause, a.Check())
+			t.Errorf("cause %v, Check %v; want ErrStopTimeout and an error", cause, a.Check())
 		}
 		time.Sleep(20 * time.Second)
 	}}, func(t *testing.T, h *cartHost) {
@@ -70,7 +70,7 @@ func TestDeactivate_HangsOrPanics(t *testing.T) {
 		h.place(2)
 		begin := time.Now()
 		if err := h.Leave(t.Context()); err != nil || time.Since(begin) > 7*time.Second || len(h.deactivations()) != 2 {
-			t.Errorf("Leave after %v: %v; %v", time.Since(begin), err, h.deactivations())
+			t.Errorf("Leave after %v: %v; %v, want nil within 7s and 2 deactivations", time.Since(begin), err, h.deactivations())
 		}
 		time.Sleep(20 * time.Second)
 	})
@@ -82,9 +82,10 @@ func TestDeactivate_Concurrency(t *testing.T) {
 	hostCarts(t, lookupclient.Kind{StopTimeout: time.Second, Deactivate: func(a *lookupclient.Activation, _ lookupclient.Deactivation) {
 		defer running.Add(-1)
 		if n := running.Add(1); n > lookupclient.MaxConcurrentActivations {
-			t.Errorf("%d calls are running", n)
+			t.Errorf("%d calls are running, want at most %v", n, lookupclient.MaxConcurrentActivations)
 		}
-		if time.Sleep(800 * time.Millisecond); a.Check() == nil {
+		time.Sleep(800 * time.Millisecond)
+		if a.Check() == nil {
 			saved.Add(1)
 		}
 	}}, func(t *testing.T, h *cartHost) {
@@ -92,7 +93,7 @@ func TestDeactivate_Concurrency(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := h.Leave(t.Context()); err != nil || saved.Load() != 200 {
-			t.Errorf("%d of 200 were saved: %v", saved.Load(), err)
+			t.Errorf("%d were saved, Leave = %v; want 200 and nil", saved.Load(), err)
 		}
 	})
 }
@@ -110,12 +111,13 @@ func TestKind_IdleTimeout(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if h.wantDeactivation(lookupclient.ErrIdle, true); h.placed(0) {
+		h.wantDeactivation(lookupclient.ErrIdle, true)
+		if h.placed(0) {
 			t.Error("the unused activation is still placed")
 		}
 		_ = r.finish()
 		if took := until(t, "it is released", func() bool { return !h.placed(1) }); took < time.Second || took > 1200*time.Millisecond {
-			t.Errorf("released %v after its last request", took)
+			t.Errorf("released %v after its last request, want 1s to 1.2s", took)
 		}
 	})
 }
@@ -130,7 +132,8 @@ func TestKind_MaxResident(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
-		if h.wantDeactivation(lookupclient.ErrEvicted, true); h.placed(2) {
+		h.wantDeactivation(lookupclient.ErrEvicted, true)
+		if h.placed(2) {
 			t.Errorf("evicted %v, want the least recently used one without a request", h.deactivations())
 		}
 
@@ -167,7 +170,7 @@ func TestKind_BadLimits(t *testing.T) {
 		for _, kind := range kinds {
 			_, err := c.Join(t.Context(), lookupclient.MemberConfig{Name: "a", Address: "a:1", Kinds: map[string]lookupclient.Kind{"cart": kind}})
 			if !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), "kind cart: invalid "+field) {
-				t.Errorf("%+v: %v", kind, err)
+				t.Errorf("%+v: %v, want ErrInvalid that names %s", kind, err, field)
 			}
 		}
 	}

@@ -27,14 +27,15 @@ import (
 //
 // The reference is the list of all events since the first index.
 
-// observed holds the updates that one watcher received.
-type observed struct {
+// watchHistory holds the updates that one watcher received.
+type watchHistory struct {
 	config  lookupclient.WatchConfig
 	updates []lookupclient.Update
 }
 
-// wanted reports whether e matches the filter. It is independent of the server's implementation.
-func wanted(c *lookupclient.WatchConfig, e *apiv1.Event) bool {
+// matchesFilter reports whether e matches the filter. It is independent of the server's
+// implementation.
+func matchesFilter(c *lookupclient.WatchConfig, e *apiv1.Event) bool {
 	return (c.Kind == "" || e.Kind == c.Kind) && (c.Prefix == "" || strings.HasPrefix(e.Key, c.Prefix)) &&
 		(c.Member == "" || e.Member == string(c.Member)) && (len(c.Types) == 0 || slices.Contains(c.Types, e.Type))
 }
@@ -55,12 +56,12 @@ func sorted(events []*apiv1.Event) []*apiv1.Event {
 }
 
 // violations returns one line for each way in which a guarantee was violated.
-func (o *observed) violations(reference []*apiv1.Event) (list []string) {
+func (o *watchHistory) violations(reference []*apiv1.Event) (list []string) {
 	broken := map[string]bool{}
-	report := func(promise, format string, args ...any) {
-		if !broken[promise] {
-			broken[promise] = true
-			list = append(list, promise+": "+fmt.Sprintf(format, args...))
+	report := func(guarantee, format string, args ...any) {
+		if !broken[guarantee] {
+			broken[guarantee] = true
+			list = append(list, guarantee+": "+fmt.Sprintf(format, args...))
 		}
 	}
 	seen := map[string]bool{}
@@ -74,11 +75,11 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 		}
 		last := uint64(0)
 		for _, e := range u.Events {
-			if !wanted(&o.config, e) {
+			if !matchesFilter(&o.config, e) {
 				report("filter", "update %d has %s", n, eventKey(e))
 			}
 			if e.Index < last || at != nil && e.Index <= at.Index || e.Index > u.Position.Index {
-				report("ordered", "update %d, behind %v and up to %v, has %s behind %d", n, at, u.Position, eventKey(e), last)
+				report("ordered", "update %d, after %v and up to %v, has %s after %d", n, at, u.Position, eventKey(e), last)
 			}
 			last = e.Index
 			if key := eventKey(e); seen[key] {
@@ -91,12 +92,12 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 			continue
 		}
 		if u.Position.Index == 0 && n > 0 || u.ServedBy == "" || at != nil && u.Position.Index < at.Index {
-			report("bookmarkable", "update %d, behind %v, has the position %v", n, at, u.Position)
+			report("bookmarkable", "update %d, after %v, has the position %v", n, at, u.Position)
 		}
 		if at != nil {
 			o.between(reference, n, at.Index, report)
 		} else if len(u.Events) > 0 {
-			report("resumable", "update %d has %d events behind no position", n, len(u.Events))
+			report("resumable", "update %d has %d events but no previous position", n, len(u.Events))
 		}
 		at = &o.updates[n].Position
 	}
@@ -108,11 +109,11 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 
 // between compares update n with the reference events after the given index, up to the update's
 // position.
-func (o *observed) between(reference []*apiv1.Event, n int, after uint64, report func(promise, format string, args ...any)) {
+func (o *watchHistory) between(reference []*apiv1.Event, n int, after uint64, report func(guarantee, format string, args ...any)) {
 	u := &o.updates[n]
 	var want []*apiv1.Event
 	for _, e := range reference {
-		if e.Index > after && e.Index <= u.Position.Index && wanted(&o.config, e) {
+		if e.Index > after && e.Index <= u.Position.Index && matchesFilter(&o.config, e) {
 			want = append(want, e)
 		}
 	}
@@ -128,44 +129,44 @@ func (o *observed) between(reference []*apiv1.Event, n int, after uint64, report
 		indexes[e.Index]--
 	}
 	for index, missing := range indexes {
-		told := slices.ContainsFunc(got, func(e *apiv1.Event) bool { return e.Index == index })
+		delivered := slices.ContainsFunc(got, func(e *apiv1.Event) bool { return e.Index == index })
 		switch {
-		case missing > 0 && told:
-			report("atomic", "update %d has %d events of index %d too few", n, missing, index)
+		case missing > 0 && delivered:
+			report("atomic", "update %d lacks %d events of index %d", n, missing, index)
 		case missing > 0:
-			report("reliable", "update %d, behind %d and up to %d, has nothing of index %d", n, after, u.Position.Index, index)
+			report("reliable", "update %d, after %d and up to %d, has nothing of index %d", n, after, u.Position.Index, index)
 		}
 	}
-	report("resumable", "update %d, behind %d and up to %d, tells %d events, and %d happened, or others", n, after, u.Position.Index, len(got), len(want))
+	report("resumable", "update %d, after %d and up to %d, has %d events that differ from the %d in the reference", n, after, u.Position.Index, len(got), len(want))
 }
 
 // check reports every violation as a test error.
-func (o *observed) check(t *testing.T, who string, reference []*apiv1.Event) {
+func (o *watchHistory) check(t *testing.T, who string, reference []*apiv1.Event) {
 	t.Helper()
 	for _, v := range o.violations(reference) {
-		t.Errorf("%s breaks %s", who, v)
+		t.Errorf("%s violates %s", who, v)
 	}
 }
 
-// told returns all received events.
-func (o *observed) told() (list []*apiv1.Event) {
+// events returns all received events.
+func (o *watchHistory) events() (list []*apiv1.Event) {
 	for _, u := range o.updates {
 		list = append(list, u.Events...)
 	}
 	return list
 }
 
-// picture is the set of placements that a watcher reconstructs from its updates.
-type picture map[placement.Identity]string
+// replayedState is the set of placements that a watcher reconstructs from its updates.
+type replayedState map[placement.Identity]string
 
-// take applies an update, and returns any inconsistencies.
-func (p picture) take(u *lookupclient.Update) (faults []string) {
+// apply applies an update, and returns any inconsistencies.
+func (p replayedState) apply(u *lookupclient.Update) (faults []string) {
 	if u.Reset != 0 {
 		clear(p)
 	}
 	for _, r := range u.Records {
 		if x := r.Placement; x != nil {
-			p[placement.Identity{Kind: x.Kind, Key: x.Key}] = pictured(x)
+			p[placement.Identity{Kind: x.Kind, Key: x.Key}] = describePlacement(x)
 		}
 	}
 	for _, e := range u.Events {
@@ -182,27 +183,30 @@ func (p picture) take(u *lookupclient.Update) (faults []string) {
 		case apiv1.Event_STOPPING:
 			want, next = "settled "+owner, "stopping "+owner
 		case apiv1.Event_UNSETTLED:
-			if want, next = "settled "+owner, "gone"; p[id] == "stopping "+owner {
+			want, next = "settled "+owner, "gone"
+			if p[id] == "stopping "+owner {
 				want = p[id]
 			}
 		case apiv1.Event_REMOVED:
-			if want = "gone"; e.UnsettledIndex == 0 {
+			want = "gone"
+			if e.UnsettledIndex == 0 {
 				want = "pending " + owner
 			}
 		default:
 			continue
 		}
 		if p[id] != want {
-			faults = append(faults, fmt.Sprintf("%v is %q, and then comes %s", id, p[id], eventKey(e)))
+			faults = append(faults, fmt.Sprintf("%v is %q, which does not allow the event %s", id, p[id], eventKey(e)))
 		}
-		if p[id] = next; next == "" {
+		p[id] = next
+		if next == "" {
 			delete(p, id)
 		}
 	}
 	return faults
 }
 
-func pictured(x *apiv1.Placement) string {
+func describePlacement(x *apiv1.Placement) string {
 	if x.Phase == apiv1.Placement_TOMBSTONE {
 		return "gone"
 	}
@@ -214,7 +218,7 @@ func pictured(x *apiv1.Placement) string {
 }
 
 // The checker detects deliberately broken histories, and names the violated guarantee.
-func TestWatchCheck_BrokenHistories_AreCaught(t *testing.T) {
+func TestWatchCheck_DetectsViolations(t *testing.T) {
 	event := func(index uint64, key string) *apiv1.Event {
 		return &apiv1.Event{Index: index, Type: apiv1.Event_PLACED, Kind: "cart", Key: key, Member: "m", Epoch: index, Time: timestamppb.New(timestamppb.Now().AsTime())}
 	}
@@ -231,19 +235,19 @@ func TestWatchCheck_BrokenHistories_AreCaught(t *testing.T) {
 		want    string
 		updates []lookupclient.Update
 	}{
-		{"as it was", "", []lookupclient.Update{up(4, a, b), up(9, c, d), up(12)}},
-		{"one that was not wanted", "filter", []lookupclient.Update{up(4, a, b), up(9, c, other, d)}},
+		{"valid", "", []lookupclient.Update{up(4, a, b), up(9, c, d), up(12)}},
+		{"unwanted event", "filter", []lookupclient.Update{up(4, a, b), up(9, c, other, d)}},
 		{"the wrong order", "ordered", []lookupclient.Update{up(9, a, b, d, c)}},
-		{"behind a mark", "ordered", []lookupclient.Update{up(5, a, b), up(9, c, d)}},
+		{"before an earlier mark", "ordered", []lookupclient.Update{up(5, a, b), up(9, c, d)}},
 		{"twice", "unique", []lookupclient.Update{up(5, a, b, c), up(9, c, d)}},
-		{"torn apart", "atomic", []lookupclient.Update{up(3, a), up(9, b, c, d)}},
+		{"split index", "atomic", []lookupclient.Update{up(3, a), up(9, b, c, d)}},
 		{"no position", "bookmarkable", []lookupclient.Update{up(4, a, b), {Events: []*apiv1.Event{c}}, up(9, d)}},
 		{"a position that goes back", "bookmarkable", []lookupclient.Update{up(9, a, b, c, d), up(4)}},
-		{"others than there were", "resumable", []lookupclient.Update{up(4, a, b), up(9, c, event(9, "e"))}},
+		{"different events", "resumable", []lookupclient.Update{up(4, a, b), up(9, c, event(9, "e"))}},
 		{"a hole", "reliable", []lookupclient.Update{up(4, a, b), up(9, d)}},
 		{"nothing", "reliable", nil},
 	} {
-		o := &observed{config: lookupclient.WatchConfig{Kind: "cart", Since: &zero}, updates: tt.updates}
+		o := &watchHistory{config: lookupclient.WatchConfig{Kind: "cart", Since: &zero}, updates: tt.updates}
 		if tt.updates == nil {
 			o.config.Since = nil
 		}

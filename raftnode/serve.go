@@ -20,8 +20,8 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
-	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/httpapi"
+	"github.com/berth/berth/raftnode/internal/intake"
 	"github.com/berth/berth/raftnode/internal/peer"
 	"github.com/berth/berth/raftnode/internal/peerv1"
 )
@@ -48,17 +48,17 @@ const (
 
 // servers holds the gRPC and HTTP servers for clients and peers.
 type servers struct {
-	public *grpc.Server
+	public *grpc.Server // serves clients
 	// forGateway serves the same API on inner. It is separate from public so that each port can
 	// drain without waiting for the other.
 	forGateway *grpc.Server
-	peer       *grpc.Server
-	http       *http.Server
-	inner      *bufconn.Listener
-	gateway    *grpc.ClientConn
-	health     *health.Server
-	calls      callCounter // calls in flight on public
-	unused     unusedConns
+	peer       *grpc.Server      // serves the other servers, on the Raft port
+	http       *http.Server      // serves the JSON API, metrics, probes and the console
+	inner      *bufconn.Listener // in memory
+	gateway    *grpc.ClientConn  // the JSON gateway's connection to inner
+	health     *health.Server    // the gRPC health service
+	calls      callCounter       // calls in flight on public
+	unused     unusedConns       // connections that have made no call
 	drained    sync.Once
 	closed     sync.Once
 }
@@ -66,7 +66,7 @@ type servers struct {
 // newAPIServer returns a gRPC server for clients. The interceptors in options run first.
 func (n *Node) newAPIServer(source access.Source, options ...grpc.ServerOption) *grpc.Server {
 	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(source.Unary, n.metrics.observeUnary, n.guard.Unary, n.api.Unary)),
-		grpc.ChainStreamInterceptor(source.Stream, n.guard.Stream, n.api.Stream), grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
+		grpc.ChainStreamInterceptor(source.Stream, n.guard.Stream, n.api.Stream), grpc.ForceServerCodecV2(intake.Codec()), grpc.MaxRecvMsgSize(intake.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
 		grpc.MaxConcurrentStreams(streamsMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
@@ -104,7 +104,7 @@ func (n *Node) listen() error {
 	n.api.RegisterPipeline(s.public, n.guard, n.metrics.observeCalls)
 	reflection.Register(s.public)
 	s.peer = grpc.NewServer(append(n.tracing.serverOptions(relayed.Unary, n.guard.UnaryForwarded, n.api.UnaryPeer), grpc.ChainStreamInterceptor(relayed.Stream),
-		grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
+		grpc.ForceServerCodecV2(intake.Codec()), grpc.MaxRecvMsgSize(intake.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: peer.KeepaliveTime / 2}),
 	)...)
 	n.api.Register(s.peer)

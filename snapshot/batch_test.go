@@ -40,7 +40,7 @@ func mixedEditor() (*Editor, []placement.Identity) {
 	return e, ids
 }
 
-func TestView_LookupBatch_IsLookupOfEach(t *testing.T) {
+func TestLookupBatch_MatchesLookup(t *testing.T) {
 	e, ids := mixedEditor()
 	for _, v := range []*View{e.Publish(), Empty()} {
 		for _, n := range []int{0, 1, 63, 64, 65, len(ids)} {
@@ -59,7 +59,7 @@ func TestView_LookupBatch_IsLookupOfEach(t *testing.T) {
 	}
 }
 
-func TestView_LookupBatch_AllocatesNothing(t *testing.T) {
+func TestLookupBatch_AllocatesNothing(t *testing.T) {
 	e, ids := mixedEditor()
 	v := e.Publish()
 	batch := make([]Placement, len(ids))
@@ -67,16 +67,16 @@ func TestView_LookupBatch_AllocatesNothing(t *testing.T) {
 		batch[i].Identity = ids[i]
 	}
 	if n := testing.AllocsPerRun(10, func() { v.LookupBatch(batch) }); n != 0 {
-		t.Errorf("LookupBatch allocates %v times", n)
+		t.Errorf("LookupBatch allocates %v times, want 0", n)
 	}
 }
 
-func TestEditor_Expect_ChangesNothing(t *testing.T) {
+func TestExpect_ChangesNothing(t *testing.T) {
 	e, ids := mixedEditor()
 	before := e.Publish()
 	e.Expect(ids)
 	if e.v.table.rootGen == e.v.gen || e.Publish().RecomputeDigest() != before.Digest() {
-		t.Error("what is expected changes the state")
+		t.Error("Expect modified the state")
 	}
 	for _, id := range ids {
 		want, _ := before.Lookup(id)
@@ -85,6 +85,6 @@ func TestEditor_Expect_ChangesNothing(t *testing.T) {
 		}
 	}
 	if n := testing.AllocsPerRun(10, func() { e.Expect(ids) }); n != 0 {
-		t.Errorf("Expect allocates %v times", n)
+		t.Errorf("Expect allocates %v times, want 0", n)
 	}
 }

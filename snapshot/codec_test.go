@@ -199,7 +199,7 @@ func bytesOf(t testing.TB, v *View) []byte {
 
 // A decoded view has the same OldestRemoval as the original, with ended members, tombstones, or
 // both.
-func TestDecode_RemovalsUnderWay_OldestIsKnown(t *testing.T) {
+func TestDecode_KeepsOldestRemoval(t *testing.T) {
 	removed := func(e *Editor, at ...uint64) {
 		for i, at := range at {
 			e.SetPosition(at, 3)
@@ -234,12 +234,12 @@ func TestDecode_RemovalsUnderWay_OldestIsKnown(t *testing.T) {
 		}
 		got, err := Decode(&file)
 		if err != nil || got.OldestRemoval() != want.OldestRemoval() || (want.OldestRemoval() == 0) != (name == "none") {
-			t.Errorf("%s: the oldest is at %d, and was at %d (%v)", name, got.OldestRemoval(), want.OldestRemoval(), err)
+			t.Errorf("%s: OldestRemoval = %d after decoding, want %d (%v)", name, got.OldestRemoval(), want.OldestRemoval(), err)
 		}
 	}
 }
 
-func TestDecode_TruncatedAtEveryByte_IsCorrupt(t *testing.T) {
+func TestDecode_RejectsTruncated(t *testing.T) {
 	whole := goldenBytes(t)
 	for n := range whole {
 		_, err := Decode(bytes.NewReader(whole[:n]))
@@ -255,7 +255,7 @@ func TestDecode_TruncatedAtEveryByte_IsCorrupt(t *testing.T) {
 	}
 }
 
-func TestDecode_EveryBitFlipped_IsRefused(t *testing.T) {
+func TestDecode_RejectsFlippedBits(t *testing.T) {
 	whole := goldenBytes(t)
 	for i := range whole {
 		for n := range longtest.Rounds(8, 1) {
@@ -265,24 +265,24 @@ func TestDecode_EveryBitFlipped_IsRefused(t *testing.T) {
 			var c *CorruptError
 			var n *NewerFormatError
 			if !errors.As(err, &c) && !errors.As(err, &n) {
-				t.Fatalf("bit %d of byte %d flipped: %v, want a typed refusal", bit, i, err)
+				t.Fatalf("bit %d of byte %d flipped: %v, want a CorruptError or NewerFormatError", bit, i, err)
 			}
 		}
 	}
 }
 
-func TestDecode_NewerFormat_IsNamed(t *testing.T) {
+func TestDecode_NewerFormat(t *testing.T) {
 	b := goldenBytes(t)
 	b[len(magic)] = 2
 	_, err := Decode(bytes.NewReader(b))
 	var n *NewerFormatError
 	if !errors.As(err, &n) || n.Format != 2 || n.Known != 1 {
-		t.Errorf("format 2: %v", err)
+		t.Errorf("format 2: got %v, want a NewerFormatError with formats 2 and 1", err)
 	}
 }
 
 // Unknown content with valid checksums is reported as a newer version, not as corruption.
-func TestDecode_OfANewerVersion_IsNamed(t *testing.T) {
+func TestDecode_NewerContent(t *testing.T) {
 	unknown := func(m proto.Message) []byte {
 		b, err := proto.Marshal(m)
 		if err != nil {
@@ -324,7 +324,7 @@ func TestDecode_OfANewerVersion_IsNamed(t *testing.T) {
 
 // Decode rejects unsupported kind settings, because a server that substituted others would diverge
 // from its peers.
-func TestDecode_SettingsOfNoKind_AreRefused(t *testing.T) {
+func TestDecode_RejectsBadKindSettings(t *testing.T) {
 	label := func(name string) *snapshotpb.Label { return &snapshotpb.Label{Name: name} }
 	for _, k := range []*snapshotpb.Kind{
 		{Name: "cart", Settle: 3}, {Name: "cart", Settle: 1 << 30}, {Name: "cart", ConfirmMs: 99}, {Name: "cart", ConfirmMs: 1 << 31},
@@ -354,7 +354,7 @@ func TestDecode_SettingsOfNoKind_AreRefused(t *testing.T) {
 
 // A few hundred compressed bytes can hold millions of empty strings and messages. Decode must not
 // allocate them.
-func TestDecode_MillionsOfEmptyParts_TakeLittleMemory(t *testing.T) {
+func TestDecode_DecompressionBomb(t *testing.T) {
 	header, err := proto.Marshal(&snapshotpb.Header{Index: 5})
 	if err != nil {
 		t.Fatal(err)
@@ -384,12 +384,12 @@ func TestDecode_MillionsOfEmptyParts_TakeLittleMemory(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		var corrupt *CorruptError
 		if n := (after.TotalAlloc - before.TotalAlloc) >> 20; n > 30 || !errors.As(err, &corrupt) {
-			t.Errorf("%s: %d bytes took %d MiB of memory: %v", name, size, n, err)
+			t.Errorf("%s: decoding %d bytes took %d MiB and returned %v, want at most 30 MiB and a CorruptError", name, size, n, err)
 		}
 	}
 }
 
-func TestDecode_ReaderFails_ErrorIsTheReaders(t *testing.T) {
+func TestDecode_ReturnsReadError(t *testing.T) {
 	boom := errors.New("boom")
 	_, err := Decode(iotest.TimeoutReader(bytes.NewReader(goldenBytes(t))))
 	if err == nil {
@@ -407,17 +407,18 @@ func TestDecode_ReaderFails_ErrorIsTheReaders(t *testing.T) {
 type failingWriter struct{ left int }
 
 func (w *failingWriter) Write(b []byte) (int, error) {
-	if w.left -= len(b); w.left < 0 {
+	w.left -= len(b)
+	if w.left < 0 {
 		return 0, errors.New("disk full")
 	}
 	return len(b), nil
 }
 
-func TestEncode_WriterFails_ErrorIsReturned(t *testing.T) {
+func TestEncode_ReturnsWriteError(t *testing.T) {
 	v := goldenBlocksView()
 	for n := 0; n < len(goldenBytes(t)); n += 97 {
 		if err := v.Encode(&failingWriter{n}); err == nil || err.Error() != "disk full" {
-			t.Fatalf("disk full after %d bytes: %v", n, err)
+			t.Fatalf("writer fails after %d bytes: got %v, want its error", n, err)
 		}
 	}
 }

@@ -49,12 +49,12 @@ func (s *small) result(t *testing.T, checker string, o Options) Result {
 	return r.Checkers[len(r.Checkers)-1]
 }
 
-// made returns the epoch of a placement created at a log index.
-func made(index uint64) uint64 { return uint64(placement.MakeEpoch(0, index, 0)) }
+// epochAt returns the epoch of a placement created at a log index.
+func epochAt(index uint64) uint64 { return uint64(placement.MakeEpoch(0, index, 0)) }
 
 // settledAt returns a result in which m1 owns the identity under the epoch created at a log index.
 func settledAt(index uint64, created bool) history.Answer {
-	return history.Answer{Phase: history.Settled, Member: "m1", Epoch: made(index), Created: created, Read: &history.Proof{Server: "s1", Index: index + 1}}
+	return history.Answer{Phase: history.Settled, Member: "m1", Epoch: epochAt(index), Created: created, Read: &history.Proof{Server: "s1", Index: index + 1}}
 }
 
 func absentAt(index uint64) history.Answer {
@@ -62,7 +62,7 @@ func absentAt(index uint64) history.Answer {
 }
 
 // Results in old histories have no term.
-func TestPositions_WithoutTerms_AreIdle(t *testing.T) {
+func TestPositions_IdleWithoutTerms(t *testing.T) {
 	var s small
 	s.op(1, 2, history.Call{F: history.Lookup, Identity: "cart/1"}, absentAt(5))
 	h, err := history.FromEvents(append([]history.Event{{Run: &history.Run{Format: 1, Scenario: "small"}}}, s.events...))
@@ -71,23 +71,23 @@ func TestPositions_WithoutTerms_AreIdle(t *testing.T) {
 	}
 	for _, r := range Run(h, Options{Log: &replay.Timeline{First: 1, Last: 9, Terms: []replay.Position{{Index: 1, Term: 1}, {Index: 9, Term: 1}}}}).Checkers {
 		if r.Checker == "positions" && r.Valid != Idle {
-			t.Errorf("%s: %s", r.Valid, r.Why)
+			t.Errorf("positions = %s (%s), want idle", r.Valid, r.Why)
 		}
 	}
 }
 
 // Events from before a placement was created, or from after the final read, do not excuse its loss.
-func TestDurable_Lost_HasNoExcuse(t *testing.T) {
+func TestDurable_IgnoresUnrelatedEvents(t *testing.T) {
 	call := history.Call{F: history.Place, Identity: "cart/1"}
 	for name, before := range map[string]func(s *small){
 		"nothing happened": func(*small) {},
 		"its owner ends in the teardown": func(s *small) {
-			s.add(2000, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: made(20), From: 210, To: 2000, Ended: true, Why: "left"}})
+			s.add(2000, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: epochAt(20), From: 210, To: 2000, Ended: true, Why: "left"}})
 		},
 		"an earlier placement was removed": func(s *small) {
 			s.op(1, 2, call, settledAt(5, true))
 			removed := absentAt(8)
-			removed.Epoch = made(5)
+			removed.Epoch = epochAt(5)
 			s.op(3, 4, history.Call{F: history.Remove, Identity: "cart/1"}, removed)
 		},
 		"its member was killed earlier": func(s *small) {
@@ -101,7 +101,7 @@ func TestDurable_Lost_HasNoExcuse(t *testing.T) {
 			s.op(100, 200, call, settledAt(20, true))
 			s.op(1000, 1100, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1", Final: true}, absentAt(50))
 			if r := s.result(t, "durable", Options{}); r.Valid != False {
-				t.Errorf("durable says %s: %s", r.Valid, r.Why)
+				t.Errorf("durable = %s (%s), want false", r.Valid, r.Why)
 			}
 		})
 	}
@@ -109,46 +109,46 @@ func TestDurable_Lost_HasNoExcuse(t *testing.T) {
 
 // A Remove that found nothing has removed nothing, so the placement must still exist. A Remove that
 // names an existing placement must not report that it found nothing.
-func TestRemoval_FoundNothing_HasEndedNothing(t *testing.T) {
+func TestRemove_NotFoundRemovesNothing(t *testing.T) {
 	for _, tt := range []struct {
 		checker string
 		epoch   uint64 // the epoch that the Remove names
 		last    history.Answer
 		want    Valid
 	}{
-		{"durable", made(20), absentAt(50), False},
+		{"durable", epochAt(20), absentAt(50), False},
 		{"durable", 0, absentAt(50), False},
 		{"linearizable", 0, absentAt(50), False},
-		{"order", made(20), settledAt(20, false), False},
-		{"linearizable", made(20), settledAt(20, false), False},
-		{"order", made(10), settledAt(20, false), True},
-		{"linearizable", made(10), settledAt(20, false), True},
+		{"order", epochAt(20), settledAt(20, false), False},
+		{"linearizable", epochAt(20), settledAt(20, false), False},
+		{"order", epochAt(10), settledAt(20, false), True},
+		{"linearizable", epochAt(10), settledAt(20, false), True},
 	} {
 		s := &small{}
 		s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
 		s.op(300, 400, history.Call{F: history.Remove, Identity: "cart/1", Epoch: tt.epoch}, history.Answer{Phase: history.Absent, Reason: "NOT_PLACED"})
 		s.op(1000, 1100, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1", Final: true}, tt.last)
 		if r := s.result(t, tt.checker, Options{}); r.Valid != tt.want {
-			t.Errorf("the removal names epoch %d, and in the end it is %s: %s says %s: %s", tt.epoch, tt.last.Phase, tt.checker, r.Valid, r.Why)
+			t.Errorf("removal of epoch %d, final phase %s: %s = %s (%s), want %s", tt.epoch, tt.last.Phase, tt.checker, r.Valid, r.Why, tt.want)
 		}
 	}
 }
 
 // A call that only observed a placement does not know when it was created, so an earlier disruption
 // of its member may have ended it.
-func TestDurable_SeenAfterItsMemberWasKilled_MayBeOver(t *testing.T) {
+func TestDurable_ObservedAfterMemberKill(t *testing.T) {
 	s := &small{}
 	s.add(1, history.Event{Fault: &history.Fault{Fault: 1, Kind: "kill", Targets: []string{"m1"}}})
 	s.op(100, 200, history.Call{F: history.Lookup, Identity: "cart/1"}, settledAt(20, false))
 	s.op(1000, 1100, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1", Final: true}, absentAt(50))
 	if r := s.result(t, "durable", Options{}); r.Valid != True {
-		t.Errorf("durable says %s: %s", r.Valid, r.Why)
+		t.Errorf("durable = %s (%s), want true", r.Valid, r.Why)
 	}
 }
 
 // A fault is recorded after it has been injected. Its effects may be visible from the start of the
 // injection, but no earlier.
-func TestFault_TookAWhile_CountsFromItsBeginning(t *testing.T) {
+func TestFault_CountsFromInjectionStart(t *testing.T) {
 	place := history.Call{F: history.Place, Identity: "cart/1"}
 	for _, tt := range []struct {
 		checker string
@@ -168,15 +168,15 @@ func TestFault_TookAWhile_CountsFromItsBeginning(t *testing.T) {
 		s.add(990, history.Event{Fault: &history.Fault{Fault: 2, Kind: "kill", Targets: []string{"s1"}, Took: 1}})
 		s.add(1000, history.Event{Fault: &history.Fault{Fault: 1, Kind: "kill", Targets: []string{"m1"}, Took: tt.took}})
 		if r := s.result(t, tt.checker, Options{}); r.Valid != tt.want {
-			t.Errorf("the fault began at %d: %s says %s: %s", 1000-tt.took, tt.checker, r.Valid, r.Why)
+			t.Errorf("fault started at %d: %s = %s (%s), want %s", 1000-tt.took, tt.checker, r.Valid, r.Why, tt.want)
 		}
 	}
 }
 
 // A lookup that returns a placement removed before its invocation is a violation, whether or not
 // the Remove reported the epoch.
-func TestOrder_SeenAfterItsRemoval_IsFound(t *testing.T) {
-	for _, epoch := range []uint64{made(20), 0} {
+func TestOrder_ReadAfterRemoval(t *testing.T) {
+	for _, epoch := range []uint64{epochAt(20), 0} {
 		for _, checker := range []string{"order", "linearizable"} {
 			s := &small{}
 			s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
@@ -185,7 +185,7 @@ func TestOrder_SeenAfterItsRemoval_IsFound(t *testing.T) {
 			s.op(300, 400, history.Call{F: history.Remove, Identity: "cart/1"}, removed)
 			s.op(500, 600, history.Call{F: history.Lookup, Identity: "cart/1"}, settledAt(20, false))
 			if r := s.result(t, checker, Options{}); r.Valid != False {
-				t.Errorf("the removal names epoch %d: %s says %s", epoch, checker, r.Valid)
+				t.Errorf("removal of epoch %d: %s = %s, want false", epoch, checker, r.Valid)
 			}
 		}
 	}
@@ -193,29 +193,29 @@ func TestOrder_SeenAfterItsRemoval_IsFound(t *testing.T) {
 
 // Only one of two concurrent calls can have created a placement, even if no later operation
 // observes it.
-func TestOrder_TwoMadeOnePlacement_IsFound(t *testing.T) {
+func TestOrder_TwoCreators(t *testing.T) {
 	s := &small{}
 	s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
 	s.op(110, 210, history.Call{F: history.Place, Identity: "cart/1", Client: "d"}, settledAt(20, true))
 	if r := s.result(t, "order", Options{}); r.Valid != False {
-		t.Errorf("order says %s", r.Valid)
+		t.Errorf("order = %s, want false", r.Valid)
 	}
 }
 
 // A fenced resource hides decreasing tokens by rejecting the writes. The holds reveal them.
-func TestLock_TokensGoDown_IsFound(t *testing.T) {
+func TestLock_DecreasingTokens(t *testing.T) {
 	s := &small{}
-	for i, token := range []uint64{made(50), made(20)} {
+	for i, token := range []uint64{epochAt(50), epochAt(20)} {
 		at := int64(100 * (i + 1))
 		s.add(at+30, history.Event{Hold: &history.Hold{Lock: "gate", Member: fmt.Sprint("l", i), Epoch: token, From: at, To: at + 30, Ended: true, Why: "released"}})
 	}
 	if r := s.result(t, "lock", Options{}); r.Valid != False {
-		t.Errorf("lock says %s", r.Valid)
+		t.Errorf("lock = %s, want false", r.Valid)
 	}
 }
 
 // After healing, every process must be active again: a client by an operation, a member by a hold.
-func TestProgress_ProcessIsNotSeenAgain_IsFound(t *testing.T) {
+func TestProgress_IdleProcess(t *testing.T) {
 	for _, idle := range []string{"", "a1", "m1", "l1"} {
 		s := &small{bounds: history.Bounds{Progress: 1000}}
 		for name, kind := range map[string]string{"s1": "server", "m1": "member", "l1": "client", "a1": "client", "a10": "client"} {
@@ -229,7 +229,7 @@ func TestProgress_ProcessIsNotSeenAgain_IsFound(t *testing.T) {
 		}
 		for _, name := range []string{"m1", "l1"} {
 			if name != idle {
-				s.add(300, history.Event{Hold: &history.Hold{Identity: "cart/" + name, Member: name, Epoch: made(7), From: 50, To: 300}})
+				s.add(300, history.Event{Hold: &history.Hold{Identity: "cart/" + name, Member: name, Epoch: epochAt(7), From: 50, To: 300}})
 			}
 		}
 		s.add(5000, history.Event{Phase: &history.Phase{Name: history.PhaseTeardown}})
@@ -238,43 +238,44 @@ func TestProgress_ProcessIsNotSeenAgain_IsFound(t *testing.T) {
 			want = True
 		}
 		if r := s.result(t, "progress", Options{}); r.Valid != want || idle != "" && !strings.Contains(r.Why, "process "+idle+" ") {
-			t.Errorf("without %q progress says %s: %s", idle, r.Valid, r.Why)
+			t.Errorf("without %q: progress = %s (%s), want %s", idle, r.Valid, r.Why, want)
 		}
 	}
 }
 
 // After healing, each goal must be reached itself. Reaching a similar goal is not enough.
-func TestProgress_OneThingWorksNoMore_IsFound(t *testing.T) {
+func TestProgress_MissedGoal(t *testing.T) {
 	for _, broken := range []string{"", "place", "remove", "holder of gate", "watch message from s1", "activation on demand"} {
-		s := &small{bounds: history.Bounds{Progress: 1000}, work: []string{WorkSummon}}
+		s := &small{bounds: history.Bounds{Progress: 1000}, work: []string{WorkOnDemand}}
 		s.add(1, history.Event{Process: &history.Process{Name: "s2", Kind: "server", What: history.ProcessStart}})
 		hold := func(h history.Hold) { s.add(h.To, history.Event{Hold: &h}) }
-		hold(history.Hold{Lock: "gate", Member: "l1", Epoch: made(2), From: 10, To: 50})
-		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(3), From: 10, To: 50})
+		hold(history.Hold{Lock: "gate", Member: "l1", Epoch: epochAt(2), From: 10, To: 50})
+		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: epochAt(3), From: 10, To: 50})
 		// an activation that started before healing
-		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(3), From: 150, To: 190})
+		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: epochAt(3), From: 150, To: 190})
 		s.add(100, history.Event{Phase: &history.Phase{Name: history.PhaseHealed}})
 		s.op(200, 300, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1"}, settledAt(5, false))
 		s.op(200, 300, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s2"}, settledAt(5, false))
 		s.op(200, 300, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(5, false))
 		s.op(200, 300, history.Call{F: history.Place, Identity: "cart/2"}, settledAt(7, broken != "place"))
 		removed := absentAt(9)
-		if removed.Epoch = made(7); broken == "remove" {
+		removed.Epoch = epochAt(7)
+		if broken == "remove" {
 			removed = history.Answer{Phase: history.Absent, Reason: "NOT_PLACED"}
 		}
 		s.op(400, 500, history.Call{F: history.Remove, Identity: "cart/2"}, removed)
-		s.op(200, 300, history.Call{F: history.Acquire, Lock: "lanes"}, history.Answer{Held: true, Token: made(11)})
-		hold(history.Hold{Lock: "lanes", Member: "l1", Epoch: made(11), From: 300, To: 400})
+		s.op(200, 300, history.Call{F: history.Acquire, Lock: "lanes"}, history.Answer{Held: true, Token: epochAt(11)})
+		hold(history.Hold{Lock: "lanes", Member: "l1", Epoch: epochAt(11), From: 300, To: 400})
 		for i := range int64(3) { // a client keeps requesting the lock for longer than the bound
 			s.ops++
 			s.add(200+600*i, history.Event{Invoke: &history.Call{Op: s.ops, Client: "l2", F: history.Acquire, Lock: "gate"}})
 			s.add(700+600*i, history.Event{Unknown: &history.Answer{Op: s.ops}})
 		}
 		if broken != "holder of gate" {
-			hold(history.Hold{Lock: "gate", Member: "l3", Epoch: made(12), From: 700, To: 800})
+			hold(history.Hold{Lock: "gate", Member: "l3", Epoch: epochAt(12), From: 700, To: 800})
 		}
 		if broken != "activation on demand" {
-			hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(13), From: 200, To: 300})
+			hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: epochAt(13), From: 200, To: 300})
 		}
 		for i, server := range []string{"s1", "s2"} {
 			if "watch message from "+server != broken {
@@ -287,30 +288,30 @@ func TestProgress_OneThingWorksNoMore_IsFound(t *testing.T) {
 			want = True
 		}
 		if r := s.result(t, "progress", Options{}); r.Valid != want || !strings.Contains(r.Why, broken) {
-			t.Errorf("without %q progress says %s: %s", broken, r.Valid, r.Why)
+			t.Errorf("without %q: progress = %s (%s), want %s", broken, r.Valid, r.Why, want)
 		}
 	}
 }
 
 // For a process that starts after healing, such as one of a restored cluster, the bound counts from
 // its start.
-func TestProgress_ProcessBeginsLater_HasItsTimeFromThen(t *testing.T) {
+func TestProgress_LateProcessStart(t *testing.T) {
 	for held, want := range map[int64]Valid{3800: True, 4200: False} {
 		s := &small{bounds: history.Bounds{Progress: 1000}}
 		s.add(100, history.Event{Phase: &history.Phase{Name: history.PhaseHealed}})
 		s.op(200, 300, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1"}, absentAt(5))
 		s.add(3000, history.Event{Process: &history.Process{Name: "m1", Kind: "member", What: history.ProcessStart}})
 		s.add(3000, history.Event{Process: &history.Process{Name: "s4", Kind: "restored", What: history.ProcessStart}}) // has no goal of its own
-		s.add(held, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: made(7), From: held, To: held}})
+		s.add(held, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: epochAt(7), From: held, To: held}})
 		s.add(5000, history.Event{Phase: &history.Phase{Name: history.PhaseTeardown}})
 		if r := s.result(t, "progress", Options{}); r.Valid != want {
-			t.Errorf("it holds something at %d: progress says %s: %s", held, r.Valid, r.Why)
+			t.Errorf("hold at %d: progress = %s (%s), want %s", held, r.Valid, r.Why, want)
 		}
 	}
 }
 
 // A missing lock event is detected, against the log or against another stream.
-func TestWatch_OneStreamLacksAnEventOfALock_IsFound(t *testing.T) {
+func TestWatch_MissingLockEvent(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 5, Ops: 300, Clients: 3})
 	log, err := replay.Replay(w.Log, nil, uint64(len(w.Log)))
 	if err != nil {
@@ -333,14 +334,14 @@ func TestWatch_OneStreamLacksAnEventOfALock_IsFound(t *testing.T) {
 	}
 	for _, log := range []*replay.Timeline{nil, log} {
 		if r := s.result(t, "watch", Options{Log: log}); r.Valid != False {
-			t.Errorf("with the log (%t) watch says %s", log != nil, r.Valid)
+			t.Errorf("with log %t: watch = %s, want false", log != nil, r.Valid)
 		}
 	}
 }
 
 // Two concurrent blocks of one identity can share a log entry and yield two events. That is not a
 // duplicate event.
-func TestWatch_BlockedTwiceInOneEntry_AreTwoEvents(t *testing.T) {
+func TestWatch_TwoBlocksInOneEntry(t *testing.T) {
 	blocked := replay.Event{Index: 7, Type: replay.BlockAdded, Identity: "cart/1"}
 	for second, want := range map[string]Valid{"R2": True, "R1": False} {
 		for _, log := range []*replay.Timeline{nil, {First: 1, Last: 9, Events: []replay.Event{blocked, blocked}}} {
@@ -358,31 +359,31 @@ func TestWatch_BlockedTwiceInOneEntry_AreTwoEvents(t *testing.T) {
 }
 
 // An identity that one log entry blocks and unblocks is not blocked, so a later placement is valid.
-func TestBlocks_AddedAndRemovedByOneEntry_IsNotBlocked(t *testing.T) {
+func TestBlocks_AddAndRemoveInOneEntry(t *testing.T) {
 	s := &small{}
 	s.add(1, history.Event{Watch: &history.Watch{Stream: 1, What: history.WatchOpen, Index: 5}})
 	for _, w := range []history.Watch{
 		{Index: 7, Position: 1, Type: replay.BlockAdded, Identity: "cart/1"},
 		{Index: 7, Position: 2, Type: replay.BlockRemoved, Identity: "cart/1"},
-		{Index: 9, Type: replay.Placed, Identity: "cart/1", Member: "m1", Epoch: made(9)},
+		{Index: 9, Type: replay.Placed, Identity: "cart/1", Member: "m1", Epoch: epochAt(9)},
 	} {
 		w.Stream, w.What = 1, history.WatchEvent
 		s.add(2, history.Event{Watch: &w})
 	}
 	if r := s.result(t, "blocks", Options{}); r.Valid != True {
-		t.Errorf("blocks says %s: %s", r.Valid, r.Why)
+		t.Errorf("blocks = %s (%s), want true", r.Valid, r.Why)
 	}
 }
 
 // A member whose drain starts and stops in one log entry is not draining.
-func TestDraining_BegunAndEndedByOneEntry_DoesNotDrain(t *testing.T) {
+func TestDraining_StartAndStopInOneEntry(t *testing.T) {
 	for ended, want := range map[uint64]Valid{7: True, 10: False} {
 		s := &small{}
 		s.add(1, history.Event{Watch: &history.Watch{Stream: 1, What: history.WatchOpen, Index: 5}})
 		events := []history.Watch{
 			{Index: 7, Position: 1, Type: replay.MemberDraining},
 			{Index: ended, Position: 2, Type: replay.MemberLive},
-			{Index: 9, Type: replay.Placed, Identity: "cart/1", Epoch: made(9)},
+			{Index: 9, Type: replay.Placed, Identity: "cart/1", Epoch: epochAt(9)},
 		}
 		slices.SortStableFunc(events, func(a, b history.Watch) int { return cmp.Compare(a.Index, b.Index) })
 		for _, w := range events {
@@ -390,14 +391,14 @@ func TestDraining_BegunAndEndedByOneEntry_DoesNotDrain(t *testing.T) {
 			s.add(2, history.Event{Watch: &w})
 		}
 		if r := s.result(t, "draining", Options{}); r.Valid != want {
-			t.Errorf("it drains no longer from index %d on: draining says %s: %s", ended, r.Valid, r.Why)
+			t.Errorf("drain stopped at index %d: draining = %s (%s), want %s", ended, r.Valid, r.Why, want)
 		}
 	}
 }
 
 // A holder must have a higher token than every earlier holder that it conflicts with, whichever of
 // them was shared.
-func TestLock_TokensGoDownBetweenModes_IsFound(t *testing.T) {
+func TestLock_DecreasingTokensAcrossModes(t *testing.T) {
 	for _, tt := range []struct {
 		before, after string
 		want          Valid
@@ -408,16 +409,16 @@ func TestLock_TokensGoDownBetweenModes_IsFound(t *testing.T) {
 		{history.Shared, history.Shared, True}, // they may have held it concurrently
 	} {
 		s := &small{}
-		s.add(130, history.Event{Hold: &history.Hold{Lock: "book", Member: "l1", Mode: tt.before, Epoch: made(50), From: 100, To: 130}})
-		s.add(230, history.Event{Hold: &history.Hold{Lock: "book", Member: "l2", Mode: tt.after, Epoch: made(20), From: 200, To: 230}})
+		s.add(130, history.Event{Hold: &history.Hold{Lock: "book", Member: "l1", Mode: tt.before, Epoch: epochAt(50), From: 100, To: 130}})
+		s.add(230, history.Event{Hold: &history.Hold{Lock: "book", Member: "l2", Mode: tt.after, Epoch: epochAt(20), From: 200, To: 230}})
 		if r := s.result(t, "lock", Options{}); r.Valid != tt.want {
-			t.Errorf("%s and then %s: lock says %s: %s", tt.before, tt.after, r.Valid, r.Why)
+			t.Errorf("%s, then %s: lock = %s (%s), want %s", tt.before, tt.after, r.Valid, r.Why, tt.want)
 		}
 	}
 }
 
 // Exactly the conflicting holders are reported, both from holds and from results alone.
-func TestLock_HoldersAtOneTime(t *testing.T) {
+func TestLock_ConcurrentHolders(t *testing.T) {
 	alone, shared, counted := history.Exclusive, history.Shared, history.Semaphore
 	for _, tt := range []struct {
 		modes []string
@@ -430,20 +431,20 @@ func TestLock_HoldersAtOneTime(t *testing.T) {
 		{[]string{counted, counted}, True}, // there are two permits
 		{[]string{counted, counted, counted}, False},
 	} {
-		for _, believed := range []bool{true, false} {
+		for _, fromHolds := range []bool{true, false} {
 			s := &small{}
 			for i, mode := range tt.modes {
 				at, call := int64(100*(i+1)), history.Call{F: history.Acquire, Lock: "gate", Client: fmt.Sprint("l", i), Mode: mode}
 				if mode == counted {
 					call.Permits = 2
 				}
-				s.op(at, at+10, call, history.Answer{Token: made(uint64(i + 1)), Held: !believed})
-				if believed {
-					s.add(900, history.Event{Hold: &history.Hold{Lock: "gate", Member: call.Client, Mode: mode, Epoch: made(uint64(i + 1)), From: at + 10, To: 900}})
+				s.op(at, at+10, call, history.Answer{Token: epochAt(uint64(i + 1)), Held: !fromHolds})
+				if fromHolds {
+					s.add(900, history.Event{Hold: &history.Hold{Lock: "gate", Member: call.Client, Mode: mode, Epoch: epochAt(uint64(i + 1)), From: at + 10, To: 900}})
 				}
 			}
 			if r := s.result(t, "lock", Options{}); r.Valid != tt.want {
-				t.Errorf("%v, by holds (%t): lock says %s: %s", tt.modes, believed, r.Valid, r.Why)
+				t.Errorf("%v, from holds %t: lock = %s (%s), want %s", tt.modes, fromHolds, r.Valid, r.Why, tt.want)
 			}
 		}
 	}
@@ -451,7 +452,7 @@ func TestLock_HoldersAtOneTime(t *testing.T) {
 
 // An acknowledged placement that is unsettled in the final read counts as lost, unless something
 // may have ended it.
-func TestDurable_UnsettledInTheEnd_IsLost(t *testing.T) {
+func TestDurable_UnsettledFinalRead(t *testing.T) {
 	for removed, want := range map[bool]Valid{false: False, true: True} {
 		s := &small{}
 		s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
@@ -460,45 +461,45 @@ func TestDurable_UnsettledInTheEnd_IsLost(t *testing.T) {
 		}
 		s.op(1000, 1100, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1", Final: true}, history.Answer{Phase: history.Unsettled, Read: &history.Proof{Server: "s1", Index: 50}})
 		if r := s.result(t, "durable", Options{}); r.Valid != want {
-			t.Errorf("with a removal %t: durable says %s: %s", removed, r.Valid, r.Why)
+			t.Errorf("removed %t: durable = %s (%s), want %s", removed, r.Valid, r.Why, want)
 		}
 	}
 }
 
 // A stream filtered by kind or prefix must not contain lock events.
-func TestWatch_LockInAStreamOfAKind_IsFound(t *testing.T) {
+func TestWatch_LockEventInFilteredStream(t *testing.T) {
 	for _, open := range []history.Watch{{Kind: "cart"}, {Prefix: "4"}} {
 		s := &small{}
 		open.Stream, open.What = 1, history.WatchOpen
 		s.add(1, history.Event{Watch: &open})
 		s.add(2, history.Event{Watch: &history.Watch{Stream: 1, What: history.WatchEvent, Index: 7, Type: "lock_granted", Lock: "gate", Epoch: 7}})
 		if r := s.result(t, "watch", Options{}); r.Valid != False {
-			t.Errorf("of %q and %q: watch says %s", open.Kind, open.Prefix, r.Valid)
+			t.Errorf("kind %q, prefix %q: watch = %s, want false", open.Kind, open.Prefix, r.Valid)
 		}
 	}
 }
 
 // If a result reports a lock as held, the log must have that claim held at the result's index.
-func TestLog_LockIsHeldBehindItsEnd_IsFound(t *testing.T) {
-	log := &replay.Timeline{First: 1, Last: 9, Claims: map[uint64]*replay.Claim{made(3): {Lock: "gate", Token: made(3), Held: 3, Ended: 5}}}
+func TestLog_LockHeldAfterRelease(t *testing.T) {
+	log := &replay.Timeline{First: 1, Last: 9, Claims: map[uint64]*replay.Claim{epochAt(3): {Lock: "gate", Token: epochAt(3), Held: 3, Ended: 5}}}
 	for index, want := range map[uint64]Valid{2: False, 3: True, 4: True, 5: False} {
 		s := &small{}
-		s.op(100, 200, history.Call{F: history.Acquire, Lock: "gate"}, history.Answer{Token: made(3), Held: true, Read: &history.Proof{Server: "s1", Index: index}})
+		s.op(100, 200, history.Call{F: history.Acquire, Lock: "gate"}, history.Answer{Token: epochAt(3), Held: true, Read: &history.Proof{Server: "s1", Index: index}})
 		if r := s.result(t, "log", Options{Log: log}); r.Valid != want {
-			t.Errorf("held at index %d: log says %s: %s", index, r.Valid, r.Why)
+			t.Errorf("held at index %d: log = %s (%s), want %s", index, r.Valid, r.Why, want)
 		}
 	}
 }
 
 // If a server's last command is at an index where the log has no command, that server has a
 // different log.
-func TestLog_StateOfAnIndexWithoutACommand_IsFound(t *testing.T) {
+func TestLog_StateAtIndexWithoutCommand(t *testing.T) {
 	log := &replay.Timeline{First: 1, Last: 9, Digests: map[uint64]string{7: "x"}}
 	for index, want := range map[uint64]Valid{0: True, 7: True, 8: False, 10: True} {
 		s := &small{}
 		s.add(1, history.Event{Digest: &history.Digest{Server: "s1", Index: index, Digest: "x"}})
 		if r := s.result(t, "log", Options{Log: log}); r.Valid != want {
-			t.Errorf("the state is of index %d: log says %s: %s", index, r.Valid, r.Why)
+			t.Errorf("state at index %d: log = %s (%s), want %s", index, r.Valid, r.Why, want)
 		}
 	}
 }
@@ -506,7 +507,7 @@ func TestLog_StateOfAnIndexWithoutACommand_IsFound(t *testing.T) {
 // A Place that found an existing placement may have created another one before it returned, but not
 // afterwards. An unrequested placement that appears later, after a removal, must come from a
 // delayed attempt.
-func TestLinearizable_MadeByACallThatWasAnswered_IsRefused(t *testing.T) {
+func TestLinearizable_CreatedAfterReturn(t *testing.T) {
 	place, lookup := history.Call{F: history.Place, Identity: "cart/1"}, history.Call{F: history.Lookup, Identity: "cart/1"}
 	for name, tt := range map[string]struct {
 		seen int64 // when the placement without a known creator was read
@@ -516,7 +517,7 @@ func TestLinearizable_MadeByACallThatWasAnswered_IsRefused(t *testing.T) {
 			s := &small{}
 			s.op(1, 2, place, settledAt(5, true))
 			removed := absentAt(8)
-			removed.Epoch = made(5)
+			removed.Epoch = epochAt(5)
 			if tt.seen < 200 {
 				s.op(3, 4, history.Call{F: history.Remove, Identity: "cart/1", Client: "d"}, removed)
 				s.op(100, 200, place, settledAt(20, false))
@@ -528,7 +529,7 @@ func TestLinearizable_MadeByACallThatWasAnswered_IsRefused(t *testing.T) {
 				s.op(tt.seen, tt.seen+1, lookup, settledAt(20, false))
 			}
 			if r := s.result(t, "linearizable", Options{}); r.Valid != tt.want {
-				t.Errorf("linearizable says %s: %s", r.Valid, r.Why)
+				t.Errorf("linearizable = %s (%s), want %s", r.Valid, r.Why, tt.want)
 			}
 		})
 	}

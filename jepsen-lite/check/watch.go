@@ -24,17 +24,17 @@ const (
 
 // segment is the part of a stream from one open or reset to the next.
 type segment struct {
-	stream uint64
-	kind   string
-	prefix string
-	since  uint64
-	from   int64
-	to     int64
-	events []*history.Watch
+	stream uint64           // the stream's number in the history
+	kind   string           // filter; empty matches everything
+	prefix string           // filter on the key
+	since  uint64           // the segment starts after this log index
+	from   int64            // time of the first record
+	to     int64            // time of the last record
+	events []*history.Watch // in the order of arrival
 	// complete is the index up to which all events have been sent, or zero.
 	complete uint64
-	entries  []*history.Watch
-	reset    bool
+	entries  []*history.Watch // the records of the snapshot, if the segment has one
+	reset    bool             // it starts with a reset
 }
 
 func checkWatch(h *history.History, o *Options, f *findings) {
@@ -208,7 +208,8 @@ func (s *segment) compareSnapshotWithLog(name string, t *replay.Timeline, f *fin
 	seen := map[string]bool{}
 	for _, e := range s.entries {
 		v := t.At(e.Identity, s.since)
-		if seen[e.Identity] = true; v.Phase != placement.Settled || v.Epoch != e.Epoch {
+		seen[e.Identity] = true
+		if v.Phase != placement.Settled || v.Epoch != e.Epoch {
 			f.violation(name, s.from, s.to, nil, "%s: the snapshot at index %d has %s, but the log has %v under epoch %d", notReliable, s.since, describeEvent(e), v.Phase, v.Epoch)
 			return
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient"
@@ -19,23 +20,22 @@ import (
 // The skew reaches berth's lease clock. A leader whose clock jumps ahead cannot distinguish that
 // from a suspend, so it expires the members' leases. A leader whose clock is 10% fast, which is
 // within the drift bound, expires none.
-func TestBerth_LeaderJumpsAhead_MembersJoinAgain(t *testing.T) {
+func TestBerth_ClockJumpExpiresLeases(t *testing.T) {
 	longtest.Skip(t)
 	dir := t.TempDir()
 	binary, socket := filepath.Join(dir, "berth"), filepath.Join(dir, "clock")
 	must(t, Build(t.Context(), Config{Root: "../..", Package: "cmd/berth", Output: binary}))
 	address := freeport.Address(t)
 	var log bytes.Buffer
-	server := exec.Command(binary, "serve", "--name", "s1", "--data-dir", filepath.Join(dir, "s1"), "--raft-addr", "127.0.0.1:0",
-		"--grpc-addr", address, "--http-addr", "127.0.0.1:0", "--member-ttl", "10m")
-	server.Stderr = &log
-	server.Env = append(server.Environ(), Env(socket, Clock{RatePPM: 100_000})...)
-	must(t, server.Start())
+	serve := child.Server{Name: "s1", DataDir: filepath.Join(dir, "s1"), Raft: "127.0.0.1:0", GRPC: address, HTTP: "127.0.0.1:0"}
+	cmd := exec.Command(binary, serve.Args("--member-ttl", "10m")...)
+	cmd.Stderr, cmd.Env = &log, append(cmd.Environ(), Env(socket, Clock{RatePPM: 100_000})...)
+	server, err := child.Start(cmd)
+	must(t, err)
 	t.Cleanup(func() {
-		_ = server.Process.Kill()
-		_ = server.Wait()
+		_ = server.Kill()
 		if t.Failed() {
-			t.Logf("the server says\n%s", log.String())
+			t.Logf("the server's log:\n%s", log.String())
 		}
 	})
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{address}})
@@ -52,18 +52,18 @@ func TestBerth_LeaderJumpsAhead_MembersJoinAgain(t *testing.T) {
 	must(t, err)
 	time.Sleep(time.Second)
 	if got, err := client.Lookup(ctx, id); err != nil || got.Epoch != placed.Epoch || m.State().Incarnation != before {
-		t.Errorf("by a fast clock: %+v, %v; was %+v", got, err, placed)
+		t.Errorf("Lookup with a fast clock = %+v, %v; want %+v and the same incarnation", got, err, placed)
 	}
 	must(t, Set(socket, Clock{Step: time.Hour}))
 	for m.State().Incarnation <= before { // it is zero between the two
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():
-			t.Fatal("the member is still running")
+			t.Fatal("timed out waiting for a new incarnation")
 		}
 	}
 	again, _, err := client.Place(ctx, id)
 	if err != nil || again.Epoch <= placed.Epoch {
-		t.Errorf("placed again: %+v, %v; was %+v", again, err, placed)
+		t.Errorf("second Place = %+v, %v; want a later epoch than %+v", again, err, placed)
 	}
 }

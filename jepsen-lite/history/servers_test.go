@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFinalServers_AddedAndRemoved_ThoseOfTheEnd(t *testing.T) {
+func TestFinalServers(t *testing.T) {
 	process := func(at int64, name, kind, what string) Event {
 		return Event{At: at, Process: &Process{Name: name, Kind: kind, What: what}}
 	}
@@ -21,6 +21,6 @@ func TestFinalServers_AddedAndRemoved_ThoseOfTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := h.FinalServers(); !slices.Equal(got, []string{"s2", "s3"}) {
-		t.Errorf("got %v", got)
+		t.Errorf("FinalServers = %v, want [s2 s3]", got)
 	}
 }

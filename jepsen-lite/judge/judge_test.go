@@ -16,13 +16,11 @@ import (
 	"github.com/berth/berth/jepsen-lite/rundir"
 )
 
-// left creates a run directory with a valid history and logs. change may modify them first.
-func left(t *testing.T, change func(w *checktest.World, logs map[string][]replay.Entry)) rundir.Dir {
+// writeRun creates a run directory with a valid history and logs. change may modify them first.
+func writeRun(t *testing.T, change func(w *checktest.World, logs map[string][]replay.Entry)) rundir.Dir {
 	t.Helper()
 	d, err := rundir.Create(t.TempDir(), "checktest", 5, time.Unix(0, 0))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	w := checktest.Make(checktest.Config{Seed: 5, Ops: 400, Kills: 1})
 	n := len(w.Log)
 	uncommitted := append(slices.Clone(w.Log), replay.Entry{Index: uint64(n + 1), Term: 2, Command: []byte("never")})
@@ -34,24 +32,14 @@ func left(t *testing.T, change func(w *checktest.World, logs map[string][]replay
 			t.Fatal(err)
 		}
 	}
-	if err := rundir.WriteFile(d.History(), b); err != nil {
-		t.Fatal(err)
-	}
+	must(t, rundir.WriteFile(d.History(), b))
 	for name, log := range logs {
 		path, err := d.Server(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		f, err := os.Create(filepath.Join(path, "log.jsonl"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := replay.Write(f, log); err != nil {
-			t.Fatal(err)
-		}
-		if err := f.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, replay.Write(f, log))
+		must(t, f.Close())
 	}
 	return d
 }
@@ -65,31 +53,29 @@ func result(t *testing.T, r *check.Results, name string) check.Result {
 	return r.Checkers[i]
 }
 
-func TestDir_ValidRun_LeavesResultsAndPage(t *testing.T) {
-	d := left(t, func(*checktest.World, map[string][]replay.Entry) {})
+func TestDir_WritesResultsAndReport(t *testing.T) {
+	d := writeRun(t, func(*checktest.World, map[string][]replay.Entry) {})
 	j, err := Dir(d, check.Options{})
 	if err != nil || !j.Results.Passed || result(t, j.Results, "log").Valid != check.True {
-		t.Fatalf("%+v, %v", j, err)
+		t.Fatalf("got %+v, %v; want a pass with a valid log", j, err)
 	}
 	b, err := os.ReadFile(d.Results())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var r check.Results
 	if err := json.Unmarshal(b, &r); err != nil || !r.Passed || r.Valid != check.True || len(r.Checkers) != len(check.Names()) {
-		t.Errorf("%s: %v", b, err)
+		t.Errorf("results = %s, %v; want a pass of all checkers", b, err)
 	}
 	if page, err := os.ReadFile(d.Report()); err != nil || !strings.Contains(string(page), "All checks passed") {
-		t.Errorf("the page: %v", err)
+		t.Errorf("the report does not show a pass (error: %v)", err)
 	}
 	if _, err := os.Stat(d.Order(1)); err == nil {
-		t.Error("there is a search for an order although there is one")
+		t.Error("a valid run has a visualization, want none")
 	}
 }
 
 // A linearizability violation gets a visualization, and the report links to it.
-func TestDir_NoOrder_LeavesTheSearch(t *testing.T) {
-	d := left(t, func(w *checktest.World, _ map[string][]replay.Entry) {
+func TestDir_VisualizesNonLinearizable(t *testing.T) {
+	d := writeRun(t, func(w *checktest.World, _ map[string][]replay.Entry) {
 		identities, first := map[uint64]string{}, map[string]*history.Answer{}
 		for i := range w.Events {
 			e := &w.Events[i]
@@ -108,22 +94,22 @@ func TestDir_NoOrder_LeavesTheSearch(t *testing.T) {
 				return
 			}
 		}
-		t.Fatal("there is nothing to spoil")
+		t.Fatal("the history has no operation to corrupt")
 	})
 	j, err := Dir(d, check.Options{})
 	if err != nil || j.Results.Passed || result(t, j.Results, "linearizable").Valid != check.False {
-		t.Fatalf("%+v, %v", j.Results, err)
+		t.Fatalf("got %+v, %v; want a linearizability violation", j.Results, err)
 	}
 	search, err := os.ReadFile(d.Order(1))
 	if err != nil || len(search) < 1000 || !strings.Contains(string(search), "epoch") {
-		t.Errorf("the search has %d bytes, %v", len(search), err)
+		t.Errorf("the visualization has %d bytes, %v; want at least 1000", len(search), err)
 	}
 	if page, err := os.ReadFile(d.Report()); err != nil || !strings.Contains(string(page), `href="order-1.html"`) {
-		t.Errorf("the page does not lead there: %v", err)
+		t.Errorf("the report does not link to the visualization (error: %v)", err)
 	}
 }
 
-func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
+func TestPath_ComparesServerLogs(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		change func(w *checktest.World, logs map[string][]replay.Entry)
@@ -149,7 +135,7 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 				logs[name] = logs[name][:50]
 			}
 		}, check.Unknown},
-		{"one has entries that were given up", func(w *checktest.World, logs map[string][]replay.Entry) {
+		{"one has overwritten entries", func(w *checktest.World, logs map[string][]replay.Entry) {
 			// s3 was partitioned after it had applied less than half of the log.
 			for i := range w.Events {
 				e := &w.Events[i]
@@ -167,13 +153,13 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 			logs["s3"][50].Term, logs["s3"][50].Command = 9, []byte("given up")
 		}, check.True},
 		{"one begins late", func(w *checktest.World, logs map[string][]replay.Entry) { logs["s1"] = logs["s1"][9:] }, check.True},
-		{"one was taken out, and has what the others have no more", func(_ *checktest.World, logs map[string][]replay.Entry) {
+		{"a removed server has compacted entries", func(_ *checktest.World, logs map[string][]replay.Entry) {
 			logs["s1"], logs["s2"], logs["s3"] = logs["s1"][:60], logs["s2"][50:], logs["s3"][70:]
 		}, check.True},
 		{"all logs lack some middle entries", func(_ *checktest.World, logs map[string][]replay.Entry) {
 			logs["s1"], logs["s2"], logs["s3"] = logs["s1"][:60], logs["s2"][61:], logs["s3"][70:]
 		}, check.Idle},
-		{"all begin late, and should not", func(w *checktest.World, logs map[string][]replay.Entry) {
+		{"all are compacted unexpectedly", func(w *checktest.World, logs map[string][]replay.Entry) {
 			w.Events[0].Run.Workload = append(w.Events[0].Run.Workload, check.WorkLog)
 			for name := range logs {
 				logs[name] = logs[name][9:]
@@ -182,10 +168,8 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 		{"none were copied", func(w *checktest.World, logs map[string][]replay.Entry) { clear(logs) }, check.Idle},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			j, err := Path(left(t, tt.change).Path(), check.Options{})
-			if err != nil {
-				t.Fatal(err)
-			}
+			j, err := Path(writeRun(t, tt.change).Path(), check.Options{})
+			must(t, err)
 			if x := result(t, j.Results, "log"); x.Valid != tt.want {
 				t.Errorf("%s: %s, want %s", x.Valid, x.Why, tt.want)
 			}
@@ -193,27 +177,23 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 	}
 }
 
-func TestPath_NoRun_IsAnError(t *testing.T) {
+func TestPath_RejectsInvalidRun(t *testing.T) {
 	if _, err := Path(t.TempDir(), check.Options{}); err == nil {
-		t.Error("an empty folder was judged")
+		t.Error("Path of an empty directory succeeded, want an error")
 	}
-	d := left(t, func(*checktest.World, map[string][]replay.Entry) {})
-	if err := os.WriteFile(d.Log("s1"), []byte("no log\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	d := writeRun(t, func(*checktest.World, map[string][]replay.Entry) {})
+	must(t, os.WriteFile(d.Log("s1"), []byte("no log\n"), 0o644))
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "log.jsonl") {
-		t.Errorf("a damaged log: %v", err)
+		t.Errorf("corrupt log: got %v, want an error that names log.jsonl", err)
 	}
-	if err := os.WriteFile(d.History(), []byte("no history\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(d.History(), []byte("no history\n"), 0o644))
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "line 1") {
-		t.Errorf("a damaged history: %v", err)
+		t.Errorf("corrupt history: got %v, want an error that names line 1", err)
 	}
 }
 
 // In a run that retains its logs, each server's disk must have every entry that the server applied.
-func TestPath_DiskLacksWhatItsServerHadApplied_IsFound(t *testing.T) {
+func TestPath_DiskLacksAppliedEntries(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		log  func(whole []replay.Entry) []replay.Entry
@@ -221,16 +201,21 @@ func TestPath_DiskLacksWhatItsServerHadApplied_IsFound(t *testing.T) {
 		{"cut off", func(whole []replay.Entry) []replay.Entry { return whole[:len(whole)-7] }},
 		{"empty", func([]replay.Entry) []replay.Entry { return nil }},
 	} {
-		d := left(t, func(w *checktest.World, logs map[string][]replay.Entry) {
+		d := writeRun(t, func(w *checktest.World, logs map[string][]replay.Entry) {
 			w.Events[0].Run.Workload = append(w.Events[0].Run.Workload, check.WorkLog)
 			logs["s3"] = tt.log(logs["s3"])
 		})
 		j, err := Path(d.Path(), check.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if x := result(t, j.Results, "log"); x.Valid != check.False || !strings.Contains(x.Why, "s3 had applied index") {
-			t.Errorf("%s: %s: %s", tt.name, x.Valid, x.Why)
+			t.Errorf("%s: log = %s (%s), want a violation by s3", tt.name, x.Valid, x.Why)
 		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

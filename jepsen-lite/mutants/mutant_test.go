@@ -8,7 +8,7 @@ import (
 )
 
 // Every patch must apply. A change to the patched code must update the mutant too.
-func TestAll_Patches_FitTheTree(t *testing.T) {
+func TestAll_PatchesApply(t *testing.T) {
 	names := map[string]bool{}
 	for _, m := range All() {
 		var files overlay.Files
@@ -25,7 +25,7 @@ func TestAll_Patches_FitTheTree(t *testing.T) {
 			t.Errorf("%s: %v", m.Name, err)
 		}
 		if len(m.patches)+len(m.raft) == 0 || len(m.Checkers) == 0 || (m.Package == "") != (m.Test == "") || m.About == "" || names[m.Name] {
-			t.Errorf("%s says too little, or something that another one says", m.Name)
+			t.Errorf("%s lacks a required field, or its name is not unique", m.Name)
 		}
 		names[m.Name] = true
 	}

@@ -52,7 +52,7 @@ func clientMutants() []Mutant {
 					"		e := c.classify(ctx, err, x.isWrite)\n",
 					"		e := c.classify(ctx, err, x.isWrite)\n		if x.idempotent {\n			x.req.GetRetry().RequestId = ulid.Make().String()\n		}\n",
 				},
-				{"lookupclient/conn_retry.go", "if r.Again = r.Again || isUnknown(e); r.Again {", "if r.Again {"},
+				{"lookupclient/conn_retry.go", "	r.Again = r.Again || isUnknown(e)\n", ""},
 			},
 		},
 		{
@@ -67,7 +67,7 @@ func clientMutants() []Mutant {
 		},
 		{
 			Name: "cache-believed", About: "a client keeps serving from its cache although it no longer receives invalidations", Checkers: []string{"order", "linearizable"},
-			Package: "lookupclient", Test: "TestCache_CutOff_IsNotAskedAndCatchesUp",
+			Package: "lookupclient", Test: "TestCache_BypassedWhilePartitioned",
 			patches: []patch{{"lookupclient/client_cachewatch.go", "syncedAt > 0 && w.now()-syncedAt < watchIdleTimeout", "syncedAt > 0"}},
 			Gap:     "the workload's clients have no cache: cached results may be stale, so there is no order to check",
 		},

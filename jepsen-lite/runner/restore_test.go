@@ -9,13 +9,11 @@ import (
 )
 
 // Kind settings and blocks that a restore loses are reported too.
-func TestDifferences_KindsAndBlocks_AreCompared(t *testing.T) {
+func TestDifferences_KindsAndBlocks(t *testing.T) {
 	with := func(id string, change func(*snapshot.Editor) error) *snapshot.View {
 		e := snapshot.NewEditor(snapshot.Empty())
 		e.SetCluster(snapshot.Cluster{ID: id})
-		if err := change(e); err != nil {
-			t.Fatal(err)
-		}
+		must(t, change(e))
 		return e.Publish()
 	}
 	nothing := func(*snapshot.Editor) error { return nil }
@@ -27,10 +25,10 @@ func TestDifferences_KindsAndBlocks_AreCompared(t *testing.T) {
 	} {
 		old := with("old", change)
 		if _, differs := differences(old, with("new", change)); differs != nil {
-			t.Errorf("%s is there: %q", what, differs)
+			t.Errorf("%s restored: differences = %q, want none", what, differs)
 		}
 		if _, differs := differences(old, with("new", nothing)); len(differs) != 1 || !strings.Contains(differs[0], what) {
-			t.Errorf("%s is missing: %q", what, differs)
+			t.Errorf("%s lost: differences = %q, want it named", what, differs)
 		}
 	}
 }

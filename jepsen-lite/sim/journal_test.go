@@ -7,13 +7,13 @@ import (
 )
 
 // A run that sends messages forever panics at the first message over the limit.
-func TestJournal_MessagesWithoutEnd_AreEnded(t *testing.T) {
+func TestJournal_PanicsAtMessageLimit(t *testing.T) {
 	j := newJournal()
 	j.messages = maxMessages - 1
 	j.recordMessage("s1", "s2", 10)
 	defer func() {
 		if why := recover(); why == nil || !strings.Contains(fmt.Sprint(why), "exceeded") {
-			t.Errorf("after one message more than %d: %v", maxMessages, why)
+			t.Errorf("after more than %d messages: recovered %v, want a panic about the limit", maxMessages, why)
 		}
 	}()
 	j.recordMessage("s1", "s2", 10)

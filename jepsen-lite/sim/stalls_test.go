@@ -6,24 +6,24 @@ import (
 )
 
 // About one seed in three has stalls, from the start of the run, however short the run is.
-func TestPlanOf_Stalls_InOneOfThree(t *testing.T) {
+func TestPlanOf_StallFrequency(t *testing.T) {
 	stalls := 0
 	for seed := range uint64(300) {
 		p := PlanOf(seed).Until(1)
 		if i := slices.IndexFunc(p.Faults, func(f Fault) bool { return f.Kind == Stall }); i >= 0 {
 			stalls++
 			if f := p.Faults[i]; f.At != 0 || f.Closing {
-				t.Errorf("seed %d: %v", seed, f)
+				t.Errorf("seed %d: got %v, want a stall from the start", seed, f)
 			}
 		}
 	}
 	if stalls < 80 || stalls > 120 {
-		t.Errorf("%d of 300 seeds have it", stalls)
+		t.Errorf("%d of 300 seeds have stalls, want 80 to 120", stalls)
 	}
 }
 
 // Only berth's own code stalls, not its dependencies or test support.
-func TestStalled_Function_IsOurs(t *testing.T) {
+func TestIsProductCode(t *testing.T) {
 	for function, want := range map[string]bool{
 		"github.com/berth/berth/raftnode.(*Node).group":                            true,
 		"github.com/berth/berth/raftnode/internal/group.(*Group).WhileLeads.func1": true,

@@ -11,11 +11,11 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// AskerConfig configures a client process. Its clients behave like those of [Clients], and share
+// ClientProcessConfig configures a client process. Its clients behave like those of [Clients], and share
 // their identities with one of them (see [ClientsConfig.Common]).
-type AskerConfig struct {
-	Name    string
-	Servers []string
+type ClientProcessConfig struct {
+	Name    string   // of the process, in the history
+	Servers []string // gRPC addresses
 	TLS     lookupclient.TLSFiles
 	// Members lists the members to which identities are moved.
 	Members []string
@@ -33,9 +33,9 @@ type AskerConfig struct {
 // workersPerProcess is the number of clients in a client process.
 const workersPerProcess = 2
 
-// RunAsker runs a client process, with its clients and one watcher, until ctx is done. It calls
+// RunClientProcess runs a client process, with its clients and one watcher, until ctx is done. It calls
 // ready when they start. If its history cannot be written, it returns an error immediately.
-func RunAsker(ctx context.Context, c AskerConfig, ready func()) (err error) {
+func RunClientProcess(ctx context.Context, c ClientProcessConfig, ready func()) (err error) {
 	file, err := NewFile(c.Dir, c.Name, c.Start)
 	if err != nil {
 		return err

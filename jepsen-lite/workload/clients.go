@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 )
@@ -43,7 +44,7 @@ type ClientsConfig struct {
 	// Stale sets [Caller.Stale] for all clients.
 	Stale bool
 	// Common is the clock that all histories of the run share. Set it if there are separate client
-	// processes (see [RunAsker]); an additional client then uses the same identities as they do.
+	// processes (see [RunClientProcess]); an additional client then uses the same identities as they do.
 	Common func() int64
 	// Every is the mean time that a client sleeps between two operations.
 	Every time.Duration
@@ -61,11 +62,11 @@ type Server struct{ Name, Address string }
 // Clients is the client workload of a run. Start it with [Clients.Run].
 type Clients struct {
 	config  ClientsConfig
-	pools   []keyPool
+	pools   []keyPool // one for each group of clients, and one for bursts
 	journal *Coverage
 	streams atomic.Uint64 // number of watch streams opened
 
-	mu    sync.Mutex
+	mu    sync.Mutex      // guards the fields below
 	kept  map[string]bool // by member: whether it owned its pinned identity at the last check
 	saved struct {        // the newest exported state
 		index uint64
@@ -89,12 +90,12 @@ func NewClients(c ClientsConfig) *Clients {
 // Counts returns the number of operations invoked so far, and the number that succeeded.
 func (w *Clients) Counts() (invoked, succeeded int64) { return w.journal.Counts() }
 
-// Again starts a new coverage round: the clients favor each operation type until it has succeeded
-// once more. See [Coverage.Anew].
-func (w *Clients) Again() { w.journal.Anew() }
+// StartRound starts a new coverage round: the clients favor each operation type until it has
+// succeeded once more. See [Coverage.StartRound].
+func (w *Clients) StartRound() { w.journal.StartRound() }
 
-// Covered reports whether each operation type has succeeded since the last call to Again.
-func (w *Clients) Covered() bool { return len(w.journal.Owed()) == 0 }
+// Covered reports whether each operation type has succeeded since the last call to StartRound.
+func (w *Clients) Covered() bool { return len(w.journal.Pending()) == 0 }
 
 // Kept reports whether every member owned its pinned identity at the last check.
 func (w *Clients) Kept() bool {
@@ -162,7 +163,8 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 	}
 	for i := range w.config.Count {
 		a := w.newWorker(fmt.Sprintf("c%d", i+1), i)
-		if a.pool = w.pools[i/ClientsMax]; i%2 == 0 {
+		a.pool = w.pools[i/ClientsMax]
+		if i%2 == 0 {
 			onServer(w.config.Servers[i/2%len(w.config.Servers)], func(ctx context.Context, c *lookupclient.Client, server string) { a.connect(c, server).run(ctx) })
 		} else {
 			all = append(all, func() { a.connect(shared, "").run(ctx) })
@@ -190,7 +192,7 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 	}
 	if w.config.Summoned != "" {
 		if c := client(w.config.Servers...); c != nil {
-			all = append(all, func() { w.dismissLoop(ctx, c, w.random(6*seedStride)) })
+			all = append(all, func() { w.displaceLoop(ctx, c, w.random(6*seedStride)) })
 		}
 	}
 	if w.config.Counters {
@@ -245,7 +247,7 @@ func (w *Clients) runOnServer(ctx context.Context, s Server, ask func(ctx contex
 		group.Go(func() { ask(callCtx, c, s.Name) })
 		now := w.config.Now()
 		for ctx.Err() == nil && slices.Contains(now, s) {
-			sleep(ctx, removalPollInterval)
+			ctxtime.Sleep(ctx, removalPollInterval)
 			now = w.config.Now()
 		}
 		leave()
@@ -257,11 +259,11 @@ func (w *Clients) runOnServer(ctx context.Context, s Server, ask func(ctx contex
 	}
 }
 
-// dismissLoop removes and moves on-demand identities until ctx is done.
-func (w *Clients) dismissLoop(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
+// displaceLoop removes and moves on-demand identities until ctx is done.
+func (w *Clients) displaceLoop(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
 	for ctx.Err() == nil {
-		Dismiss(ctx, r, c, w.config.Summoned, w.config.Members)
-		sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
+		DisplaceOnDemand(ctx, r, c, w.config.Summoned, w.config.Members)
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(onDemandIntervalMax))))
 	}
 }
 
@@ -269,7 +271,7 @@ func (w *Clients) dismissLoop(ctx context.Context, c *lookupclient.Client, r *ra
 func (w *Clients) shuffleLoop(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
 	for ctx.Err() == nil {
 		ShuffleCounter(ctx, r, c, w.config.Members)
-		sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
 	}
 }
 

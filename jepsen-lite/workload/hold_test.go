@@ -10,48 +10,44 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// beliefs runs looks against a fake clock, which looks advances, and returns the recorded holds.
-func beliefs(t *testing.T, looks func(b *holdTracker, clock *int64)) []history.Timed[history.Hold] {
+// recordHolds runs checks against a fake clock, which checks advances, and returns the recorded holds.
+func recordHolds(t *testing.T, checks func(b *holdTracker, clock *int64)) []history.Timed[history.Hold] {
 	t.Helper()
 	var out bytes.Buffer
 	clock := new(int64)
 	r := history.NewRecorder(&out, func() int64 { return *clock })
 	r.Record(history.Event{Run: &history.Run{Format: history.Format, Scenario: "test"}})
 	b := &holdTracker{rec: r, hold: history.Hold{Identity: "room/1", Member: "m1", Epoch: 3}}
-	looks(b, clock)
+	checks(b, clock)
 	b.end("lost")
-	if err := r.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Close())
 	h, err := history.Load(&out, history.Limits{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return h.Holds
 }
 
 const step = int64(10_000_000)
 
-func owner0() error { return nil }
+func isOwner() error { return nil }
 
-func TestBelief_Looks_ProveWhatLiesBetween(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+func TestHold_SpansChecks(t *testing.T) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		for range 3 {
 			*clock += step
-			_ = b.observe(owner0)
+			_ = b.observe(isOwner)
 		}
 	})
 	if len(got) != 1 || got[0].V.From != step || got[0].V.To != 3*step || !got[0].V.Ended {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want one that has ended, from step 1 to 3", got)
 	}
 }
 
 // If a process is paused during a check, the result may be from before the pause and the timestamp
 // from after it.
-func TestBelief_StoppedWithinALook_ProvesNothingOfThatTime(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+func TestHold_PauseDuringCheck(t *testing.T) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		*clock = step
-		_ = b.observe(owner0)
+		_ = b.observe(isOwner)
 		*clock = 2 * step
 		_ = b.observe(func() error {
 			*clock += 1000 * step // paused here
@@ -60,47 +56,47 @@ func TestBelief_StoppedWithinALook_ProvesNothingOfThatTime(t *testing.T) {
 	})
 	for _, h := range got {
 		if h.V.To > 2*step && h.V.From < 1000*step {
-			t.Errorf("recorded a hold from %d to %d", h.V.From, h.V.To)
+			t.Errorf("recorded a hold from %d to %d, want none during the pause", h.V.From, h.V.To)
 		}
 	}
 }
 
 // Checks can be far apart under CPU contention or on a slow clock.
-func TestBelief_LooksFarApart_ProveWhatLiesBetween(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+func TestHold_ChecksFarApart(t *testing.T) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		for _, at := range []int64{1, 2, 1000} {
 			*clock = at * step
-			_ = b.observe(owner0)
+			_ = b.observe(isOwner)
 		}
 	})
 	if len(got) == 0 || got[0].V.From != step || got[len(got)-1].V.To != 1000*step {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want them to span steps 1 to 1000", got)
 	}
 	for i := 1; i < len(got); i++ {
 		if got[i].V.From != got[i-1].V.To {
-			t.Errorf("holds are %+v", got)
+			t.Errorf("holds = %+v, want no gap", got)
 		}
 	}
 }
 
 // If an owner has lost ownership when it resumes from a pause, its hold does not include the pause.
-func TestBelief_StoppedBetweenLooks_EndsWithTheLastThatFoundAnOwner(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+func TestHold_PauseBetweenChecks(t *testing.T) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		for _, at := range []int64{1, 2} {
 			*clock = at * step
-			_ = b.observe(owner0)
+			_ = b.observe(isOwner)
 		}
 		*clock = 1000 * step
 		_ = b.observe(func() error { return errors.New("lost") })
 	})
 	if len(got) != 1 || got[0].V.From != step || got[0].V.To != 2*step || !got[0].V.Ended {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want one that has ended, from step 1 to 2", got)
 	}
 }
 
 // A single check may have succeeded long before it returned.
-func TestBelief_StoppedWithinTheFirstLook_ProvesNothing(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+func TestHold_PauseDuringFirstCheck(t *testing.T) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		*clock = step
 		_ = b.observe(func() error {
 			*clock += 1000 * step // paused here
@@ -109,13 +105,13 @@ func TestBelief_StoppedWithinTheFirstLook_ProvesNothing(t *testing.T) {
 		_ = b.observe(func() error { return errors.New("lost") })
 	})
 	if len(got) != 1 || got[0].V.From != got[0].V.To || !got[0].V.Ended {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want an empty one that has ended", got)
 	}
 }
 
 // A lease can expire without an injected fault, for example on an overloaded machine. The checkers
 // rely on the hold being marked as lost then.
-func TestEnding_LeaseRanOut_IsLost(t *testing.T) {
+func TestEndReason_LeaseExpired(t *testing.T) {
 	for cause, want := range map[error]string{
 		lookupclient.ErrLeaseLost: history.Lost, fmt.Errorf("member m1: %w", lookupclient.ErrLeaseLost): history.Lost,
 		lookupclient.ErrStopRequested: lookupclient.ErrStopRequested.Error(),
@@ -126,13 +122,13 @@ func TestEnding_LeaseRanOut_IsLost(t *testing.T) {
 	}
 }
 
-func TestBelief_NoOwner_ProvesNothing(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, _ *int64) {
+func TestHold_NotOwner(t *testing.T) {
+	got := recordHolds(t, func(b *holdTracker, _ *int64) {
 		if err := b.observe(func() error { return errors.New("lost") }); err == nil {
-			t.Error("look is no error")
+			t.Error("observe = nil, want the check's error")
 		}
 	})
 	if len(got) != 0 {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want none", got)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/incident"
 	"github.com/berth/berth/lookupclient"
@@ -17,8 +18,8 @@ import (
 
 // MemberConfig configures a member process.
 type MemberConfig struct {
-	Name    string
-	Servers []string
+	Name    string   // of the process, in the history
+	Servers []string // gRPC addresses
 	TLS     lookupclient.TLSFiles
 	Kinds   []string
 	// Summons, if set, is the one of Kinds whose identities the member activates on demand.
@@ -107,7 +108,7 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	loopCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	if c.Summons != "" {
-		wg.Go(func() { summonLoop(loopCtx, m, c.Summons) })
+		wg.Go(func() { activateLoop(loopCtx, m, c.Summons) })
 	}
 	for i := 0; c.Counters && i < CounterCallers(c.Unclaimed); i++ {
 		wg.Go(func() { counterLoop(loopCtx, m, counters, i) })
@@ -127,15 +128,15 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	return nil
 }
 
-// summonIntervalMax is the longest sleep between two calls to Summon, or to Dismiss.
-const summonIntervalMax = 200 * time.Millisecond
+// onDemandIntervalMax is the longest sleep between two calls to ActivateOnDemand, or to DisplaceOnDemand.
+const onDemandIntervalMax = 200 * time.Millisecond
 
-// summonLoop activates on-demand identities on m until ctx is done.
-func summonLoop(ctx context.Context, m *lookupclient.Member, kind string) {
+// activateLoop activates on-demand identities on m until ctx is done.
+func activateLoop(ctx context.Context, m *lookupclient.Member, kind string) {
 	r := rand.New(rand.NewPCG(uint64(m.State().Incarnation), 0))
 	for ctx.Err() == nil {
-		Summon(ctx, r, m, kind)
-		sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
+		ActivateOnDemand(ctx, r, m, kind)
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(onDemandIntervalMax))))
 	}
 }
 
@@ -144,7 +145,7 @@ func counterLoop(ctx context.Context, m *lookupclient.Member, h *CounterHost, ca
 	r := rand.New(rand.NewPCG(uint64(m.State().Incarnation), uint64(caller+1)))
 	for ctx.Err() == nil {
 		h.Increment(ctx, r, m)
-		sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
 	}
 }
 

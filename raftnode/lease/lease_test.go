@@ -18,7 +18,7 @@ func TestStretch(t *testing.T) {
 
 // S3: a new leader waits for the longest announced lease of previous leaders, plus the clock-drift
 // margin.
-func TestTenure_Wait_KeepsTheReplicatedBarrier(t *testing.T) {
+func TestTenure_WaitsForPreviousLeases(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: 4 * time.Second}, 100*second)
 	for _, tt := range []struct {
 		now  Instant
@@ -31,7 +31,7 @@ func TestTenure_Wait_KeepsTheReplicatedBarrier(t *testing.T) {
 }
 
 // Once the wait has finished, a backward clock jump must not delay removals again.
-func TestTenure_ClockGoesBack_WaitStaysOver(t *testing.T) {
+func TestTenure_ClockJumpAfterWait(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: 4 * time.Second}, 100*second)
 	if got := ten.Barrier(99*second, 20, 3); got != 7 {
 		t.Errorf("during the wait the barrier is %d, want 7", got)
@@ -44,7 +44,7 @@ func TestTenure_ClockGoesBack_WaitStaysOver(t *testing.T) {
 
 // S6: a deposed leader that applies its successor's entries does not report their removals as
 // complete.
-func TestTenure_OtherTerm_BarrierStays(t *testing.T) {
+func TestTenure_BarrierStaysInOtherTerm(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7}, 0)
 	if got := ten.Barrier(0, 12, 3); got != 12 {
 		t.Errorf("in its own term the barrier is %d, want 12", got)
@@ -53,11 +53,11 @@ func TestTenure_OtherTerm_BarrierStays(t *testing.T) {
 		t.Errorf("in another term the barrier is %d, want 12", got)
 	}
 	if got := ten.Barrier(0, 5, 3); got != 12 {
-		t.Errorf("the barrier went back to %d", got)
+		t.Errorf("at an older index the barrier is %d, want 12", got)
 	}
 }
 
-func TestMembers_NewTenure_GrantsTheFullTime(t *testing.T) {
+func TestMembers_NewTenureGrantsFullTTL(t *testing.T) {
 	m := NewMembers(100*second, 4*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	m.Joined(3, 102*second)
 	m.Joined(1, 102*second) // already in the table
@@ -72,7 +72,7 @@ func TestMembers_NewTenure_GrantsTheFullTime(t *testing.T) {
 }
 
 // A longer TTL of a previous leader is waited for once, not every time a member dies.
-func TestMembers_FormerTTLWasLonger_CountsForFormerLeasesAlone(t *testing.T) {
+func TestMembers_PreviousTTLAppliesOnce(t *testing.T) {
 	m := NewMembers(0, 40*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	m.Joined(3, 1*second)
 	m.Answer(2, true, 30*second)
@@ -87,13 +87,13 @@ func TestMembers_FormerTTLWasLonger_CountsForFormerLeasesAlone(t *testing.T) {
 	}
 }
 
-func TestMembers_Answer_CountsFromBeforeThePulse(t *testing.T) {
+func TestMembers_RenewalStartsBeforeCheck(t *testing.T) {
 	m := NewMembers(0, 4*time.Second, 4*time.Second, []placement.Incarnation{1})
 	if !m.Answer(1, true, 3*second) {
-		t.Fatal("a living member was refused")
+		t.Fatal("the keepalive of a live member was rejected")
 	}
 	if !m.Answer(1, true, 2*second) { // keepalives are handled out of order
-		t.Fatal("a living member was refused")
+		t.Fatal("an older keepalive of a live member was rejected")
 	}
 	if got := m.Left(1, 4*second); got != 4*time.Second {
 		t.Errorf("Left = %v, want 4s", got)
@@ -107,21 +107,21 @@ func TestMembers_Answer_CountsFromBeforeThePulse(t *testing.T) {
 }
 
 // M3, M4: a member that is marked or not alive has its keepalives rejected.
-func TestMembers_MarkedOrDead_IsRefused(t *testing.T) {
+func TestMembers_RejectsMarkedOrDead(t *testing.T) {
 	m := NewMembers(0, 4*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	if m.Answer(2, false, 1*second) {
-		t.Error("a member that is not alive was answered")
+		t.Error("the keepalive of an ended member was accepted")
 	}
 	m.Answer(2, true, 1*second)
 	m.Expire(5 * second)
 	if m.Answer(1, true, 9*second) {
-		t.Error("a member that is marked was answered")
+		t.Error("the keepalive of an expiring member was accepted")
 	}
 	if got := m.Expiring(); !slices.Equal(got, []placement.Incarnation{1}) {
 		t.Errorf("Expiring() = %v, want [1]", got)
 	}
 	m.Ended(1)
 	if got := m.Expiring(); len(got) != 0 || m.Left(1, 0) != 0 {
-		t.Errorf("after its end the table still holds %v", got)
+		t.Errorf("after Ended: Expiring() = %v, want none and no lease", got)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -92,7 +93,8 @@ func (s *identitySet) sweep(ctx context.Context) error {
 				<-slots
 			})
 		}
-		if req.PageToken = page.NextPageToken; req.PageToken == "" {
+		req.PageToken = page.NextPageToken
+		if req.PageToken == "" {
 			break
 		}
 	}
@@ -114,7 +116,7 @@ func retry(ctx context.Context, f func(context.Context) error) error {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if sleep(ctx, retryInterval) != nil {
+		if !ctxtime.Wait(ctx, retryInterval) {
 			return last
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"testing/iotest"
 )
 
-func TestReadLines_InputFailsWithinALine_PartIsNoIdentity(t *testing.T) {
+func TestReadLines_DropsPartialLineOnError(t *testing.T) {
 	lines := make(chan inputLine, 8)
 	broken := errors.New("input/output error")
 	readLines(t.Context(), io.MultiReader(strings.NewReader("cart/41\ncart/4"), iotest.ErrReader(broken)), false, lines)
@@ -16,13 +16,13 @@ func TestReadLines_InputFailsWithinALine_PartIsNoIdentity(t *testing.T) {
 	for l := range lines {
 		if l.fatal {
 			if !errors.Is(l.err, broken) {
-				t.Errorf("it ends with %v", l.err)
+				t.Errorf("got %v, want the read error", l.err)
 			}
 			continue
 		}
 		got = append(got, l.id.String())
 	}
 	if strings.Join(got, " ") != "cart/41" {
-		t.Errorf("identities: %q, want cart/41 alone", got)
+		t.Errorf("identities = %q, want only cart/41", got)
 	}
 }

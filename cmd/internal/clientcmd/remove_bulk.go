@@ -63,14 +63,16 @@ func (b *bulkRemoval) removeBatch(ctx context.Context, ids []placement.Identity)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	for i, id := range ids {
-		if slots <- struct{}{}; stopped.Load() {
+		slots <- struct{}{}
+		if stopped.Load() {
 			return errs[:i]
 		}
 		tasks.Go(func() {
 			defer func() { <-slots }()
 			ctx, waiting, cancel := cli.WaitContextFunc(ctx, b.wait, logOnce)
 			defer cancel()
-			if errs[i] = b.client.Remove(ctx, id, 0, waiting); stopsRemovals(errs[i]) {
+			errs[i] = b.client.Remove(ctx, id, 0, waiting)
+			if stopsRemovals(errs[i]) {
 				stopped.Store(true)
 			}
 		})

@@ -22,6 +22,10 @@ var mayImport = map[string][]string{
 	"lookupclient/internal/balancer": {"lookupclient/apiv1", "internal/dnsname"},
 	"lookupclient/internal/pipeline": {"lookupclient/apiv1"},
 	"lookupclient/internal/cache":    {"placement"},
+	"lookupclient/internal/workpool": {"placement"},
+	"lookupclient/internal/lazyctx":  nil,
+
+	"lookupclient/internal/leaderdial": {"lookupclient/apiv1", "lookupclient/internal/balancer"},
 
 	"lookupclient/internal/route": {"placement"},
 	"lookupclient/httproute":      {"internal/relay", "placement", "lookupclient", "lookupclient/internal/route"},
@@ -35,7 +39,7 @@ var mayImport = map[string][]string{
 	"fsm/commandpb":            nil,
 	"raftnode/lease":           {"placement"},
 	"lookupclient/apiv1":       nil,
-	"lookupclient":             {"internal/protocodec", "placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/advertise", "internal/dnsname", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle", "internal/typed"},
+	"lookupclient":             {"internal/rpcinfo", "internal/protocodec", "placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/advertise", "internal/dnsname", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle", "internal/typed"},
 	"lookupclient/contract":    {"placement", "lookupclient", "lookupclient/apiv1"},
 	"lookupclient/fence":       {"placement"},
 	"lookupclient/lookuptest":  {"lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/lease", "raftnode/raftnodetest"},
@@ -50,8 +54,10 @@ var mayImport = map[string][]string{
 		"snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/group", "raftnode/internal/membership", "raftnode/internal/peerv1", "raftnode/internal/port", "raftnode/internal/storage",
 		"internal/dnsname", "internal/mtls", "internal/throttle",
 	},
-	"raftnode/internal/httpapi":    {"raftnode/internal/access", "lookupclient/apiv1", "raftnode/internal/api", "raftnode/internal/gateway", "internal/safetext", "internal/typed"},
-	"raftnode/internal/membership": {"internal/throttle", "placement", "snapshot", "fsm", "raftnode/internal/api", "raftnode/internal/group", "raftnode/internal/levels", "raftnode/internal/peerv1"},
+	"raftnode/internal/httpapi": {
+		"internal/rpcinfo", "internal/safetext", "internal/typed", "lookupclient/apiv1", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/gateway", "raftnode/internal/intake",
+	},
+	"raftnode/internal/membership": {"fsm", "internal/throttle", "placement", "raftnode/internal/group", "raftnode/internal/levels", "raftnode/internal/peerv1", "snapshot"},
 	"raftnode/internal/levels":     {"snapshot", "raftnode/internal/group"},
 	"raftnode/internal/peer": {
 		"internal/protocodec", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/membership", "raftnode/internal/peerv1",
@@ -71,26 +77,49 @@ var mayImport = map[string][]string{
 	"raftnode/internal/rafttransport": {"raftnode/internal/worker"},
 	"raftnode/internal/leader":        {"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/rebalance", "raftnode/internal/leader/"},
 
+	"raftnode/internal/grouptest": {
+		"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/raftnodetest",
+		"raftnode/internal/group", "raftnode/internal/port", "raftnode/internal/rafttransport", "raftnode/internal/storage",
+	},
+
 	"raftnode/internal/leader/isolation": {"placement", "snapshot", "fsm", "raftnode/lease"},
 	"raftnode/internal/leader/locktimer": {"placement", "snapshot", "fsm", "raftnode/lease"},
 
 	"raftnode/internal/rebalance": {"placement", "snapshot", "fsm", "raftnode/lease"},
-	"raftnode/internal/apimsg":    {"placement", "snapshot", "lookupclient/apiv1"},
-	"raftnode/internal/watch":     {"raftnode/internal/access", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/apimsg", "raftnode/internal/events"},
-	"raftnode/internal/access":    {"lookupclient/apiv1", "internal/role", "internal/throttle"},
+	"raftnode/internal/apimsg": {
+		"fsm", "internal/rpcinfo", "internal/safetext", "lookupclient/apiv1", "placement", "raftnode/internal/group", "raftnode/internal/leader", "snapshot",
+	},
+	"raftnode/internal/watch":  {"raftnode/internal/access", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/apimsg", "raftnode/internal/events"},
+	"raftnode/internal/access": {"lookupclient/apiv1", "internal/role", "internal/throttle"},
+	"raftnode/internal/serving": {
+		"fsm", "internal/role", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/diagnosis", "raftnode/internal/group",
+		"raftnode/internal/leader", "raftnode/internal/levels", "raftnode/lease", "snapshot",
+	},
+	"raftnode/internal/intake": {"internal/protocodec", "lookupclient/apiv1", "placement", "raftnode/internal/apimsg", "raftnode/internal/serving", "raftnode/internal/watch"},
+	"raftnode/internal/forward": {
+		"fsm", "internal/rpcinfo", "lookupclient/apiv1", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/group", "raftnode/internal/serving", "snapshot",
+	},
+	"raftnode/internal/admission": {"fsm", "lookupclient/apiv1", "placement", "raftnode/internal/apimsg", "raftnode/internal/leader", "raftnode/internal/serving", "snapshot"},
+	"raftnode/internal/memberstream": {
+		"fsm", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/serving",
+		"snapshot",
+	},
 	"raftnode/internal/api": {
-		"internal/protocodec", "raftnode/internal/worker", "raftnode/internal/access", "internal/role", "raftnode/internal/apimsg", "raftnode/internal/watch", "raftnode/internal/rebalance",
-		"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/events", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/peerv1",
-		"raftnode/internal/diagnosis", "raftnode/internal/leader/locktimer", "raftnode/internal/levels", "raftnode/lease", "internal/safetext", "internal/typed",
+		"fsm", "internal/role", "internal/rpcinfo", "internal/safetext", "internal/typed", "lookupclient/apiv1", "placement", "raftnode/internal/access",
+		"raftnode/internal/admission", "raftnode/internal/apimsg", "raftnode/internal/events", "raftnode/internal/forward", "raftnode/internal/group", "raftnode/internal/intake", "raftnode/internal/leader/locktimer", "raftnode/internal/levels",
+		"raftnode/internal/membership", "raftnode/internal/memberstream", "raftnode/internal/peerv1", "raftnode/internal/rebalance", "raftnode/internal/serving", "raftnode/internal/watch", "raftnode/internal/worker", "raftnode/lease",
+		"snapshot",
 	},
 	"raftnode":                  {"internal/role", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle"},
 	"raftnode/raftnodetest":     {"snapshot", "fsm", "lookupclient/apiv1", "raftnode", "raftnode/lease"},
 	"cmd/internal/output":       {"internal/safetext"},
 	"cmd/internal/idlist":       {"placement"},
-	"cmd/internal/agent":        {"placement", "lookupclient", "lookupclient/httproute", "cmd/internal/proctree", "internal/advertise", "internal/mtls", "internal/relay", "internal/throttle"},
-	"cmd/internal/bench":        {"placement", "lookupclient", "lookupclient/apiv1"},
+	"cmd/internal/agent":        {"internal/ctxtime", "placement", "lookupclient", "lookupclient/httproute", "cmd/internal/proctree", "internal/advertise", "internal/mtls", "internal/relay", "internal/throttle"},
+	"cmd/internal/bench":        {"internal/ctxtime", "placement", "lookupclient", "lookupclient/apiv1"},
 	"cmd/internal/telemetry":    {"internal/throttle", "internal/typed"},
 	"internal/advertise":        nil,
+	"internal/child":            nil,
+	"internal/ctxtime":          nil,
 	"internal/dnsname":          nil,
 	"internal/freeport":         nil,
 	"internal/protocodec":       nil,
@@ -99,13 +128,14 @@ var mayImport = map[string][]string{
 	"internal/longtest":         {"internal/underrace"},
 	"internal/relay":            nil,
 	"internal/role":             nil,
+	"internal/rpcinfo":          {"lookupclient/apiv1"},
 	"internal/safetext":         nil,
 	"internal/typed":            nil,
 	"internal/scratch":          nil,
 	"internal/testseed":         nil,
 	"internal/throttle":         nil,
 	"internal/underrace":        nil,
-	"cmd/internal/localcluster": {"lookupclient", "lookupclient/apiv1", "internal/freeport", "internal/safetext"},
+	"cmd/internal/localcluster": {"internal/ctxtime", "internal/child", "lookupclient", "lookupclient/apiv1", "internal/freeport", "internal/safetext"},
 	"cmd/internal/houserules":   nil,
 	"cmd/internal/consoleproxy": {"lookupclient/apiv1", "internal/mtls"},
 	"cmd/internal/lockjob":      {"cmd/internal/proctree"},
@@ -113,9 +143,9 @@ var mayImport = map[string][]string{
 	"cmd/internal/logqueue":     nil,
 	"cmd/internal/cli":          {"placement", "lookupclient", "lookupclient/apiv1", "raftnode", "cmd/internal/idlist", "cmd/internal/localcluster", "cmd/internal/output", "internal/mtls", "internal/safetext", "internal/typed"},
 	"cmd/internal/clientcmd":    {"placement", "lookupclient", "lookupclient/apiv1", "cmd/internal/cli", "cmd/internal/lockjob", "cmd/internal/output", "internal/safetext"},
-	"cmd/internal/admincmd":     {"internal/role", "placement", "snapshot", "fsm", "lookupclient", "lookupclient/apiv1", "raftnode", "cmd/internal/bench", "cmd/internal/cli", "cmd/internal/consoleproxy", "cmd/internal/localcluster", "cmd/internal/output", "internal/advertise", "internal/mtls", "internal/safetext"},
-	"cmd/internal/servecmd":     {"placement", "lookupclient", "lookupclient/apiv1", "raftnode", "cmd/internal/admincmd", "cmd/internal/agent", "cmd/internal/cli", "cmd/internal/idlist", "cmd/internal/localcluster", "cmd/internal/logqueue", "cmd/internal/output", "cmd/internal/telemetry", "internal/advertise", "internal/safetext"},
-	"cmd/internal/faultcmd":     {"cmd/internal/cli", "cmd/internal/localcluster", "cmd/internal/output", "jepsen-lite/"},
+	"cmd/internal/admincmd":     {"internal/ctxtime", "internal/role", "placement", "snapshot", "fsm", "lookupclient", "lookupclient/apiv1", "raftnode", "cmd/internal/bench", "cmd/internal/cli", "cmd/internal/consoleproxy", "cmd/internal/localcluster", "cmd/internal/output", "internal/advertise", "internal/mtls", "internal/safetext"},
+	"cmd/internal/servecmd":     {"internal/ctxtime", "internal/child", "placement", "lookupclient", "lookupclient/apiv1", "raftnode", "cmd/internal/admincmd", "cmd/internal/agent", "cmd/internal/cli", "cmd/internal/idlist", "cmd/internal/localcluster", "cmd/internal/logqueue", "cmd/internal/output", "cmd/internal/telemetry", "internal/advertise", "internal/safetext"},
+	"cmd/internal/faultcmd":     {"internal/child", "cmd/internal/cli", "cmd/internal/localcluster", "cmd/internal/output", "jepsen-lite/"},
 	"cmd/internal/refgen":       {"lookupclient/apiv1", "cmd/internal/cli", "cmd/internal/cmdtree"},
 	"cmd/berth":                 {"cmd/internal/cli", "cmd/internal/cmdtree"},
 	"cmd/internal/cmdtree":      {"cmd/internal/admincmd", "cmd/internal/cli", "cmd/internal/clientcmd", "cmd/internal/faultcmd", "cmd/internal/servecmd"},
@@ -141,12 +171,12 @@ var mayImport = map[string][]string{
 	},
 	"jepsen-lite/cmd/lossyfs": {"jepsen-lite/lossyfs"},
 	"jepsen-lite/switchnet":   {"jepsen-lite/procs"},
-	"jepsen-lite/procs":       nil,
+	"jepsen-lite/procs":       {"internal/child"},
 	"jepsen-lite/nemesis":     {"jepsen-lite/switchnet"},
-	"jepsen-lite/workload":    {"placement", "snapshot", "lookupclient", "lookupclient/apiv1", "lookupclient/fence", "lookupclient/grpcroute", "lookupclient/httproute", "jepsen-lite/history", "jepsen-lite/incident"},
-	"jepsen-lite/incident":    {"placement", "lookupclient", "jepsen-lite/history"},
+	"jepsen-lite/workload":    {"internal/ctxtime", "placement", "snapshot", "lookupclient", "lookupclient/apiv1", "lookupclient/fence", "lookupclient/grpcroute", "lookupclient/httproute", "jepsen-lite/history", "jepsen-lite/incident"},
+	"jepsen-lite/incident":    {"internal/ctxtime", "placement", "lookupclient", "jepsen-lite/history"},
 	"jepsen-lite/runner": {
-		"internal/mtls", "internal/role",
+		"internal/ctxtime", "internal/child", "internal/mtls", "internal/role",
 		"placement", "snapshot", "lookupclient", "lookupclient/apiv1", "jepsen-lite/history", "jepsen-lite/rundir", "jepsen-lite/switchnet", "jepsen-lite/procs",
 		"jepsen-lite/lossyfs", "jepsen-lite/nemesis", "jepsen-lite/workload", "jepsen-lite/check", "jepsen-lite/incident",
 		"jepsen-lite/replay", "jepsen-lite/judge", "jepsen-lite/clockskew", "internal/freeport", "internal/scratch",
@@ -215,7 +245,7 @@ func packages(t *testing.T) []*goPackage {
 		list = append(list, p)
 	}
 	if len(list) < 15 {
-		t.Fatalf("found only %d packages", len(list))
+		t.Fatalf("found only %d packages, want at least 15", len(list))
 	}
 	return list
 }
@@ -328,7 +358,7 @@ func TestVerifyLeader(t *testing.T) {
 	}
 }
 
-func TestPackagesExplainThemselves(t *testing.T) {
+func TestPackageDocs(t *testing.T) {
 	generated := []string{"snapshot/snapshotpb", "fsm/commandpb", "lookupclient/apiv1", "raftnode/internal/peerv1", "raftnode/internal/gateway"}
 	for _, p := range packages(t) {
 		if slices.Contains(generated, p.name()) {
@@ -356,10 +386,10 @@ func TestPackagesExplainThemselves(t *testing.T) {
 func TestRulesCanFail(t *testing.T) {
 	p := &goPackage{ImportPath: module + "/fsm", Imports: []string{"fmt", module + "/placement", module + "/raftnode", module + "/raftnode/internal/port"}}
 	if got := forbiddenImports(p, []string{"placement"}); !slices.Equal(got, []string{"raftnode", "raftnode/internal/port"}) {
-		t.Errorf("import faults: %q", got)
+		t.Errorf("forbiddenImports = %q, want raftnode and raftnode/internal/port", got)
 	}
 	if got := forbiddenImports(p, []string{"placement", "raftnode", "raftnode/internal/"}); got != nil {
-		t.Errorf("import faults of what is allowed: %q", got)
+		t.Errorf("forbiddenImports = %q, want none", got)
 	}
 	for source, want := range map[string]int{
 		"go f()": 1, "time.Sleep(time.Second)": 1, "_ = time.Now().Add(time.Hour)": 1, "var d time.Duration; _ = d": 0, "_ = 1.5": 1, "var x float64; _ = x": 1,
@@ -370,7 +400,7 @@ func TestRulesCanFail(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := impureNodes(f); len(got) != want {
-			t.Errorf("%s: %d faults, want %d", source, len(got), want)
+			t.Errorf("%s: %d violations, want %d", source, len(got), want)
 		}
 	}
 	for source, want := range map[string]bool{

@@ -12,37 +12,31 @@ import (
 func startIdle(t *testing.T, dir string) (*Cluster, int) {
 	t.Helper()
 	c, err := (&Config{Dir: dir, Servers: 2, Port: PortAny}).startProcesses()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(c.stop)
 	_, text, _ := net.SplitHostPort(c.state.Servers[0].Raft)
 	port, err := strconv.Atoi(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return c, port
 }
 
 // The other servers keep contacting a dead one. A new server with its name and port would take
 // their hello to mean that it has lost its disk, and exit.
-func TestStart_AnyPortAndAServerIsDead_KeepsItsPortsReserved(t *testing.T) {
+func TestStart_ReservesDeadServersPorts(t *testing.T) {
 	dir := t.TempDir()
 	for _, start := range []string{"first start", "restart"} {
 		c, port := startIdle(t, dir)
-		if err := c.Servers[0].Kill(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, c.Servers[0].Kill())
 		c.ports.Close() // as when the starter of a detached cluster exits
 		if p, err := freeport.Reserve(port, 1); err == nil {
 			p.Close()
-			t.Errorf("%s: another cluster can get port %d", start, port)
+			t.Errorf("%s: port %d is free, want it reserved", start, port)
 		}
 		c.stop()
 	}
 }
 
-func TestStart_AnyPortAndPreviousPortIsReserved_ChoosesOthers(t *testing.T) {
+func TestStart_AvoidsReservedPorts(t *testing.T) {
 	dir := t.TempDir()
 	c, previous := startIdle(t, dir)
 	c.stop()
@@ -51,6 +45,6 @@ func TestStart_AnyPortAndPreviousPortIsReserved_ChoosesOthers(t *testing.T) {
 		defer p.Close()
 	}
 	if _, port := startIdle(t, dir); port == previous {
-		t.Errorf("the cluster took port %d from its holder", port)
+		t.Errorf("the cluster took the reserved port %d, want another", port)
 	}
 }

@@ -65,7 +65,7 @@ func TestSettings(t *testing.T) {
 func TestStart_InvalidEndpoint(t *testing.T) {
 	for _, endpoint := range []string{"collector:4317", "http://collector", "unix://collector:1"} {
 		if s, err := Start(Config{Endpoint: endpoint}); s != nil || err == nil {
-			t.Errorf("%s: %v, %v", endpoint, s, err)
+			t.Errorf("%s: %v, %v; want an error", endpoint, s, err)
 		}
 	}
 }
@@ -94,10 +94,10 @@ func TestStart_InvalidVariables(t *testing.T) {
 	} {
 		t.Run(env, func(t *testing.T) {
 			setVariables(t, env)
-			var log said
-			s, err := Start(Config{Endpoint: silent(t), Warn: log.say})
+			var log warningLog
+			s, err := Start(Config{Endpoint: unresponsiveCollector(t), Warn: log.warn})
 			if s == nil || err != nil {
-				t.Fatal(s, err)
+				t.Fatalf("Start = %v, %v; want it started", s, err)
 			}
 			defer abandon(s)
 			if got := strings.Join(log.all(), "\n"); !strings.Contains(got, warning) {

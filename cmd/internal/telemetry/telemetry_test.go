@@ -17,26 +17,26 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// said collects warnings.
-type said struct {
+// warningLog collects warnings.
+type warningLog struct {
 	mu   sync.Mutex
 	list []string
 }
 
-func (s *said) say(text string) {
+func (s *warningLog) warn(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.list = append(s.list, text)
 }
 
-func (s *said) all() []string {
+func (s *warningLog) all() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]string(nil), s.list...)
 }
 
-// silent starts a collector that accepts connections but never responds.
-func silent(t *testing.T) (endpoint string) {
+// unresponsiveCollector starts a collector that accepts connections but never responds.
+func unresponsiveCollector(t *testing.T) (endpoint string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -68,14 +68,14 @@ func environment(t *testing.T, pairs ...string) {
 }
 
 // Without a collector, telemetry is a no-op.
-func TestStart_Nothing_IsNil(t *testing.T) {
+func TestStart_NilWithoutCollector(t *testing.T) {
 	environment(t)
 	s, err := Start(Config{})
 	if s != nil || err != nil {
-		t.Fatal(s, err)
+		t.Fatalf("Start = %v, %v; want nil, nil", s, err)
 	}
 	if p := s.TracerProvider(); p != nil {
-		t.Errorf("a provider: %v", p)
+		t.Errorf("TracerProvider = %v, want nil", p)
 	}
 	s.Measure(prometheus.NewRegistry())
 	s.Close()
@@ -83,25 +83,25 @@ func TestStart_Nothing_IsNil(t *testing.T) {
 
 // The environment sets the sampler and the service name. A parent span's sampling decision takes
 // precedence.
-func TestTelemetry_Environment_Counts(t *testing.T) {
+func TestStart_HonorsEnvironment(t *testing.T) {
 	environment(t, "METRICS_EXPORTER", "none", "TRACES_SAMPLER", "parentbased_traceidratio")
 	t.Setenv("OTEL_TRACES_SAMPLER_ARG", "0")
 	t.Setenv("OTEL_SERVICE_NAME", "shop")
 	t.Setenv("OTEL_RESOURCE_ATTRIBUTES", "zone=a")
-	s, err := Start(Config{Endpoint: silent(t), Service: "berth", Instance: "s1", Version: "v1", Warn: func(string) {}})
+	s, err := Start(Config{Endpoint: unresponsiveCollector(t), Service: "berth", Instance: "s1", Version: "v1", Warn: func(string) {}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
 	tracer := s.TracerProvider().Tracer("test")
 	if _, span := tracer.Start(t.Context(), "first"); span.SpanContext().IsSampled() {
-		t.Error("none is to be sampled, and one was")
+		t.Error("a root span was sampled at ratio 0")
 	}
 	parent := trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{1}, TraceFlags: trace.FlagsSampled, Remote: true})
 	_, span := tracer.Start(trace.ContextWithRemoteSpanContext(t.Context(), parent), "below")
 	made, ok := span.(sdktrace.ReadOnlySpan)
 	if !ok || !span.SpanContext().IsSampled() {
-		t.Fatal("its parent was sampled, and it is not")
+		t.Fatal("the child of a sampled span was not sampled")
 	}
 	for key, want := range map[attribute.Key]string{"service.name": "shop", "service.instance.id": "s1", "service.version": "v1", "zone": "a"} {
 		if got, _ := made.Resource().Set().Value(key); got.AsString() != want {
@@ -111,11 +111,11 @@ func TestTelemetry_Environment_Counts(t *testing.T) {
 }
 
 // Creating spans never blocks on an unresponsive collector, and Close waits only until its timeout.
-func TestTelemetry_CollectorNeverAnswers_NobodyWaits(t *testing.T) {
+func TestTelemetry_UnresponsiveCollector(t *testing.T) {
 	environment(t)
 	t.Setenv("OTEL_METRIC_EXPORT_INTERVAL", "100")
-	var told said
-	s, err := Start(Config{Endpoint: silent(t), Service: "test", Warn: told.say})
+	var warnings warningLog
+	s, err := Start(Config{Endpoint: unresponsiveCollector(t), Service: "test", Warn: warnings.warn})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,22 +137,22 @@ func TestTelemetry_CollectorNeverAnswers_NobodyWaits(t *testing.T) {
 	begin := time.Now()
 	s.Close()
 	if took := time.Since(begin); took < closeTimeout/2 || took > 2*closeTimeout {
-		t.Errorf("it closed after %v", took)
+		t.Errorf("Close took %v, want %v to %v", took, closeTimeout/2, 2*closeTimeout)
 	}
-	if list := told.all(); len(list) == 0 || len(list) > 3 {
-		t.Errorf("people were told %q", list)
+	if list := warnings.all(); len(list) == 0 || len(list) > 3 {
+		t.Errorf("warnings = %q, want 1 to 3", list)
 	}
 }
 
 // A failure is logged immediately and then at a limited rate, and so is the recovery.
-func TestTeller_SaysOnceInAWhile(t *testing.T) {
+func TestExportErrorLogger_Throttles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var told said
-		x := newExportErrorLogger("the collector does not answer", told.say)
+		var warnings warningLog
+		x := newExportErrorLogger("the collector does not answer", warnings.warn)
 		want := func(what string, n int) {
 			t.Helper()
-			if list := told.all(); len(list) != n || n > 0 && !strings.Contains(list[n-1], what) {
-				t.Fatalf("told %q, want %d, the last with %q", list, n, what)
+			if list := warnings.all(); len(list) != n || n > 0 && !strings.Contains(list[n-1], what) {
+				t.Fatalf("warnings = %q, want %d, the last with %q", list, n, what)
 			}
 		}
 		x.record(nil)

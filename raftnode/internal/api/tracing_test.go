@@ -5,6 +5,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -15,12 +16,12 @@ type leaseholder struct{ holder }
 func (h *leaseholder) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
 	return h.view, &group.ReadLease{Lease: lease.Lease{Expiry: 2}}, 1
 }
-func (h *leaseholder) Looked(Path) {}
+func (h *leaseholder) CountLookup(serving.Path) {}
 
 // lookupAllocations is how many allocations an untraced lookup under a read lease needs.
 const lookupAllocations = 5
 
-func TestLookup_NotTraced_AllocatesNothingMore(t *testing.T) {
+func TestLookup_UntracedAllocations(t *testing.T) {
 	s := New(&leaseholder{holder{view: listed(t, 100).Publish()}}, nil)
 	req := &apiv1.LookupRequest{Kind: "cart", Key: "k1"}
 	got := testing.AllocsPerRun(1000, func() {
@@ -29,6 +30,6 @@ func TestLookup_NotTraced_AllocatesNothingMore(t *testing.T) {
 		}
 	})
 	if got > lookupAllocations {
-		t.Errorf("a look-up allocates %v times, and did %v times before", got, lookupAllocations)
+		t.Errorf("got %v allocations, want at most %v", got, lookupAllocations)
 	}
 }

@@ -52,21 +52,22 @@ func (a *Agent) Discover(ctx context.Context) {
 // servers.
 //
 // A joining server uses only --join and the addresses that peers report for themselves. Its list of
-// founders includes removed ones, and its state may be very old until it finds itself in it.
+// bootstrap servers includes removed ones, and its state may be very old until it finds itself in it.
 func (a *Agent) candidateAddresses() []string {
 	all := append([]string(nil), a.config.Join...)
 	id, removed := a.server.Identity(), map[string]bool{}
 	if g := a.server.Group(); g != nil {
 		for s := range g.View().Servers() {
-			if removed[s.Name] = membership.WasRemoved(g, s); !removed[s.Name] && !id.Joining {
+			removed[s.Name] = membership.WasRemoved(g, s)
+			if !removed[s.Name] && !id.Joining {
 				all = append(all, s.RaftAddress)
 			}
 		}
 	}
-	// Saved addresses replace those of the founders, because they omit removed servers. The state
+	// Saved addresses replace those of the bootstrap servers, because they omit removed servers. The state
 	// does not show all removals until there is a leader.
 	if a.config.SavedAddresses == nil && !id.Joining {
-		for _, f := range id.Founders {
+		for _, f := range id.BootstrapServers {
 			if !removed[f.Server] {
 				all = append(all, f.Address)
 			}
@@ -227,7 +228,8 @@ func (a *Agent) foreignPeer() (_ observation, found bool) {
 		if !o.inJoin || c == "" || c == own {
 			continue
 		}
-		if servers[c]++; servers[c] >= 2 && 2*servers[c] >= a.peers.joinCount(a.config.Join) {
+		servers[c]++
+		if servers[c] >= 2 && 2*servers[c] >= a.peers.joinCount(a.config.Join) {
 			return o, true
 		}
 	}

@@ -28,7 +28,7 @@ const (
 
 	slabEvents = 64 // entries or details per allocation
 	// slabsMax is the number of slabs that EventsMax consecutive events can touch.
-	slabsMax  = EventsMax/slabEvents + 2
+	slabsMax  = EventsMax/slabEvents + 1
 	headsMask = 1<<16 - 1
 )
 
@@ -105,7 +105,8 @@ func (r *Ring) Begin(v *snapshot.View) {
 	// invalidates the cursors that were up to date.
 	r.next += slabEvents - r.next%slabEvents
 	r.after, r.last, r.first, r.textBytes, r.views = v.Index, v.Index, r.next, 0, nil
-	if r.barrier = v.Barrier; v.OldestRemoval() == 0 {
+	r.barrier = v.Barrier
+	if v.OldestRemoval() == 0 {
 		r.barrier = v.Index // no removal up to this index is incomplete
 	}
 	r.publishLocked()
@@ -142,7 +143,8 @@ func (r *Ring) addChangeLocked(out *fsm.Output, c *fsm.Change, v *snapshot.View)
 	if c.Type != fsm.PlacementChanged {
 		e := r.nextLocked()
 		e.setDetailed(out, c, r.newDetailLocked(), r.barrier, v)
-		if r.commitLocked(e); e.Type == MemberEnded && e.Detail.Owned > 0 {
+		r.commitLocked(e)
+		if e.Type == MemberEnded && e.Detail.Owned > 0 {
 			r.retainViewLocked(v)
 		}
 		return
@@ -182,7 +184,8 @@ func (r *Ring) nextLocked() *Event {
 	for r.first < r.next && (r.next-r.first == EventsMax || r.textBytes > TextBytesMax) {
 		r.evicted = r.get(r.first)
 		r.textBytes -= int(r.sizes[r.first%EventsMax])
-		if r.first++; r.first%slabEvents == 0 {
+		r.first++
+		if r.first%slabEvents == 0 {
 			r.slabOf(r.first - 1).Store(nil)
 		}
 	}

@@ -34,9 +34,9 @@ const (
 	queueBytesMax    = 32 << 20
 )
 
-// Pulse is a leadership confirmation: a batch that was proposed at T0 has committed in the tenure's
+// LeadershipCheck is a leadership confirmation: a batch that was proposed at T0 has committed in the tenure's
 // term.
-type Pulse struct {
+type LeadershipCheck struct {
 	// T0 is the time just before the proposal.
 	T0 lease.Instant
 	// Index is this server's commit index just before the proposal. It covers every command
@@ -50,7 +50,7 @@ type Pulse struct {
 
 // batcher packs commands into log entries. A batch takes whatever is queued when a worker becomes
 // free. While a batch is in flight, a few commands wait for it to finish (see canWait). No command
-// waits for a timer; only a pulse with a delay does, to share a batch.
+// waits for a timer; only a leadership check with a delay does, to share a batch.
 // Canceling a call does not touch the other queued calls, because thousands may time out together
 // after a disk stall.
 type batcher struct {
@@ -58,16 +58,16 @@ type batcher struct {
 	view         func() *snapshot.View
 	committed    func() uint64 // returns Raft's commit index
 	now          func() lease.Instant
-	onTenureLost func(*Tenure) // called when a batch shows that its tenure has ended
-	onConfirmed  func(Pulse)   // called for each committed batch
-	tracer       trace.Tracer  // nil if tracing is off
+	onTenureLost func(*Tenure)         // called when a batch shows that its tenure has ended
+	onConfirmed  func(LeadershipCheck) // called for each committed batch
+	tracer       trace.Tracer          // nil if tracing is off
 
 	mu         sync.Mutex
 	work       chan struct{} // one token for each worker that should check the queue
 	tenure     *Tenure       // if nil, calls are rejected
 	paused     bool          // commands are queued but not proposed
 	queue      commandQueue
-	pulses     list.List      // of *pulseWaiter
+	checks     list.List      // of *checkWaiter
 	inFlight   int            // batches and other Raft operations
 	unfinished int            // batches whose workers have not returned to the queue
 	idle       chan struct{}  // closed when inFlight reaches zero; nil if there is no waiter
@@ -85,14 +85,14 @@ type item struct {
 	element  *list.Element // in the queue; nil if it is not queued
 }
 
-// pulseWaiter is one caller that waits for a pulse.
-type pulseWaiter struct {
+// checkWaiter is one caller that waits for a leadership check.
+type checkWaiter struct {
 	urgent bool
-	ch     chan pulseResult // buffered, size one
+	ch     chan checkResult // buffered, size one
 }
 
-type pulseResult struct {
-	pulse Pulse
+type checkResult struct {
+	check LeadershipCheck
 	err   error
 }
 
@@ -166,20 +166,20 @@ func (b *batcher) withdraw(c *call, cause error) (term uint64) {
 	return term
 }
 
-// pulse waits until a batch that was proposed after this call commits. It waits up to delay, but at
+// checkLeadership waits until a batch that was proposed after this call commits. It waits up to delay, but at
 // most half of the time left in ctx, to share a batch with commands. After that it causes an empty
 // batch.
-func (b *batcher) pulse(ctx context.Context, delay time.Duration) (Pulse, error) {
+func (b *batcher) checkLeadership(ctx context.Context, delay time.Duration) (LeadershipCheck, error) {
 	if at, ok := ctx.Deadline(); ok {
 		delay = max(0, min(delay, time.Until(at)/2))
 	}
-	w := &pulseWaiter{urgent: delay == 0, ch: make(chan pulseResult, 1)}
+	w := &checkWaiter{urgent: delay == 0, ch: make(chan checkResult, 1)}
 	b.mu.Lock()
-	if err := b.pulseErrorLocked(); err != nil {
+	if err := b.checkErrorLocked(); err != nil {
 		b.mu.Unlock()
-		return Pulse{}, err
+		return LeadershipCheck{}, err
 	}
-	place := b.pulses.PushBack(w)
+	place := b.checks.PushBack(w)
 	b.wakeLocked()
 	b.mu.Unlock()
 	if delay > 0 {
@@ -193,16 +193,16 @@ func (b *batcher) pulse(ctx context.Context, delay time.Duration) (Pulse, error)
 	}
 	select {
 	case r := <-w.ch:
-		return r.pulse, r.err
+		return r.check, r.err
 	case <-ctx.Done():
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.pulses.Remove(place) // a no-op if the pulse is in flight
-		return Pulse{}, context.Cause(ctx)
+		b.checks.Remove(place) // a no-op if the leadership check is in flight
+		return LeadershipCheck{}, context.Cause(ctx)
 	}
 }
 
-func (b *batcher) pulseErrorLocked() error {
+func (b *batcher) checkErrorLocked() error {
 	switch {
 	case b.closed:
 		return ErrClosed
@@ -251,8 +251,8 @@ func (b *batcher) rejectQueuedLocked(cause error) {
 		b.queue.remove(it)
 		it.call.finish(it.position, Outcome{Err: cause})
 	}
-	for _, w := range takeAll[*pulseWaiter](&b.pulses) {
-		w.ch <- pulseResult{err: cause}
+	for _, w := range takeAll[*checkWaiter](&b.checks) {
+		w.ch <- checkResult{err: cause}
 	}
 }
 
@@ -326,7 +326,7 @@ func (b *batcher) nextBatch() *batch {
 	if b.unfinished > 0 && b.queue.canWait() && !b.urgentLocked() {
 		return nil // the worker of the batch in flight takes them
 	}
-	next, size := &batch{tenure: b.tenure, pulses: takeAll[*pulseWaiter](&b.pulses)}, 0
+	next, size := &batch{tenure: b.tenure, checks: takeAll[*checkWaiter](&b.checks)}, 0
 	for it := b.queue.front(); it != nil && len(next.items) < placement.BatchCommandsMax; it = b.queue.front() {
 		if len(next.items) > 0 && size+len(it.command) > batchBytes {
 			break
@@ -352,8 +352,8 @@ func (b *batcher) nextBatch() *batch {
 }
 
 func (b *batcher) urgentLocked() bool {
-	for e := b.pulses.Front(); e != nil; e = e.Next() {
-		if e.Value.(*pulseWaiter).urgent {
+	for e := b.checks.Front(); e != nil; e = e.Next() {
+		if e.Value.(*checkWaiter).urgent {
 			return true
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // A reader that has lost changes rescans the state, which takes seconds if it is large. Changes
 // that arrive meanwhile must be buffered, or it would rescan for as long as the load lasts. The
 // buffer is bounded.
-func TestFeed_ReaderLooksForSeconds_NothingIsLost(t *testing.T) {
+func TestFeed_BuffersDuringRescan(t *testing.T) {
 	v := snapshot.Empty()
 	f := newFeed(v)
 	entry := []*fsm.Output{{Changes: make([]fsm.Change, placement.BatchCommandsMax)}}
@@ -28,7 +28,7 @@ func TestFeed_ReaderLooksForSeconds_NothingIsLost(t *testing.T) {
 			want = 0
 		}
 		if err != nil || gap != tt.gap || len(changes) != want {
-			t.Errorf("of %d entries there are %d, gap %v, %v; want %d, gap %v", tt.entries, len(changes), gap, err, want, tt.gap)
+			t.Errorf("after %d entries: got %d changes, gap %v, %v; want %d, gap %v", tt.entries, len(changes), gap, err, want, tt.gap)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // An older view does not appear fresher because another caller has asked about a newer one.
-func TestFresh_NewerStateWasLookedAt_OlderOneIsNoYounger(t *testing.T) {
+func TestStaleness_OlderView(t *testing.T) {
 	const second = lease.Instant(1e9)
 	f := &stalenessTracker{}
 	f.record(100, 10*second)
@@ -16,6 +16,6 @@ func TestFresh_NewerStateWasLookedAt_OlderOneIsNoYounger(t *testing.T) {
 		t.Fatalf("the newest state is %v old (%t), want 1s", age, ok)
 	}
 	if age, ok := f.age(199, 71*second); !ok || age != 61e9 {
-		t.Errorf("the one before is %v old, want 1m1s", age)
+		t.Errorf("the previous state is %v old, want 1m1s", age)
 	}
 }

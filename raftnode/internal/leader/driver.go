@@ -23,8 +23,8 @@ type Config struct {
 	// MemberTTL is the lease granted by a keepalive. ReadLease is the longest read lease granted to
 	// a server, or zero for none. The tenure's Start command must have announced both.
 	MemberTTL, ReadLease time.Duration
-	// Patience is how long a keepalive waits to share another batch before it causes its own.
-	Patience time.Duration
+	// BatchDelay is how long a keepalive waits to share another batch before it causes its own.
+	BatchDelay time.Duration
 	// ActivationTimeout is how long an owner may take to confirm, unless the kind overrides it.
 	ActivationTimeout time.Duration
 	// Now reads the lease clock.
@@ -43,7 +43,7 @@ type Logger interface {
 type Proposer interface {
 	View() *snapshot.View
 	ProposeAll(ctx context.Context, commands [][]byte) ([]group.Outcome, error)
-	Pulse(ctx context.Context, delay time.Duration) (group.Pulse, error)
+	CheckLeadership(ctx context.Context, delay time.Duration) (group.LeadershipCheck, error)
 }
 
 // Driver does the leader's background work for one tenure.
@@ -52,35 +52,36 @@ type Driver struct {
 	Locks *locktimer.Timer
 	// Watches wakes the calls that wait for identities.
 	Watches *Watches
+	// Rebalancer moves identities from members that have more than their share.
+	Rebalancer *Rebalancer
 
 	config    Config
 	tenure    *group.Tenure
 	group     Proposer
-	startedAt lease.Instant // the wait for leases of previous leaders counts from here
-	tasks     sync.WaitGroup
+	startedAt lease.Instant  // the wait for leases of previous leaders counts from here
+	tasks     sync.WaitGroup // the goroutines that Run waits for
 
-	acked         chan struct{} // signals an acknowledgment from a read-lease holder
-	pushing       atomic.Bool   // a batch to advance the barrier is in flight
-	pushedRemoval atomic.Uint64 // index of the newest removal that has caused such a batch
-	drain         drainer
-	rebalancer    rebalancer
-	keeper        *keeper
-	record        recordUpdater
-	isolating     serialTask
-	outages       outageDetector
-	owned         ownedScanner
+	acked         chan struct{}                                                // signals an acknowledgment from a read-lease holder
+	pushing       atomic.Bool                                                  // a batch to advance the barrier is in flight
+	pushedRemoval atomic.Uint64                                                // index of the newest removal that has caused such a batch
+	drain         drainer                                                      // evicts the placements of draining and blocked members
+	keeper        *keeper                                                      // places kept identities again
+	record        recordUpdater                                                // lowers the lease durations in the cluster record
+	isolating     serialTask                                                   // proposes what faults has found
+	outages       outageDetector                                               // finds kinds whose members were all down at once
+	owned         ownedScanner                                                 // finds placements for which their owner gets no order
 	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]Backlog] // by kind
 
 	mu struct {
 		sync.Mutex
-		members     *lease.Members
-		sessions    map[placement.Incarnation]*Session
-		orders      orderBook
-		faults      faultState
-		failures    map[placement.Identity][]Failure
-		proposed    map[placement.Incarnation]bool   // incarnations whose end or reinstatement is in flight
-		ended       map[placement.Incarnation]string // expired by this operator: no longer renewed
-		toReinstate []placement.Incarnation          // superseded but alive, and their successor has ended
+		members     *lease.Members                     // when each lease expires
+		sessions    map[placement.Incarnation]*Session // the members that are connected
+		orders      orderBook                          // activations that await confirmation
+		faults      faultState                         // suspect identities and unhealthy members
+		failures    map[placement.Identity][]Failure   // the candidates that have recently failed
+		proposed    map[placement.Incarnation]bool     // incarnations whose end or reinstatement is in flight
+		ended       map[placement.Incarnation]string   // expired by this operator: no longer renewed
+		toReinstate []placement.Incarnation            // superseded but alive, and their successor has ended
 	}
 }
 
@@ -101,6 +102,7 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	if c.Logger == nil {
 		d.config.Logger = slog.New(slog.DiscardHandler)
 	}
+	d.Rebalancer = &Rebalancer{config: &d.config, group: g, connected: d.Attached}
 	d.Watches = newWatches(g.View)
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}
@@ -329,7 +331,7 @@ func (d *Driver) endSessions() {
 // the request. A zero TTL means no extension: a blocked member gets that until it ends. Keepalive
 // returns [ErrGone] if the lease cannot be renewed, or the error of the leadership check.
 func (d *Driver) Keepalive(ctx context.Context, inc placement.Incarnation) (time.Duration, error) {
-	return d.renewLease(ctx, inc, d.config.Patience)
+	return d.renewLease(ctx, inc, d.config.BatchDelay)
 }
 
 // Resume is like Keepalive for a reconnecting member. It does not wait for a batch, because the
@@ -339,7 +341,7 @@ func (d *Driver) Resume(ctx context.Context, inc placement.Incarnation) (time.Du
 }
 
 func (d *Driver) renewLease(ctx context.Context, inc placement.Incarnation, maxDelay time.Duration) (time.Duration, error) {
-	p, err := d.group.Pulse(ctx, maxDelay)
+	p, err := d.group.CheckLeadership(ctx, maxDelay)
 	if err != nil {
 		return 0, err
 	}
@@ -441,7 +443,7 @@ func (d *Driver) pushBarrier(ctx context.Context) {
 	}
 	d.pushedRemoval.Store(newest)
 	d.tasks.Go(func() {
-		_, err := d.group.Pulse(ctx, 0)
+		_, err := d.group.CheckLeadership(ctx, 0)
 		d.pushing.Store(false)
 		if err == nil {
 			d.pushBarrier(ctx) // for removals made in the meantime

@@ -34,11 +34,11 @@ type keeper struct {
 
 	config   *Config
 	outages  *outageDetector
-	cursor   string // the last identity that was checked; empty at the start of a pass
-	attempts map[placement.Identity]keepAttempt
-	starting []placement.Identity // placed by the keeper, and not known to have settled or failed
-	windows  map[keepLane]*keepWindow
-	notices  map[placement.Identity]keepNotice
+	cursor   string                             // the last identity that was checked; empty at the start of a pass
+	attempts map[placement.Identity]keepAttempt // the latest attempts to place each identity
+	starting []placement.Identity               // placed by the keeper, and not known to have settled or failed
+	windows  map[keepLane]*keepWindow           // how many identities may be starting at once
+	notices  map[placement.Identity]keepNotice  // the owners that were told that their placement is kept
 }
 
 func newKeeper(c *Config, outages *outageDetector) *keeper {
@@ -99,7 +99,8 @@ func (k *keeper) step(v *snapshot.View, now lease.Instant) (place, older []place
 		}
 	}
 	place = k.begin(v, now)
-	if k.cursor = cursor; cursor == "" {
+	k.cursor = cursor
+	if cursor == "" {
 		k.endPass(v, now)
 	}
 	return place, older
@@ -171,16 +172,9 @@ func (k *keeper) quota(v *snapshot.View, kind string) (n int) {
 	if _, outage := k.outages.waits(kind); outage || v.AwaitsMembers(kind) {
 		return 0
 	}
-	kindCapacity := v.KindSettings(kind).MemberCapacity
-	for _, m := range v.Eligible(nil, kind) {
-		room, load := keepStepMax, v.MemberLoad(m.Incarnation)
-		if m.Capacity != 0 {
-			room = min(room, int(m.Capacity)-int(load.Settled+load.Pending))
-		}
-		if kindCapacity != 0 {
-			room = min(room, int(kindCapacity)-int(v.MemberKindLoad(m.Incarnation, kind)))
-		}
-		n += max(0, room)
+	_, room := v.WithRoom(kind)
+	for _, r := range room {
+		n += int(min(r, keepStepMax))
 	}
 	return n
 }

@@ -11,7 +11,7 @@ import (
 
 // A resync of a large state is slow and works on the view from its start. Members that join and
 // renew their leases meanwhile must stay alive.
-func TestDriver_MemberJoinsWhileTheStateIsLookedAt_IsKept(t *testing.T) {
+func TestResync_KeepsNewMember(t *testing.T) {
 	s, d := begun(t, nil)
 	before := s.view
 	inc := s.join("a")
@@ -24,7 +24,7 @@ func TestDriver_MemberJoinsWhileTheStateIsLookedAt_IsKept(t *testing.T) {
 	}
 	d.resync(before)
 	if over := session.err; over != nil {
-		t.Errorf("the member's session is over: %v", over)
+		t.Errorf("the resync ended the new member's session: %v", over)
 	}
 	s.feed(d)
 	if left := d.LeaseLeft(inc); left != full {
@@ -34,7 +34,7 @@ func TestDriver_MemberJoinsWhileTheStateIsLookedAt_IsKept(t *testing.T) {
 
 // An expiry in flight still blocks renewals, even if its subject is newer than the view of the
 // resync.
-func TestDriver_ExpiryIsOnItsWayWhileTheStateIsLookedAt_NobodyIsKept(t *testing.T) {
+func TestResync_KeepsExpiryInFlight(t *testing.T) {
 	s, d := begun(t, nil)
 	before := s.view
 	inc, id := s.join("a"), s.open(4*time.Second)
@@ -46,23 +46,23 @@ func TestDriver_ExpiryIsOnItsWayWhileTheStateIsLookedAt_NobodyIsKept(t *testing.
 	}
 	s.now = s.now.Add(full)
 	if due := d.takeExpired(s.now); len(due) != 1 {
-		t.Fatalf("members that are due: %v", due)
+		t.Fatalf("got expired members %v, want one", due)
 	}
 	if due := d.Locks.TakeDue(s.now); due.Empty() {
-		t.Fatalf("sessions that are due: %v", due)
+		t.Fatalf("got expired sessions %v, want one", due)
 	}
 	d.resync(before)
 	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, ErrGone) {
-		t.Errorf("the member is kept: %v", err)
+		t.Errorf("Keepalive = %v, want ErrGone", err)
 	}
 	if _, _, err := d.Locks.KeepSession(t.Context(), id); !errors.Is(err, locktimer.ErrSessionOver) {
-		t.Errorf("the session is kept: %v", err)
+		t.Errorf("KeepSession = %v, want ErrSessionOver", err)
 	}
 }
 
 // A resync sends its orders when it finishes, and it may take longer than the confirmation timeout.
 // That timeout must start with the order.
-func TestDriver_LookTakesLongerThanAnActivation_OwnerHasItsTime(t *testing.T) {
+func TestResync_TimeoutStartsWithOrder(t *testing.T) {
 	s, d := begun(t, nil)
 	session, err := d.Attach(s.join("a"))
 	if err != nil {
@@ -72,13 +72,13 @@ func TestDriver_LookTakesLongerThanAnActivation_OwnerHasItsTime(t *testing.T) {
 	s.looked = func() { s.looked, s.now = nil, s.now.Add(activate) }
 	d.resync(s.view)
 	if list := orders(t, session); len(list) != 1 {
-		t.Fatalf("orders: %v", list)
+		t.Fatalf("got orders %v, want one", list)
 	}
 	if late := d.takeOverdue(s.now); len(late) != 0 {
-		t.Errorf("what was ordered just now is late: %v", late[0].why)
+		t.Errorf("a new order is already overdue: %v", late[0].why)
 	}
 	s.now = s.now.Add(activate)
 	if late := d.takeOverdue(s.now); len(late) != 1 {
-		t.Errorf("%d are late when the time is over, want 1", len(late))
+		t.Errorf("%d orders are overdue after the timeout, want 1", len(late))
 	}
 }

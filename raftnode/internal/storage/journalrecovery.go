@@ -57,7 +57,8 @@ func (j *journal) recover() error {
 		}
 		end := uint64(0)
 		for _, l := range logs {
-			if end = l.Index; l.Index <= last {
+			end = l.Index
+			if l.Index <= last {
 				continue
 			}
 			if last != 0 && l.Index != last+1 {
@@ -86,7 +87,10 @@ func (j *journal) read(f func(at int, block []byte)) error {
 			}
 			if err == nil {
 				f(at, block)
-			} else if missing++; missing > 1 {
+				continue
+			}
+			missing++
+			if missing > 1 {
 				return err
 			}
 		}

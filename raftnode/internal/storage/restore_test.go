@@ -27,8 +27,8 @@ func checkRestored(t *testing.T, path string) {
 	}
 	defer d.Close()
 	id, ok, err := d.LoadIdentity()
-	if err != nil || !ok || !id.Stores || id.Server != testIdentity.Server || id.Cluster != testIdentity.Cluster || len(id.Founders) != 1 {
-		t.Fatalf("identity %+v, %v, %v", id, ok, err)
+	if err != nil || !ok || !id.Stores || id.Server != testIdentity.Server || id.Cluster != testIdentity.Cluster || len(id.BootstrapServers) != 1 {
+		t.Fatalf("LoadIdentity = %+v, %v, %v; want %+v with stores", id, ok, err, testIdentity)
 	}
 	stores, err := d.OpenStores(id, testGuard(t), hclog.NewNullLogger())
 	if err != nil {
@@ -37,21 +37,21 @@ func checkRestored(t *testing.T, path string) {
 	defer stores.Close()
 	r, bad := stores.Snapshots.Restored()
 	if r == nil || len(bad) != 0 || r.Index != 1000 || r.Term != 7 || r.View.Digest() != restoredView().Digest() {
-		t.Fatalf("snapshot %+v, %v", r, bad)
+		t.Fatalf("Restored = %+v, %v; want the view at index 1000 and term 7", r, bad)
 	}
 	list, err := stores.Snapshots.List()
 	if err != nil || len(list) != 1 || len(list[0].Configuration.Servers) != 1 || string(list[0].Configuration.Servers[0].ID) != testIdentity.Server {
-		t.Errorf("snapshots %+v, %v", list, err)
+		t.Errorf("List = %+v, %v; want one snapshot with this server only", list, err)
 	}
 	if term, err := stores.Vote.GetUint64([]byte("CurrentTerm")); term != 7 || err != nil {
-		t.Errorf("term %d, %v", term, err)
+		t.Errorf("CurrentTerm = %d, %v; want 7", term, err)
 	}
 	if last, err := stores.Log.LastIndex(); last != 0 || err != nil {
-		t.Errorf("the log ends at %d, %v", last, err)
+		t.Errorf("LastIndex = %d, %v; want 0", last, err)
 	}
 }
 
-func TestRestore_MakesADirectory(t *testing.T) {
+func TestRestore_CreatesDirectory(t *testing.T) {
 	for _, path := range []string{t.TempDir(), filepath.Join(t.TempDir(), "not", "there")} {
 		if err := Restore(path, testIdentity, restoredView(), Progress{}); err != nil {
 			t.Fatal(err)
@@ -65,7 +65,7 @@ func TestRestore_MakesADirectory(t *testing.T) {
 }
 
 // The root of a new file system contains lost+found, and still counts as empty.
-func TestRestore_DirectoryIsAMountPoint_IsFilled(t *testing.T) {
+func TestRestore_IgnoresLostAndFound(t *testing.T) {
 	path := t.TempDir()
 	if err := os.Mkdir(filepath.Join(path, lostAndFound), 0o700); err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func TestRestore_DirectoryIsAMountPoint_IsFilled(t *testing.T) {
 }
 
 // An interrupted restore is rejected as a data directory, and can be run again.
-func TestRestore_Unfinished_IsRefusedAndMadeAgain(t *testing.T) {
+func TestRestore_Interrupted(t *testing.T) {
 	for _, missing := range [][]string{
 		{}, {identityFile}, {identityFile, snapshotsDir}, {identityFile, snapshotsDir, voteFile}, {identityFile, snapshotsDir, voteFile, logFile},
 	} {
@@ -110,7 +110,7 @@ func TestRestore_Unfinished_IsRefusedAndMadeAgain(t *testing.T) {
 
 // A restore that is interrupted while it writes its marker counts as started, so that no server
 // bootstraps a new cluster in the directory.
-func TestRestore_EndedAsItBegins_IsRefusedAndMadeAgain(t *testing.T) {
+func TestRestore_InterruptedMarker(t *testing.T) {
 	path := t.TempDir()
 	if err := os.WriteFile(filepath.Join(path, restoringFile+".tmp"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -124,7 +124,7 @@ func TestRestore_EndedAsItBegins_IsRefusedAndMadeAgain(t *testing.T) {
 	checkRestored(t, path)
 }
 
-func TestRestore_DirectoryWithAnythingInIt_IsRefused(t *testing.T) {
+func TestRestore_RejectsNonEmpty(t *testing.T) {
 	for _, name := range []string{"notes.txt", identityFile, logFile, restoringFile + "x"} {
 		path := t.TempDir()
 		if err := os.WriteFile(filepath.Join(path, name), []byte("x"), 0o600); err != nil {
@@ -134,7 +134,7 @@ func TestRestore_DirectoryWithAnythingInIt_IsRefused(t *testing.T) {
 			t.Errorf("%s: %v, want ErrNotEmpty", name, err)
 		}
 		if entries, err := os.ReadDir(path); err != nil || len(entries) != 1 {
-			t.Errorf("%s: the directory has %v, %v", name, entries, err)
+			t.Errorf("%s: the directory has %v, %v; want only that file", name, entries, err)
 		}
 	}
 	// An interrupted restore does not allow deleting files that it did not create.
@@ -158,7 +158,7 @@ func TestRestore_DirectoryWithAnythingInIt_IsRefused(t *testing.T) {
 	checkRestored(t, path)
 }
 
-func TestRestore_InUse_IsRefused(t *testing.T) {
+func TestRestore_RejectsInUse(t *testing.T) {
 	path := t.TempDir()
 	d, err := OpenDir(path)
 	if err != nil {

@@ -34,7 +34,7 @@ func (r *restoring) AwaitIndex(_ context.Context, index uint64) (*snapshot.View,
 // A server that installs a snapshot restarts its event ring just before it publishes the new view.
 // A watcher that got the previous view could not continue after it, and would be sent it
 // repeatedly.
-func TestWatch_ServerInstallsASnapshot_FormerViewIsNotSent(t *testing.T) {
+func TestWatch_DuringSnapshotInstall(t *testing.T) {
 	m := fsm.New(snapshot.Empty())
 	if _, err := m.Apply(7, 1, fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "C", Seed: 1})); err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func TestWatch_ServerInstallsASnapshot_FormerViewIsNotSent(t *testing.T) {
 	}
 	defer p.release()
 	if index := p.view.Load().Index; index != g.next.Index {
-		t.Errorf("the snapshot is of index %d, and the events begin behind %d", index, g.next.Index)
+		t.Errorf("pinned the view of index %d, want %d, where the events start", index, g.next.Index)
 	}
 }
 
@@ -70,11 +70,12 @@ func TestWatch_LargestLock(t *testing.T) {
 	for len(scan.classes) > 0 {
 		m := &apiv1.WatchResponse{Records: scan.page(v)}
 		if size := proto.Size(m); size > 2*messageBytesTarget {
-			t.Fatalf("a message of %d bytes", size)
+			t.Fatalf("got a message of %d bytes, want at most %d", size, 2*messageBytesTarget)
 		}
 		for _, record := range m.Records {
 			for _, c := range record.Lock.Claims {
-				if token++; c.Token != token {
+				token++
+				if c.Token != token {
 					t.Fatalf("token %d, want %d", c.Token, token)
 				}
 				got[record.Lock.Name]++

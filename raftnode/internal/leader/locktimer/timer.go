@@ -152,7 +152,8 @@ func (t *Timer) LeaveSession(ctx context.Context, id placement.SessionID, mayRet
 func (t *Timer) abandon(id placement.SessionID, mayRetry bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.joined[id]--; t.joined[id] > 0 {
+	t.joined[id]--
+	if t.joined[id] > 0 {
 		return false
 	}
 	delete(t.joined, id)
@@ -247,7 +248,7 @@ func (t *Timer) TakeDue(now lease.Instant) (due Due) {
 	due.delays = t.delays.Due(now, batchMax)
 	for _, k := range t.idleTimers.Due(now, batchMax) {
 		if len(t.watches[k]) > 0 {
-			t.idleTimers.Set(k, now.Add(placement.LockPatienceMax)) // UnwatchClaim restarts the timer
+			t.idleTimers.Set(k, now.Add(placement.LockIdleTimeoutMax)) // UnwatchClaim restarts the timer
 			continue
 		}
 		due.withdrawn = append(due.withdrawn, k)
