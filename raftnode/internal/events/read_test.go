@@ -247,9 +247,9 @@ func TestRing_ViewsAreBounded(t *testing.T) {
 	if len(m.ring.views) != 0 {
 		t.Errorf("%d views of evicted events remain, want 0", len(m.ring.views))
 	}
-	for i := range m.ring.slots {
-		if k := m.ring.slots[i].Load(); k != nil && k.Detail != nil {
-			t.Fatalf("slot %d retains the detail of an evicted event", i)
+	for i := range m.ring.slabs {
+		if s := m.ring.slabs[i].Load(); s != nil && s.first+slabEvents <= m.ring.first {
+			t.Fatalf("the slab from event %d is kept, want none before event %d", s.first, m.ring.first)
 		}
 	}
 }
