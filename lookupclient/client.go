@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/berth/berth/internal/callgroup"
 	"github.com/berth/berth/lookupclient/apiv1"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/lookupclient/internal/workpool"
@@ -315,25 +316,19 @@ func (c *Client) PlaceAllWith(ctx context.Context, ids []placement.Identity, o P
 // placeBatch places ids in one call. It retries the identities that the server rejected because the
 // request's known index was too old; nothing was applied for those.
 func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity, o PlaceOptions) (results []Result, err error) {
-	req, resp := &apiv1.BatchPlaceRequest{Identities: identities(ids), Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep}, &apiv1.BatchPlaceResponse{}
+	req, resp := &apiv1.BatchPlaceRequest{Identities: identities(ids), Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep, Compact: true}, &apiv1.BatchPlaceResponse{}
 	workpool.NotePlacing(ctx, ids...)
 	err = c.conn.invokeOwned(ctx, apiv1.Placements_BatchPlace_FullMethodName, req, resp)
 	if err != nil {
 		return nil, err
 	}
-	results = make([]Result, 0, len(ids))
-	var late []int
-	var retry []placement.Identity
-	for i, r := range resp.GetResults() {
-		p := placementOf(r.Placement, resp.Read)
-		p.Index = r.Index // the placement may have ended by the index of the whole response
-		results = append(results, Result{Placement: c.addToCache(p), Created: r.Created, Err: itemError(ids[i], r.Error)})
-		if apiv1.LateIndex(r.GetError().GetMetadata()) != 0 {
-			late, retry = append(late, i), append(retry, ids[i])
-		}
-	}
+	results, late, err := c.placeResults(ids, resp)
 	if len(late) == 0 || ctx.Err() != nil {
 		return results, err
+	}
+	retry := make([]placement.Identity, len(late))
+	for n, i := range late {
+		retry[n] = ids[i]
 	}
 	placed, err := c.placeBatch(ctx, retry, o)
 	for n, i := range late {
@@ -390,4 +385,38 @@ func (c *Client) LookupAt(ctx context.Context, id placement.Identity, r Read) (P
 		h(p, err, time.Since(begin))
 	}
 	return p, err
+}
+
+// placeResults returns the results in a response for ids, and the positions of those that were late.
+func (c *Client) placeResults(ids []placement.Identity, resp *apiv1.BatchPlaceResponse) (results []Result, late []int, err error) {
+	malformed := func() error {
+		return &Error{Reason: apiv1.ReasonOutcomeUnknown, Message: "the response does not have one result for each identity"}
+	}
+	settled, others := resp.Settled, resp.Results
+	compact := len(settled.GetIds())
+	if !callgroup.WellFormed(settled) || len(settled.GetIndexes()) != compact || compact+len(others) != len(ids) {
+		return nil, nil, malformed()
+	}
+	results = make([]Result, len(ids))
+	n := 0 // in settled
+	for i, id := range ids {
+		// Each result has its own index: a placement may have ended by that of the whole response.
+		r := &results[i]
+		switch {
+		case n < compact && settled.Ids[n] == uint64(i):
+			r.Placement, r.Created = placementOf(settled.Templates[settled.TemplateIndexes[n]], resp.Read), settled.Created[n]
+			r.Placement.Identity, r.Placement.Epoch, r.Placement.Index = id, placement.Epoch(settled.Epochs[n]), settled.Indexes[n]
+			n++
+		case i-n < len(others):
+			x := others[i-n]
+			r.Placement, r.Created, r.Err = placementOf(x.Placement, resp.Read), x.Created, itemError(id, x.Error)
+			if r.Placement.Index = x.Index; apiv1.LateIndex(x.Error.GetMetadata()) != 0 {
+				late = append(late, i)
+			}
+		default:
+			return nil, nil, malformed()
+		}
+		c.addToCache(r.Placement)
+	}
+	return results, late, nil
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/berth/berth/internal/rpcinfo"
@@ -167,9 +166,7 @@ func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own p
 	workpool.NotePlacing(ctx, id)
 	ctx = withoutMetadata(ctx)
 	for {
-		// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
-		retry := &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: c.conn.knownIndex()}
-		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: retry, LookupFirst: true, CreatedEpoch: uint64(own)}, &apiv1.PlaceResponse{}
+		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, LookupFirst: true, CreatedEpoch: uint64(own)}, &apiv1.PlaceResponse{}
 		req.Near = nearMessage(c.locality.near(ctx, id.Kind))
 		if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
 			c.conn.reachPlaces.Store(resp.Created)

@@ -73,7 +73,7 @@ func newConn(c Config) (*Conn, error) {
 	}
 	conn.prober = balancer.NewProber(conn.cc, conn.stats, conn.conns)
 	conn.leaders = &leaderWatcher{conn: conn, leaders: map[string]*watchedLeader{}}
-	conn.pipelines = pipeline.NewPool(pipeline.Config{Open: conn.openPipeline, Observe: conn.observeResults})
+	conn.pipelines = pipeline.NewPool(pipeline.Config{Open: conn.openPipeline, Observe: conn.observeResults, Untraced: conn.tracing != nil})
 	conn.ctx, conn.cancel = context.WithCancel(context.Background())
 	return conn, nil
 }

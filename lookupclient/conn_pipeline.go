@@ -53,14 +53,14 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc 
 	if c.mayHedge(method, args) {
 		wait = min(wait, c.config.HedgeAfter)
 	}
-	first.call = c.pipelines.Start(address, args, pipeline.Options{Timeout: timeout, SlowAt: now.Add(wait), Untraced: c.tracing != nil})
+	first.call = c.pipelines.Start(ctx, address, args, pipeline.Options{Timeout: timeout, SlowAt: now.Add(wait)})
 	return first
 }
 
 // succeedsQuickly waits briefly for a pipelined call. If the call succeeds, it fills in reply.
-func (c *Conn) succeedsQuickly(ctx context.Context, rpc *call) bool {
+func (c *Conn) succeedsQuickly(rpc *call) bool {
 	first, method, args, reply := rpc.first, rpc.method, rpc.args, rpc.reply
-	if !first.call.Poll(ctx, reply) {
+	if !first.call.Poll(reply) {
 		return false
 	}
 	server, read := first.call.Server(), reply.(readResponse).GetRead()
@@ -99,18 +99,19 @@ func (f firstAttempt) elapsed() time.Duration {
 }
 
 // openPipeline opens a stream to a server of this client's cluster.
-func (c *Conn) openPipeline(ctx context.Context, address string) (pipeline.Transport, error) {
+func (c *Conn) openPipeline(ctx context.Context, address string) (pipeline.Transport, *apiv1.ResultBatch, error) {
 	stream, err := apiv1.NewPipelineClient(c.cc).Exchange(c.withClusterID(balancer.Only(address).Context(ctx)))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if _, err := stream.Recv(); err != nil {
-		return nil, err
+	first, err := stream.Recv()
+	if err != nil {
+		return nil, nil, err
 	}
 	if own, err := c.checkStreamClusterID(stream); !own {
-		return nil, errors.Join(errors.New("the server does not belong to the cluster"), err)
+		return nil, nil, errors.Join(errors.New("the server does not belong to the cluster"), err)
 	}
-	return stream, nil
+	return stream, first, nil
 }
 
 // observeResults does once for a message what a unary call does for each response.

@@ -98,14 +98,22 @@ func (c *Conn) call(ctx context.Context, rpc *call) (err error) {
 		deadline = begin.Add(c.defaultTimeout(rpc.args))
 	}
 	now := begin
+	var retry *apiv1.Retry
 	if req, ok := rpc.args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {
-		r := apiv1.RetryOf(req)
-		r.RequestId, r.KnownIndex = ulid.Make().String(), c.freshIndex(ctx, begin)
-		now = time.Now() // freshIndex may have made a call
+		if retry = apiv1.RetryOf(req); looksUpFirst(req) {
+			// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
+			retry.KnownIndex = c.knownIndex()
+		} else {
+			retry.KnownIndex = c.freshIndex(ctx, begin)
+			now = time.Now() // freshIndex may have made a call
+		}
 	}
 	attempts := 1
 	rpc.first = c.startPipelined(ctx, now, deadline, rpc)
-	if rpc.first.call == nil || !c.succeedsQuickly(ctx, rpc) {
+	if retry != nil && retry.RequestId == "" { // a pipeline derives it from that of the call's group
+		retry.RequestId = ulid.Make().String()
+	}
+	if rpc.first.call == nil || !c.succeedsQuickly(rpc) {
 		attempts, err = c.callWithRetries(ctx, deadline, rpc)
 	}
 	if err == nil { // the server that was called may itself be too old to check this

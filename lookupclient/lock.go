@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -42,7 +41,7 @@ type Lock struct {
 	session        *Session
 	scope          leaseScope
 	claimed        bool        // the acquire calls may have created a claim, or still may
-	requestID      string      // shared by all acquire calls for this Lock
+	requestID      string      // of the first acquire call, and so of all
 	releasePending bool        // the cluster has not acknowledged the release; guarded by session.mu
 	cancelUnknown  bool        // a release without a token may still be applied late; guarded by session.mu
 	releaseUnknown atomic.Bool // the outcome of the last Release is unknown
@@ -77,21 +76,18 @@ func (s *Session) acquire(ctx context.Context, name string, o LockOptions, wait 
 	if err := s.check(); err != nil {
 		return nil, err
 	}
-	l := &Lock{Name: name, session: s, requestID: ulid.Make().String()}
+	l := &Lock{Name: name, session: s}
 	l.scope.incarnation = s.lease
 	if err := s.register(ctx, l); err != nil {
 		return nil, err
 	}
-	waitCtx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(s.lease.ctx, func() { cancel(context.Cause(s.lease.ctx)) })()
-	err := s.requestLock(waitCtx, l, o, wait)
+	err := s.requestLock(ctx, l, o, wait)
 	if err == nil {
 		return l, nil
 	}
 	if !l.claimed {
 		s.unregister(l)
-	} else if cancelErr := s.cancelClaim(waitCtx, l); cancelErr != nil {
+	} else if cancelErr := s.cancelClaim(ctx, l); cancelErr != nil {
 		err = fmt.Errorf("%w; the acquire failed with: %w", cancelErr, err)
 	}
 	return nil, err
@@ -102,8 +98,8 @@ func (s *Session) acquire(ctx context.Context, name string, o LockOptions, wait 
 // unresponsive server may still apply an earlier attempt, even though another server rejected the
 // last one.
 func mayHaveClaimed(err error) bool {
-	var e *Error
-	if !errors.As(err, &e) {
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
 		// after success or a foreign error, assume a claim; a closed client sent nothing
 		return !errors.Is(err, ErrClosed)
 	}
@@ -164,19 +160,22 @@ func (s *Session) requestLock(ctx context.Context, l *Lock, o LockOptions, wait 
 	for {
 		req := &apiv1.AcquireLockRequest{
 			Name: l.Name, Session: uint64(s.id), Mode: apiv1.LockMode_Name(o.Mode), Permits: o.Permits, Delay: durationpb.New(o.Delay), Stay: wait,
-			Retry: &apiv1.Retry{RequestId: l.requestID, KnownIndex: s.client.conn.freshIndex(ctx, time.Now())},
+			Retry: &apiv1.Retry{RequestId: l.requestID},
+		}
+		call := s.newAcquireContext(ctx, waitPerCall+margin)
+		if l.requestID != "" { // otherwise the connection sets both
+			req.Retry.KnownIndex = s.client.conn.freshIndex(call, time.Now())
 		}
 		if wait {
 			req.Wait = durationpb.New(waitPerCall)
 		}
 		requestedAt := s.now() // read the clock before sending
-		call, cancel := context.WithTimeoutCause(ctx, waitPerCall+margin, errCallTimeout)
 		resp := &apiv1.AcquireLockResponse{}
 		err := s.client.conn.invokeOwned(call, apiv1.Locks_AcquireLock_FullMethodName, req, resp)
-		cancel()
-		l.claimed = l.claimed || mayHaveClaimed(err)
-		if ctx.Err() != nil && (err == nil || !errors.Is(err, ErrLockHeld)) {
-			return fmt.Errorf("acquire lock %.80q: %w", l.Name, context.Cause(ctx))
+		call.Close()
+		l.requestID, l.claimed = req.Retry.RequestId, l.claimed || mayHaveClaimed(err)
+		if cause := s.interruption(ctx); cause != nil && (err == nil || !errors.Is(err, ErrLockHeld)) {
+			return fmt.Errorf("acquire lock %.80q: %w", l.Name, cause)
 		}
 		if err != nil {
 			return err
@@ -187,8 +186,11 @@ func (s *Session) requestLock(ctx context.Context, l *Lock, o LockOptions, wait 
 			}
 		}
 		if at, ok := ctx.Deadline(); ok && time.Until(at) < acquireTimeMin {
-			<-ctx.Done()
-			return fmt.Errorf("acquire lock %.80q: %w", l.Name, context.Cause(ctx))
+			select {
+			case <-ctx.Done():
+			case <-s.lease.ctx.Done():
+			}
+			return fmt.Errorf("acquire lock %.80q: %w", l.Name, s.interruption(ctx))
 		}
 	}
 }

@@ -2358,6 +2358,8 @@ type BatchPlaceRequest struct {
 	Identities []*Identity            `protobuf:"bytes,1,rep,name=identities,proto3" json:"identities,omitempty"`
 	Retry      *Retry                 `protobuf:"bytes,2,opt,name=retry,proto3" json:"retry,omitempty"`
 	Near       *Near                  `protobuf:"bytes,3,opt,name=near,proto3" json:"near,omitempty"`
+	// Allows the leader to use BatchPlaceResponse.settled. Ignored if keep is set.
+	Compact bool `protobuf:"varint,4,opt,name=compact,proto3" json:"compact,omitempty"`
 	// See PlaceRequest.
 	Keep          bool `protobuf:"varint,50,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2415,6 +2417,13 @@ func (x *BatchPlaceRequest) GetNear() *Near {
 	return nil
 }
 
+func (x *BatchPlaceRequest) GetCompact() bool {
+	if x != nil {
+		return x.Compact
+	}
+	return false
+}
+
 func (x *BatchPlaceRequest) GetKeep() bool {
 	if x != nil {
 		return x.Keep
@@ -2423,9 +2432,13 @@ func (x *BatchPlaceRequest) GetKeep() bool {
 }
 
 type BatchPlaceResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Results       []*PlaceResult         `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	Read          *Read                  `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each identity that is not in settled, in the order of the request.
+	Results []*PlaceResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	Read    *Read          `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
+	// Successful results, if the request has compact. Their IDs are positions in the request, counted
+	// from 0, in ascending order.
+	Settled       *SettledResults `protobuf:"bytes,3,opt,name=settled,proto3" json:"settled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2470,6 +2483,13 @@ func (x *BatchPlaceResponse) GetResults() []*PlaceResult {
 func (x *BatchPlaceResponse) GetRead() *Read {
 	if x != nil {
 		return x.Read
+	}
+	return nil
+}
+
+func (x *BatchPlaceResponse) GetSettled() *SettledResults {
+	if x != nil {
+		return x.Settled
 	}
 	return nil
 }
@@ -12721,10 +12741,12 @@ func (x *Event) GetCaller() string {
 // CallBatch is a message from the client on a pipeline.
 type CallBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 1,000.
+	// At most 1,000, together with the calls in groups.
 	Calls []*Call `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
 	// IDs of earlier calls to cancel, at most 1,000. Each still gets a result, which may be a success.
-	Cancel        []uint64 `protobuf:"varint,2,rep,packed,name=cancel,proto3" json:"cancel,omitempty"`
+	Cancel []uint64 `protobuf:"varint,2,rep,packed,name=cancel,proto3" json:"cancel,omitempty"`
+	// More calls, in a compact form. Send them only if the server's first message has accepts_groups.
+	Groups        []*CallGroup `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12773,6 +12795,120 @@ func (x *CallBatch) GetCancel() []uint64 {
 	return nil
 }
 
+func (x *CallBatch) GetGroups() []*CallGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// CallGroup is a compact form of calls that differ only in the fields for which it has a list. Each
+// list has one element for each call. Every call has its own result, and can be canceled or retried
+// by itself. A malformed group ends the stream with INVALID_ARGUMENT.
+type CallGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the calls share. The server ignores the fields that the lists replace.
+	//
+	// Its id must be a multiple of 1,024. The call at position i, counted from 0, has the ID id + i.
+	//
+	// The request ID of a write, if set, must be a ULID. The call at position i has that ULID with its
+	// bytes 6 and 7, counted from 0 and read as a big-endian number, XORed with i + 1.
+	Common *Call `protobuf:"bytes,1,opt,name=common,proto3" json:"common,omitempty"`
+	// The names of all calls in UTF-8, without separators: "kind/key" of an identity, or the name of a lock.
+	Names []byte `protobuf:"bytes,2,opt,name=names,proto3" json:"names,omitempty"`
+	// The length of each name in bytes.
+	NameLengths []uint32 `protobuf:"varint,3,rep,packed,name=name_lengths,json=nameLengths,proto3" json:"name_lengths,omitempty"`
+	// Call.timeout_micros.
+	TimeoutsMicros []uint64 `protobuf:"varint,4,rep,packed,name=timeouts_micros,json=timeoutsMicros,proto3" json:"timeouts_micros,omitempty"`
+	// For AcquireLock and ReleaseLock: session. It must not be zero.
+	Sessions []uint64 `protobuf:"varint,5,rep,packed,name=sessions,proto3" json:"sessions,omitempty"`
+	// For ReleaseLock: token.
+	Tokens []uint64 `protobuf:"varint,6,rep,packed,name=tokens,proto3" json:"tokens,omitempty"`
+	// For ReleaseLock: cancels, as 16 bytes of a ULID for each call. Zeros mean none.
+	Cancels       []byte `protobuf:"bytes,7,opt,name=cancels,proto3" json:"cancels,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallGroup) Reset() {
+	*x = CallGroup{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallGroup) ProtoMessage() {}
+
+func (x *CallGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
+func (*CallGroup) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+}
+
+func (x *CallGroup) GetCommon() *Call {
+	if x != nil {
+		return x.Common
+	}
+	return nil
+}
+
+func (x *CallGroup) GetNames() []byte {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *CallGroup) GetNameLengths() []uint32 {
+	if x != nil {
+		return x.NameLengths
+	}
+	return nil
+}
+
+func (x *CallGroup) GetTimeoutsMicros() []uint64 {
+	if x != nil {
+		return x.TimeoutsMicros
+	}
+	return nil
+}
+
+func (x *CallGroup) GetSessions() []uint64 {
+	if x != nil {
+		return x.Sessions
+	}
+	return nil
+}
+
+func (x *CallGroup) GetTokens() []uint64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *CallGroup) GetCancels() []byte {
+	if x != nil {
+		return x.Cancels
+	}
+	return nil
+}
+
 // Call is one call on a pipeline. Exactly one of its requests is set.
 type Call struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -12792,7 +12928,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12804,7 +12940,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12817,7 +12953,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *Call) GetId() uint64 {
@@ -12876,14 +13012,20 @@ type ResultBatch struct {
 	// Applies to each response in this message that has no read of its own.
 	Read *Read `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
 	// More results, in a compact form.
-	Settled       *SettledResults `protobuf:"bytes,3,opt,name=settled,proto3" json:"settled,omitempty"`
+	Settled *SettledResults `protobuf:"bytes,3,opt,name=settled,proto3" json:"settled,omitempty"`
+	// More results of AcquireLock calls. Only for calls that came in a group.
+	Granted *GrantedResults `protobuf:"bytes,4,opt,name=granted,proto3" json:"granted,omitempty"`
+	// The IDs of ReleaseLock calls that have succeeded. Only for calls that came in a group.
+	Released []uint64 `protobuf:"varint,5,rep,packed,name=released,proto3" json:"released,omitempty"`
+	// Set in the first message if the server accepts CallBatch.groups.
+	AcceptsGroups bool `protobuf:"varint,6,opt,name=accepts_groups,json=acceptsGroups,proto3" json:"accepts_groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12895,7 +13037,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12908,7 +13050,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -12932,6 +13074,90 @@ func (x *ResultBatch) GetSettled() *SettledResults {
 	return nil
 }
 
+func (x *ResultBatch) GetGranted() *GrantedResults {
+	if x != nil {
+		return x.Granted
+	}
+	return nil
+}
+
+func (x *ResultBatch) GetReleased() []uint64 {
+	if x != nil {
+		return x.Released
+	}
+	return nil
+}
+
+func (x *ResultBatch) GetAcceptsGroups() bool {
+	if x != nil {
+		return x.AcceptsGroups
+	}
+	return false
+}
+
+// GrantedResults holds responses to AcquireLock calls that hold their locks. Each list has one
+// element for each call. The name and the session are those of the request.
+type GrantedResults struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Ids    []uint64               `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	Tokens []uint64               `protobuf:"varint,2,rep,packed,name=tokens,proto3" json:"tokens,omitempty"`
+	// AcquireLockResponse.ttl.
+	TtlsNanos     []int64 `protobuf:"varint,3,rep,packed,name=ttls_nanos,json=ttlsNanos,proto3" json:"ttls_nanos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantedResults) Reset() {
+	*x = GrantedResults{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantedResults) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantedResults) ProtoMessage() {}
+
+func (x *GrantedResults) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
+func (*GrantedResults) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+}
+
+func (x *GrantedResults) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *GrantedResults) GetTokens() []uint64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *GrantedResults) GetTtlsNanos() []int64 {
+	if x != nil {
+		return x.TtlsNanos
+	}
+	return nil
+}
+
 // SettledResults holds successful responses to Lookup and Place calls. Its first four lists have one
 // element for each call.
 type SettledResults struct {
@@ -12943,14 +13169,16 @@ type SettledResults struct {
 	// PlaceResponse.created; false for a lookup.
 	Created []bool `protobuf:"varint,4,rep,packed,name=created,proto3" json:"created,omitempty"`
 	// Placements without kind, key and epoch. The kind and the key are those of the request.
-	Templates     []*Placement `protobuf:"bytes,5,rep,name=templates,proto3" json:"templates,omitempty"`
+	Templates []*Placement `protobuf:"bytes,5,rep,name=templates,proto3" json:"templates,omitempty"`
+	// Only in a BatchPlaceResponse: PlaceResult.index, for each placement.
+	Indexes       []uint64 `protobuf:"varint,6,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12962,7 +13190,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12975,7 +13203,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -13013,6 +13241,13 @@ func (x *SettledResults) GetTemplates() []*Placement {
 	return nil
 }
 
+func (x *SettledResults) GetIndexes() []uint64 {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
+}
+
 // CallResult is the result of one call. Exactly one of declined, error and the responses is set.
 type CallResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -13033,7 +13268,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13045,7 +13280,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13058,7 +13293,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -13142,7 +13377,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13154,7 +13389,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13245,7 +13480,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13257,7 +13492,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13326,7 +13561,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13338,7 +13573,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13395,7 +13630,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13407,7 +13642,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13483,7 +13718,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13495,7 +13730,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13542,7 +13777,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13554,7 +13789,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13621,7 +13856,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13633,7 +13868,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13710,7 +13945,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13722,7 +13957,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13800,7 +14035,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13812,7 +14047,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13865,7 +14100,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13877,7 +14112,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13936,7 +14171,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13948,7 +14183,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14156,17 +14391,19 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12\"\n" +
 	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12\x12\n" +
-	"\x04kept\x182 \x01(\bR\x04kept\"\xa6\x01\n" +
+	"\x04kept\x182 \x01(\bR\x04kept\"\xc0\x01\n" +
 	"\x11BatchPlaceRequest\x122\n" +
 	"\n" +
 	"identities\x18\x01 \x03(\v2\x12.berth.v1.IdentityR\n" +
 	"identities\x12%\n" +
 	"\x05retry\x18\x02 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12\"\n" +
-	"\x04near\x18\x03 \x01(\v2\x0e.berth.v1.NearR\x04near\x12\x12\n" +
-	"\x04keep\x182 \x01(\bR\x04keep\"i\n" +
+	"\x04near\x18\x03 \x01(\v2\x0e.berth.v1.NearR\x04near\x12\x18\n" +
+	"\acompact\x18\x04 \x01(\bR\acompact\x12\x12\n" +
+	"\x04keep\x182 \x01(\bR\x04keep\"\x9d\x01\n" +
 	"\x12BatchPlaceResponse\x12/\n" +
 	"\aresults\x18\x01 \x03(\v2\x15.berth.v1.PlaceResultR\aresults\x12\"\n" +
-	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xab\x01\n" +
+	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\x122\n" +
+	"\asettled\x18\x03 \x01(\v2\x18.berth.v1.SettledResultsR\asettled\"\xab\x01\n" +
 	"\vPlaceResult\x121\n" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12%\n" +
@@ -15171,10 +15408,19 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\vBLOCK_ADDED\x10=\x12\x11\n" +
 	"\rBLOCK_REMOVED\x10>\x12\x13\n" +
 	"\x0fRETRY_THROTTLED\x10?\x12\x12\n" +
-	"\x0eLEADER_CHANGED\x10P\"I\n" +
+	"\x0eLEADER_CHANGED\x10P\"v\n" +
 	"\tCallBatch\x12$\n" +
 	"\x05calls\x18\x01 \x03(\v2\x0e.berth.v1.CallR\x05calls\x12\x16\n" +
-	"\x06cancel\x18\x02 \x03(\x04R\x06cancel\"\xba\x02\n" +
+	"\x06cancel\x18\x02 \x03(\x04R\x06cancel\x12+\n" +
+	"\x06groups\x18\x03 \x03(\v2\x13.berth.v1.CallGroupR\x06groups\"\xe3\x01\n" +
+	"\tCallGroup\x12&\n" +
+	"\x06common\x18\x01 \x01(\v2\x0e.berth.v1.CallR\x06common\x12\x14\n" +
+	"\x05names\x18\x02 \x01(\fR\x05names\x12!\n" +
+	"\fname_lengths\x18\x03 \x03(\rR\vnameLengths\x12'\n" +
+	"\x0ftimeouts_micros\x18\x04 \x03(\x04R\x0etimeoutsMicros\x12\x1a\n" +
+	"\bsessions\x18\x05 \x03(\x04R\bsessions\x12\x16\n" +
+	"\x06tokens\x18\x06 \x03(\x04R\x06tokens\x12\x18\n" +
+	"\acancels\x18\a \x01(\fR\acancels\"\xba\x02\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0etimeout_micros\x18\x02 \x01(\x04R\rtimeoutMicros\x12\x1a\n" +
@@ -15182,17 +15428,26 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06lookup\x18\x04 \x01(\v2\x17.berth.v1.LookupRequestR\x06lookup\x12,\n" +
 	"\x05place\x18\x05 \x01(\v2\x16.berth.v1.PlaceRequestR\x05place\x12?\n" +
 	"\facquire_lock\x18\x06 \x01(\v2\x1c.berth.v1.AcquireLockRequestR\vacquireLock\x12?\n" +
-	"\frelease_lock\x18\a \x01(\v2\x1c.berth.v1.ReleaseLockRequestR\vreleaseLock\"\x95\x01\n" +
+	"\frelease_lock\x18\a \x01(\v2\x1c.berth.v1.ReleaseLockRequestR\vreleaseLock\"\x8c\x02\n" +
 	"\vResultBatch\x12.\n" +
 	"\aresults\x18\x01 \x03(\v2\x14.berth.v1.CallResultR\aresults\x12\"\n" +
 	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\x122\n" +
-	"\asettled\x18\x03 \x01(\v2\x18.berth.v1.SettledResultsR\asettled\"\xb2\x01\n" +
+	"\asettled\x18\x03 \x01(\v2\x18.berth.v1.SettledResultsR\asettled\x122\n" +
+	"\agranted\x18\x04 \x01(\v2\x18.berth.v1.GrantedResultsR\agranted\x12\x1a\n" +
+	"\breleased\x18\x05 \x03(\x04R\breleased\x12%\n" +
+	"\x0eaccepts_groups\x18\x06 \x01(\bR\racceptsGroups\"Y\n" +
+	"\x0eGrantedResults\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12\x16\n" +
+	"\x06tokens\x18\x02 \x03(\x04R\x06tokens\x12\x1d\n" +
+	"\n" +
+	"ttls_nanos\x18\x03 \x03(\x03R\tttlsNanos\"\xcc\x01\n" +
 	"\x0eSettledResults\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12\x16\n" +
 	"\x06epochs\x18\x02 \x03(\x06R\x06epochs\x12)\n" +
 	"\x10template_indexes\x18\x03 \x03(\rR\x0ftemplateIndexes\x12\x18\n" +
 	"\acreated\x18\x04 \x03(\bR\acreated\x121\n" +
-	"\ttemplates\x18\x05 \x03(\v2\x13.berth.v1.PlacementR\ttemplates\"\xd8\x02\n" +
+	"\ttemplates\x18\x05 \x03(\v2\x13.berth.v1.PlacementR\ttemplates\x12\x18\n" +
+	"\aindexes\x18\x06 \x03(\x04R\aindexes\"\xd8\x02\n" +
 	"\n" +
 	"CallResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
@@ -15276,7 +15531,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 174)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 176)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -15443,60 +15698,62 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*WatchRecord)(nil),                // 162: berth.v1.WatchRecord
 	(*Event)(nil),                      // 163: berth.v1.Event
 	(*CallBatch)(nil),                  // 164: berth.v1.CallBatch
-	(*Call)(nil),                       // 165: berth.v1.Call
-	(*ResultBatch)(nil),                // 166: berth.v1.ResultBatch
-	(*SettledResults)(nil),             // 167: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 168: berth.v1.CallResult
-	nil,                                // 169: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 170: berth.v1.Explanation.Candidate
-	nil,                                // 171: berth.v1.Member.LabelsEntry
-	nil,                                // 172: berth.v1.Kind.RequireEntry
-	nil,                                // 173: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 174: berth.v1.KindBalance.Member
-	nil,                                // 175: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 176: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 177: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 178: berth.v1.Resume.IdleTimeoutMsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 179: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 180: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 181: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 182: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 183: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 184: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 185: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 186: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 187: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 188: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 189: google.protobuf.Duration
+	(*CallGroup)(nil),                  // 165: berth.v1.CallGroup
+	(*Call)(nil),                       // 166: berth.v1.Call
+	(*ResultBatch)(nil),                // 167: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 168: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 169: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 170: berth.v1.CallResult
+	nil,                                // 171: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 172: berth.v1.Explanation.Candidate
+	nil,                                // 173: berth.v1.Member.LabelsEntry
+	nil,                                // 174: berth.v1.Kind.RequireEntry
+	nil,                                // 175: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 176: berth.v1.KindBalance.Member
+	nil,                                // 177: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 178: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 179: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 180: berth.v1.Resume.IdleTimeoutMsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 181: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 182: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 183: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 184: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 185: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 186: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 187: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 188: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 189: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 190: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 191: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	188, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	190, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	189, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	189, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	169, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	189, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	191, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	191, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	171, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	191, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	189, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	191, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	15,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	18,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	22,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	188, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	188, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	188, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	188, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	170, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	188, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	190, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	190, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	190, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	190, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	172, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	190, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	23,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	40,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
-	189, // 21: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	189, // 22: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	189, // 23: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	191, // 21: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	191, // 22: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	191, // 23: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	14,  // 24: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 25: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	189, // 26: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	191, // 26: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	26,  // 27: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	18,  // 28: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	15,  // 29: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -15510,323 +15767,327 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 37: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	33,  // 38: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	18,  // 39: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	15,  // 40: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
-	19,  // 41: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
-	27,  // 42: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	189, // 43: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
-	15,  // 44: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
-	18,  // 45: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
-	27,  // 46: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	189, // 47: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
-	15,  // 48: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
-	18,  // 49: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
-	0,   // 50: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
-	15,  // 51: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
-	18,  // 52: berth.v1.ListResponse.read:type_name -> berth.v1.Read
-	23,  // 53: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
-	15,  // 54: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
-	28,  // 55: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	188, // 56: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
-	40,  // 57: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
-	18,  // 58: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	171, // 59: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
-	3,   // 60: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	189, // 61: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
-	43,  // 62: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
-	18,  // 63: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
-	27,  // 64: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
-	43,  // 65: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
-	18,  // 66: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
-	27,  // 67: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
-	43,  // 68: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
-	18,  // 69: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	189, // 70: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
-	18,  // 71: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
-	188, // 72: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	188, // 73: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
-	52,  // 74: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
-	18,  // 75: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	189, // 76: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
-	27,  // 77: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
-	52,  // 78: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
-	15,  // 79: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
-	18,  // 80: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
-	27,  // 81: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
-	18,  // 82: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	172, // 83: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	189, // 84: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
-	59,  // 85: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
-	18,  // 86: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
-	27,  // 87: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	173, // 88: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	189, // 89: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
-	59,  // 90: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
-	18,  // 91: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	189, // 92: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
-	64,  // 93: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	67,  // 94: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
-	18,  // 95: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
-	4,   // 96: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	174, // 97: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	189, // 98: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
-	27,  // 99: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
-	64,  // 100: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	18,  // 101: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	189, // 102: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	189, // 103: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	189, // 104: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	27,  // 105: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
-	70,  // 106: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
-	18,  // 107: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	189, // 108: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
-	75,  // 109: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
-	27,  // 110: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
-	18,  // 111: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
-	70,  // 112: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
-	18,  // 113: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
-	82,  // 114: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
-	5,   // 115: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
-	6,   // 116: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	189, // 117: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	188, // 118: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
-	5,   // 119: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	189, // 120: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	189, // 121: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
-	27,  // 122: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	189, // 123: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	189, // 124: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
-	18,  // 125: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	189, // 126: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
-	75,  // 127: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
-	27,  // 128: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
-	18,  // 129: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
-	27,  // 130: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
-	81,  // 131: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	189, // 132: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
-	18,  // 133: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
-	81,  // 134: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
-	18,  // 135: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
-	81,  // 136: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
-	18,  // 137: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
-	97,  // 138: berth.v1.FromMember.join:type_name -> berth.v1.Join
-	98,  // 139: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
-	99,  // 140: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
-	100, // 141: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
-	101, // 142: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
-	103, // 143: berth.v1.FromMember.released:type_name -> berth.v1.Released
-	104, // 144: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
-	105, // 145: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	122, // 146: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
-	106, // 147: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	107, // 148: berth.v1.FromMember.started:type_name -> berth.v1.Started
-	108, // 149: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
-	109, // 150: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	43,  // 151: berth.v1.Join.member:type_name -> berth.v1.Member
-	27,  // 152: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	175, // 153: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	176, // 154: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	177, // 155: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	178, // 156: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
-	95,  // 157: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	102, // 158: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	95,  // 159: berth.v1.Failure.held:type_name -> berth.v1.Held
-	95,  // 160: berth.v1.Released.held:type_name -> berth.v1.Held
-	102, // 161: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	95,  // 162: berth.v1.Starting.held:type_name -> berth.v1.Held
-	95,  // 163: berth.v1.Started.held:type_name -> berth.v1.Held
-	95,  // 164: berth.v1.Overflow.held:type_name -> berth.v1.Held
-	112, // 165: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	113, // 166: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	114, // 167: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	115, // 168: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	117, // 169: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	118, // 170: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	120, // 171: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	121, // 172: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	123, // 173: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
-	110, // 174: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	116, // 175: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
-	189, // 176: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	189, // 177: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	135, // 178: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	95,  // 179: berth.v1.Activate.held:type_name -> berth.v1.Held
-	95,  // 180: berth.v1.Owned.held:type_name -> berth.v1.Held
-	95,  // 181: berth.v1.Stop.held:type_name -> berth.v1.Held
-	119, // 182: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	95,  // 183: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	130, // 184: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	18,  // 185: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	23,  // 186: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	126, // 187: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	128, // 188: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	188, // 189: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	129, // 190: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	127, // 191: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	7,   // 192: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 193: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	189, // 194: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 195: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	188, // 196: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	189, // 197: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	189, // 198: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	130, // 199: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	135, // 200: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	18,  // 201: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	18,  // 202: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	179, // 203: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	43,  // 204: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	59,  // 205: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	146, // 206: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	146, // 207: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	146, // 208: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	180, // 209: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	180, // 210: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	181, // 211: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	182, // 212: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	149, // 213: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	8,   // 214: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	82,  // 215: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	82,  // 216: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	9,   // 217: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	15,  // 218: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	15,  // 219: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	149, // 220: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	181, // 221: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	182, // 222: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	183, // 223: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	184, // 224: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	185, // 225: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	186, // 226: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	154, // 227: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	10,  // 228: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	19,  // 229: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	157, // 230: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	18,  // 231: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	188, // 232: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	11,  // 233: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	13,  // 234: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	161, // 235: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	162, // 236: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	163, // 237: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	160, // 238: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	188, // 239: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	12,  // 240: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	15,  // 241: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	43,  // 242: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	81,  // 243: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	70,  // 244: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	59,  // 245: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	52,  // 246: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	188, // 247: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	13,  // 248: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	43,  // 249: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 250: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	52,  // 251: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	188, // 252: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	165, // 253: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	20,  // 254: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	29,  // 255: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	83,  // 256: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	87,  // 257: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	168, // 258: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	18,  // 259: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	167, // 260: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	15,  // 261: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	19,  // 262: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	21,  // 263: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	30,  // 264: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	84,  // 265: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	88,  // 266: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	59,  // 267: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	59,  // 268: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	187, // 269: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	20,  // 270: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	24,  // 271: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	29,  // 272: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	31,  // 273: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	34,  // 274: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	36,  // 275: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	38,  // 276: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	41,  // 277: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	155, // 278: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	158, // 279: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	44,  // 280: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	46,  // 281: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	48,  // 282: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	50,  // 283: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	96,  // 284: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	53,  // 285: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	55,  // 286: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	57,  // 287: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	60,  // 288: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	62,  // 289: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	65,  // 290: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	68,  // 291: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	71,  // 292: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	73,  // 293: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	76,  // 294: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	78,  // 295: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	83,  // 296: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	85,  // 297: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	87,  // 298: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	89,  // 299: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	91,  // 300: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	93,  // 301: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	124, // 302: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	131, // 303: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	133, // 304: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	136, // 305: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	138, // 306: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	140, // 307: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	142, // 308: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	144, // 309: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	164, // 310: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	21,  // 311: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	25,  // 312: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	30,  // 313: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	32,  // 314: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	35,  // 315: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	37,  // 316: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	39,  // 317: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	42,  // 318: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	156, // 319: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	159, // 320: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	45,  // 321: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	47,  // 322: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	49,  // 323: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	51,  // 324: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	111, // 325: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	54,  // 326: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	56,  // 327: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	58,  // 328: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	61,  // 329: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	63,  // 330: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	66,  // 331: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	69,  // 332: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	72,  // 333: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	74,  // 334: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	77,  // 335: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	79,  // 336: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	84,  // 337: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	86,  // 338: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	88,  // 339: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	90,  // 340: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	92,  // 341: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	94,  // 342: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	125, // 343: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	132, // 344: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	134, // 345: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	137, // 346: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	139, // 347: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	141, // 348: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	143, // 349: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	145, // 350: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	166, // 351: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	311, // [311:352] is the sub-list for method output_type
-	270, // [270:311] is the sub-list for method input_type
-	270, // [270:270] is the sub-list for extension type_name
-	270, // [270:270] is the sub-list for extension extendee
-	0,   // [0:270] is the sub-list for field type_name
+	169, // 40: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	15,  // 41: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
+	19,  // 42: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
+	27,  // 43: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
+	191, // 44: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	15,  // 45: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
+	18,  // 46: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
+	27,  // 47: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
+	191, // 48: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	15,  // 49: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
+	18,  // 50: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
+	0,   // 51: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
+	15,  // 52: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
+	18,  // 53: berth.v1.ListResponse.read:type_name -> berth.v1.Read
+	23,  // 54: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
+	15,  // 55: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
+	28,  // 56: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
+	190, // 57: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	40,  // 58: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
+	18,  // 59: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
+	173, // 60: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	3,   // 61: berth.v1.Member.state:type_name -> berth.v1.Member.State
+	191, // 62: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	43,  // 63: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
+	18,  // 64: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
+	27,  // 65: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
+	43,  // 66: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
+	18,  // 67: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
+	27,  // 68: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
+	43,  // 69: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
+	18,  // 70: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
+	191, // 71: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	18,  // 72: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
+	190, // 73: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	190, // 74: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	52,  // 75: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
+	18,  // 76: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
+	191, // 77: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	27,  // 78: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
+	52,  // 79: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
+	15,  // 80: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
+	18,  // 81: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
+	27,  // 82: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
+	18,  // 83: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
+	174, // 84: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	191, // 85: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	59,  // 86: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
+	18,  // 87: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
+	27,  // 88: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
+	175, // 89: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	191, // 90: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	59,  // 91: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
+	18,  // 92: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
+	191, // 93: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	64,  // 94: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	67,  // 95: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
+	18,  // 96: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
+	4,   // 97: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
+	176, // 98: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	191, // 99: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	27,  // 100: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
+	64,  // 101: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	18,  // 102: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
+	191, // 103: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	191, // 104: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	191, // 105: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	27,  // 106: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
+	70,  // 107: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
+	18,  // 108: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
+	191, // 109: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	75,  // 110: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
+	27,  // 111: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
+	18,  // 112: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
+	70,  // 113: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
+	18,  // 114: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
+	82,  // 115: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
+	5,   // 116: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
+	6,   // 117: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
+	191, // 118: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	190, // 119: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	5,   // 120: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
+	191, // 121: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	191, // 122: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	27,  // 123: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
+	191, // 124: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	191, // 125: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	18,  // 126: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
+	191, // 127: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	75,  // 128: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
+	27,  // 129: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
+	18,  // 130: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
+	27,  // 131: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
+	81,  // 132: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
+	191, // 133: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	18,  // 134: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
+	81,  // 135: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
+	18,  // 136: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
+	81,  // 137: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
+	18,  // 138: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
+	97,  // 139: berth.v1.FromMember.join:type_name -> berth.v1.Join
+	98,  // 140: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
+	99,  // 141: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
+	100, // 142: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
+	101, // 143: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
+	103, // 144: berth.v1.FromMember.released:type_name -> berth.v1.Released
+	104, // 145: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
+	105, // 146: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
+	122, // 147: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
+	106, // 148: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
+	107, // 149: berth.v1.FromMember.started:type_name -> berth.v1.Started
+	108, // 150: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
+	109, // 151: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	43,  // 152: berth.v1.Join.member:type_name -> berth.v1.Member
+	27,  // 153: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	177, // 154: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	178, // 155: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	179, // 156: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	180, // 157: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	95,  // 158: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	102, // 159: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	95,  // 160: berth.v1.Failure.held:type_name -> berth.v1.Held
+	95,  // 161: berth.v1.Released.held:type_name -> berth.v1.Held
+	102, // 162: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	95,  // 163: berth.v1.Starting.held:type_name -> berth.v1.Held
+	95,  // 164: berth.v1.Started.held:type_name -> berth.v1.Held
+	95,  // 165: berth.v1.Overflow.held:type_name -> berth.v1.Held
+	112, // 166: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	113, // 167: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	114, // 168: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	115, // 169: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	117, // 170: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	118, // 171: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	120, // 172: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	121, // 173: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	123, // 174: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
+	110, // 175: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	116, // 176: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
+	191, // 177: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	191, // 178: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	135, // 179: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	95,  // 180: berth.v1.Activate.held:type_name -> berth.v1.Held
+	95,  // 181: berth.v1.Owned.held:type_name -> berth.v1.Held
+	95,  // 182: berth.v1.Stop.held:type_name -> berth.v1.Held
+	119, // 183: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	95,  // 184: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	130, // 185: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	18,  // 186: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	23,  // 187: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	126, // 188: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	128, // 189: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	190, // 190: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	129, // 191: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	127, // 192: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	7,   // 193: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 194: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	191, // 195: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 196: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	190, // 197: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	191, // 198: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	191, // 199: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	130, // 200: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	135, // 201: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	18,  // 202: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	18,  // 203: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	181, // 204: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	43,  // 205: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	59,  // 206: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	146, // 207: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	146, // 208: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	146, // 209: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	182, // 210: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	182, // 211: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	183, // 212: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	184, // 213: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	149, // 214: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	8,   // 215: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	82,  // 216: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	82,  // 217: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	9,   // 218: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	15,  // 219: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	15,  // 220: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	149, // 221: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	183, // 222: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	184, // 223: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	185, // 224: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	186, // 225: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	187, // 226: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	188, // 227: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	154, // 228: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	10,  // 229: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	19,  // 230: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	157, // 231: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	18,  // 232: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	190, // 233: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	11,  // 234: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	13,  // 235: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	161, // 236: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	162, // 237: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	163, // 238: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	160, // 239: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	190, // 240: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	12,  // 241: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	15,  // 242: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	43,  // 243: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	81,  // 244: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	70,  // 245: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	59,  // 246: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	52,  // 247: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	190, // 248: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	13,  // 249: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	43,  // 250: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 251: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	52,  // 252: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	190, // 253: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	166, // 254: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	165, // 255: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	166, // 256: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	20,  // 257: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	29,  // 258: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	83,  // 259: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	87,  // 260: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	170, // 261: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	18,  // 262: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	169, // 263: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	168, // 264: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	15,  // 265: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	19,  // 266: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	21,  // 267: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	30,  // 268: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	84,  // 269: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	88,  // 270: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	59,  // 271: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	59,  // 272: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	189, // 273: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	20,  // 274: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	24,  // 275: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	29,  // 276: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	31,  // 277: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	34,  // 278: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	36,  // 279: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	38,  // 280: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	41,  // 281: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	155, // 282: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	158, // 283: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	44,  // 284: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	46,  // 285: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	48,  // 286: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	50,  // 287: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	96,  // 288: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	53,  // 289: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	55,  // 290: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	57,  // 291: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	60,  // 292: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	62,  // 293: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	65,  // 294: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	68,  // 295: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	71,  // 296: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	73,  // 297: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	76,  // 298: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	78,  // 299: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	83,  // 300: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	85,  // 301: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	87,  // 302: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	89,  // 303: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	91,  // 304: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	93,  // 305: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	124, // 306: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	131, // 307: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	133, // 308: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	136, // 309: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	138, // 310: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	140, // 311: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	142, // 312: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	144, // 313: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	164, // 314: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	21,  // 315: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	25,  // 316: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	30,  // 317: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	32,  // 318: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	35,  // 319: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	37,  // 320: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	39,  // 321: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	42,  // 322: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	156, // 323: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	159, // 324: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	45,  // 325: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	47,  // 326: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	49,  // 327: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	51,  // 328: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	111, // 329: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	54,  // 330: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	56,  // 331: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	58,  // 332: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	61,  // 333: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	63,  // 334: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	66,  // 335: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	69,  // 336: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	72,  // 337: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	74,  // 338: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	77,  // 339: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	79,  // 340: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	84,  // 341: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	86,  // 342: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	88,  // 343: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	90,  // 344: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	92,  // 345: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	94,  // 346: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	125, // 347: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	132, // 348: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	134, // 349: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	137, // 350: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	139, // 351: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	141, // 352: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	143, // 353: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	145, // 354: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	167, // 355: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	315, // [315:356] is the sub-list for method output_type
+	274, // [274:315] is the sub-list for method input_type
+	274, // [274:274] is the sub-list for extension type_name
+	274, // [274:274] is the sub-list for extension extendee
+	0,   // [0:274] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -15868,14 +16129,14 @@ func file_lookupclient_apiv1_berth_proto_init() {
 	file_lookupclient_apiv1_berth_proto_msgTypes[111].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[118].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[144].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[160].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[162].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   174,
+			NumMessages:   176,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

@@ -2568,8 +2568,8 @@ const (
 type PipelineClient interface {
 	// Exchange runs calls concurrently and returns one result for each, in any order.
 	//
-	// The server first sends an empty message. A client should make unary calls until it has received
-	// that message: an older server, or a proxy, may not support the stream.
+	// The server first sends a message without results. A client should make unary calls until it has
+	// received that message: an older server, or a proxy, may not support the stream.
 	//
 	// If the stream ends with status OK, the server has not started any call that has no result. If it
 	// ends in any other way, the outcome of those calls is unknown.
@@ -2606,8 +2606,8 @@ type Pipeline_ExchangeClient = grpc.BidiStreamingClient[CallBatch, ResultBatch]
 type PipelineServer interface {
 	// Exchange runs calls concurrently and returns one result for each, in any order.
 	//
-	// The server first sends an empty message. A client should make unary calls until it has received
-	// that message: an older server, or a proxy, may not support the stream.
+	// The server first sends a message without results. A client should make unary calls until it has
+	// received that message: an older server, or a proxy, may not support the stream.
 	//
 	// If the stream ends with status OK, the server has not started any call that has no result. If it
 	// ends in any other way, the outcome of those calls is unknown.

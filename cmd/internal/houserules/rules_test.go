@@ -20,7 +20,8 @@ const module = "github.com/berth/berth"
 // entry that ends in "/" matches all packages below it. Every package must have a row.
 var mayImport = map[string][]string{
 	"lookupclient/internal/balancer": {"lookupclient/apiv1", "internal/dnsname"},
-	"lookupclient/internal/pipeline": {"lookupclient/apiv1"},
+	"lookupclient/internal/pipeline": {"internal/callgroup", "lookupclient/apiv1"},
+	"internal/callgroup":             {"lookupclient/apiv1", "placement"},
 	"lookupclient/internal/cache":    {"placement"},
 	"lookupclient/internal/workpool": {"placement"},
 	"lookupclient/internal/lazyctx":  nil,
@@ -39,7 +40,7 @@ var mayImport = map[string][]string{
 	"fsm/commandpb":            nil,
 	"raftnode/lease":           {"placement"},
 	"lookupclient/apiv1":       nil,
-	"lookupclient":             {"internal/rpcinfo", "internal/protocodec", "placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/advertise", "internal/dnsname", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle", "internal/typed"},
+	"lookupclient":             {"internal/callgroup", "internal/rpcinfo", "internal/protocodec", "placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/advertise", "internal/dnsname", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle", "internal/typed"},
 	"lookupclient/contract":    {"placement", "lookupclient", "lookupclient/apiv1"},
 	"lookupclient/fence":       {"placement"},
 	"lookupclient/lookuptest":  {"lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/lease", "raftnode/raftnodetest"},
@@ -99,10 +100,14 @@ var mayImport = map[string][]string{
 		"fsm", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/serving",
 		"snapshot",
 	},
+	"raftnode/internal/pipeline": {
+		"internal/callgroup", "internal/role", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/apimsg",
+		"raftnode/internal/forward", "raftnode/internal/intake", "raftnode/internal/serving", "raftnode/internal/worker", "snapshot",
+	},
 	"raftnode/internal/api": {
 		"fsm", "internal/role", "internal/rpcinfo", "internal/safetext", "internal/typed", "lookupclient/apiv1", "placement", "raftnode/internal/access",
 		"raftnode/internal/admission", "raftnode/internal/apimsg", "raftnode/internal/events", "raftnode/internal/forward", "raftnode/internal/group", "raftnode/internal/intake", "raftnode/internal/leader/locktimer", "raftnode/internal/levels",
-		"raftnode/internal/membership", "raftnode/internal/memberstream", "raftnode/internal/peerv1", "raftnode/internal/rebalance", "raftnode/internal/serving", "raftnode/internal/watch", "raftnode/internal/worker", "raftnode/lease",
+		"raftnode/internal/membership", "raftnode/internal/memberstream", "raftnode/internal/peerv1", "raftnode/internal/pipeline", "raftnode/internal/rebalance", "raftnode/internal/serving", "raftnode/internal/watch", "raftnode/lease",
 		"snapshot",
 	},
 	"raftnode":                  {"internal/role", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle"},

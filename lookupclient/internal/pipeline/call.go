@@ -7,7 +7,9 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/berth/berth/internal/callgroup"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -15,51 +17,61 @@ import (
 // it as a unary call.
 var ErrDeclined = errors.New("the call was not started")
 
-// Carries reports whether a stream can carry a call with these request and response types.
+// Carries reports whether a stream can carry a call with this request and response type.
 func Carries(method string, request, response any) (ok bool) {
 	switch request.(type) {
 	case *apiv1.LookupRequest:
 		_, ok = response.(*apiv1.LookupResponse)
-		return ok && method == apiv1.Placements_Lookup_FullMethodName
+		ok = ok && method == apiv1.Placements_Lookup_FullMethodName
 	case *apiv1.PlaceRequest:
 		_, ok = response.(*apiv1.PlaceResponse)
-		return ok && method == apiv1.Placements_Place_FullMethodName
+		ok = ok && method == apiv1.Placements_Place_FullMethodName
 	case *apiv1.AcquireLockRequest:
 		_, ok = response.(*apiv1.AcquireLockResponse)
-		return ok && method == apiv1.Locks_AcquireLock_FullMethodName
+		ok = ok && method == apiv1.Locks_AcquireLock_FullMethodName
 	case *apiv1.ReleaseLockRequest:
 		_, ok = response.(*apiv1.ReleaseLockResponse)
-		return ok && method == apiv1.Locks_ReleaseLock_FullMethodName
+		ok = ok && method == apiv1.Locks_ReleaseLock_FullMethodName
 	}
-	return false
+	return ok && callgroup.Fits(request)
 }
 
 // Call is a call in flight. It belongs to the goroutine that started it.
 type Call struct {
-	pool      *Pool
-	stream    *stream
-	id        uint64
-	alone     bool
-	kind, key string // of a Lookup or a Place
+	pool    *Pool
+	stream  *stream
+	id      uint64
+	request any
+	ctx     context.Context
+	alone   bool
+	polled  bool // the stream watches ctx during Poll
 
-	// events receives false if the call is still in flight at slowAt, and true once it has its
-	// outcome. The stream clears slowAt when it has sent false.
+	// events receives false if the call is still in flight at slowAt, or when the stream finds that
+	// ctx has ended. It receives true once the call has its outcome. The stream clears slowAt when it
+	// has sent false.
 	events   chan bool
 	slowAt   time.Time
 	finished bool // true was received from events
 	outcome
-
-	encoded []byte // as an element of CallBatch.calls
 }
 
-// outcome is how a call ended: with an error of the stream, a result, or an element of the batch's
-// settled results.
+// outcome is how a call ended: with an error of the stream, or with a result in a message.
 type outcome struct {
-	err     error
-	result  *apiv1.CallResult
-	batch   *apiv1.ResultBatch
-	settled int // the index, if err and result are nil
+	err   error
+	batch *apiv1.ResultBatch
+	list  resultList
+	index int // in the list
 }
+
+// resultList names a list of a ResultBatch.
+type resultList uint8
+
+const (
+	inResults resultList = iota + 1
+	inSettled
+	inGranted
+	inReleased
+)
 
 // Options describe a call.
 type Options struct {
@@ -67,13 +79,12 @@ type Options struct {
 	Timeout time.Duration
 	// SlowAt is when [Call.Poll] stops waiting.
 	SlowAt time.Time
-	// Untraced tells the server not to sample the call.
-	Untraced bool
 }
 
-// Start sends a request, for which [Carries] must hold, to a server. It does not block, and it does
-// not retain request. It returns nil if the request cannot be sent on a stream now.
-func (p *Pool) Start(address string, request any, o Options) *Call {
+// Start sends a request, for which [Carries] must hold, to a server. It does not block. It returns
+// nil if the request cannot be sent on a stream now. Otherwise a write now has a request ID, with
+// which the caller can retry it.
+func (p *Pool) Start(ctx context.Context, address string, request any, o Options) *Call {
 	s := p.stream(address)
 	if s == nil || !s.ready.Load() {
 		return nil
@@ -82,15 +93,8 @@ func (p *Pool) Start(address string, request any, o Options) *Call {
 	if c == nil {
 		c = &Call{pool: p, events: make(chan bool, 2)}
 	}
-	c.stream, c.id, c.slowAt = s, s.lastID.Add(1), o.SlowAt
-	switch r := request.(type) {
-	case *apiv1.LookupRequest:
-		c.kind, c.key = r.GetKind(), r.GetKey()
-	case *apiv1.PlaceRequest:
-		c.kind, c.key = r.GetKind(), r.GetKey()
-	}
-	var ok bool
-	if c.encoded, ok = appendCall(c.encoded[:0], c.id, request, &o); !ok || !s.enqueue(c) {
+	c.stream, c.request, c.ctx, c.slowAt = s, request, ctx, o.SlowAt
+	if !s.enqueue(c, o.Timeout) {
 		return nil
 	}
 	return c
@@ -109,23 +113,23 @@ func (c *Call) finish(o outcome) {
 	c.events <- true
 }
 
-// Poll waits until [Options.SlowAt] at most, and reports whether the call has succeeded. If so, it
-// fills in response. Otherwise the caller must call [Call.Wait].
-func (c *Call) Poll(ctx context.Context, response any) bool {
-	if done := ctx.Done(); done == nil {
+// Poll waits until [Options.SlowAt] at most, or until the call's context ends. It reports whether
+// the call has succeeded, and if so, fills in response. Otherwise the caller must call [Call.Wait].
+func (c *Call) Poll(response any) bool {
+	if c.polled {
 		c.finished = <-c.events
 	} else {
 		select {
 		case c.finished = <-c.events:
-		case <-done:
+		case <-c.ctx.Done():
 		}
 	}
-	return c.finished && c.err == nil && c.copyResponse(response)
+	return c.finished && c.copyResponse(response)
 }
 
 // Release lets the pool reuse a call for which Poll has returned true.
 func (c *Call) Release() {
-	c.finished, c.outcome = false, outcome{}
+	c.request, c.ctx, c.finished, c.outcome = nil, nil, false, outcome{}
 	c.pool.idle.Put(c)
 }
 
@@ -140,17 +144,25 @@ func (c *Call) Wait(ctx context.Context, response any) error {
 			return status.FromContextError(ctx.Err()).Err()
 		}
 	}
-	switch {
+	switch r := c.result(); {
 	case c.err != nil:
 		return c.err
-	case c.result.GetDeclined():
+	case r.GetDeclined():
 		return ErrDeclined
-	case c.result.GetError() != nil:
-		return statusOf(c.result)
+	case r.GetError() != nil:
+		return statusOf(r)
 	case !c.copyResponse(response):
 		return status.Error(codes.Internal, "the server sent a result of the wrong type")
 	}
 	return nil
+}
+
+// result returns the call's result, or nil if it has none or one in a compact form.
+func (c *Call) result() *apiv1.CallResult {
+	if c.list != inResults {
+		return nil
+	}
+	return c.batch.Results[c.index]
 }
 
 func statusOf(r *apiv1.CallResult) error {
@@ -161,35 +173,56 @@ func statusOf(r *apiv1.CallResult) error {
 	return status.Error(max(codes.Code(r.Code), codes.Canceled), e.Message) // never OK
 }
 
-// copyResponse reports whether the result is a response of the expected type, and copies it.
+// copyResponse reports whether the outcome is a response of the expected type, and copies it.
 func (c *Call) copyResponse(response any) bool {
+	switch c.list {
+	case inResults:
+		return c.copyResult(c.result(), response)
+	case inSettled:
+		return c.copySettled(response)
+	case inGranted:
+		to, ok := response.(*apiv1.AcquireLockResponse)
+		if ok {
+			req, granted := c.request.(*apiv1.AcquireLockRequest), c.batch.Granted
+			ttl := durationpb.New(time.Duration(granted.TtlsNanos[c.index]))
+			*to = apiv1.AcquireLockResponse{Name: req.Name, Session: req.Session, Token: granted.Tokens[c.index], Held: true, Ttl: ttl, Read: c.batch.Read}
+		}
+		return ok
+	case inReleased:
+		to, ok := response.(*apiv1.ReleaseLockResponse)
+		if ok {
+			*to = apiv1.ReleaseLockResponse{Read: c.batch.Read}
+		}
+		return ok
+	}
+	return false
+}
+
+func (c *Call) copyResult(result *apiv1.CallResult, response any) bool {
 	read := func(own *apiv1.Read) *apiv1.Read {
 		if own != nil {
 			return own
 		}
 		return c.batch.Read
 	}
-	if c.result == nil {
-		return c.copySettled(response)
-	}
 	switch to := response.(type) {
 	case *apiv1.LookupResponse:
-		if r := c.result.Lookup; r != nil {
+		if r := result.Lookup; r != nil {
 			*to = apiv1.LookupResponse{Placement: r.Placement, Explanation: r.Explanation, Read: read(r.Read)}
 			return true
 		}
 	case *apiv1.PlaceResponse:
-		if r := c.result.Place; r != nil {
+		if r := result.Place; r != nil {
 			*to = apiv1.PlaceResponse{Placement: r.Placement, Created: r.Created, Kept: r.Kept, Read: read(r.Read)}
 			return true
 		}
 	case *apiv1.AcquireLockResponse:
-		if r := c.result.AcquireLock; r != nil {
+		if r := result.AcquireLock; r != nil {
 			*to = apiv1.AcquireLockResponse{Name: r.Name, Token: r.Token, Session: r.Session, Held: r.Held, Ttl: r.Ttl, Read: read(r.Read)}
 			return true
 		}
 	case *apiv1.ReleaseLockResponse:
-		if r := c.result.ReleaseLock; r != nil {
+		if r := result.ReleaseLock; r != nil {
 			*to = apiv1.ReleaseLockResponse{Read: read(r.Read)}
 			return true
 		}
@@ -197,19 +230,22 @@ func (c *Call) copyResponse(response any) bool {
 	return false
 }
 
-// copySettled expands a result in the compact form.
 func (c *Call) copySettled(response any) bool {
 	s := c.batch.Settled
-	t := s.Templates[s.TemplateIndexes[c.settled]]
-	p := &apiv1.Placement{
-		Kind: c.kind, Key: c.key, Epoch: s.Epochs[c.settled], Phase: t.Phase, Member: t.Member, Address: t.Address,
-		Draining: t.Draining, Incarnation: t.Incarnation, Reason: t.Reason, Attempt: t.Attempt, Since: t.Since,
+	expand := func(kind, key string) *apiv1.Placement {
+		t := s.Templates[s.TemplateIndexes[c.index]]
+		return &apiv1.Placement{
+			Kind: kind, Key: key, Epoch: s.Epochs[c.index], Phase: t.Phase, Member: t.Member, Address: t.Address,
+			Draining: t.Draining, Incarnation: t.Incarnation, Reason: t.Reason, Attempt: t.Attempt, Since: t.Since,
+		}
 	}
 	switch to := response.(type) {
 	case *apiv1.LookupResponse:
-		*to = apiv1.LookupResponse{Placement: p, Read: c.batch.Read}
+		req := c.request.(*apiv1.LookupRequest)
+		*to = apiv1.LookupResponse{Placement: expand(req.Kind, req.Key), Read: c.batch.Read}
 	case *apiv1.PlaceResponse:
-		*to = apiv1.PlaceResponse{Placement: p, Created: s.Created[c.settled], Read: c.batch.Read}
+		req := c.request.(*apiv1.PlaceRequest)
+		*to = apiv1.PlaceResponse{Placement: expand(req.Kind, req.Key), Created: s.Created[c.index], Read: c.batch.Read}
 	default:
 		return false
 	}

@@ -2,7 +2,10 @@
 // goroutines to a server on one stream, and hands each its result.
 //
 // A batch is whatever was queued while the previous one was being sent, so no call waits for a
-// timer. The package makes single attempts only. It never retries, and it accepts no call until the
+// timer. Its calls with the same method and options form a group, which is sent in a compact form
+// if the server accepts that.
+//
+// The package makes single attempts only. It never retries, and it accepts no call until the
 // server has confirmed the stream. The caller makes a unary call instead.
 package pipeline
 
@@ -30,10 +33,12 @@ type Transport = grpc.BidiStreamingClient[apiv1.CallBatch, apiv1.ResultBatch]
 
 // Config connects a [Pool] to its client.
 type Config struct {
-	// Open opens a stream to a server and waits for its first message. The stream must end with ctx.
-	Open func(ctx context.Context, address string) (Transport, error)
+	// Open opens a stream to a server and returns it with its first message. The stream must end with ctx.
+	Open func(ctx context.Context, address string) (Transport, *apiv1.ResultBatch, error)
 	// Observe is called for each message from a server, before its results are delivered.
 	Observe func(address string, batch *apiv1.ResultBatch)
+	// Untraced tells the servers not to sample the calls.
+	Untraced bool
 }
 
 // Pool holds at most one stream to each server. It is safe for concurrent use.
@@ -66,7 +71,7 @@ func (p *Pool) stream(address string) *stream {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.streams[address] == nil && p.ctx.Err() == nil {
-		s := newStream(address, p.config.Observe)
+		s := newStream(address, &p.config)
 		p.streams[address] = s
 		p.tasks.Go(func() { p.run(s) })
 	}
@@ -76,9 +81,9 @@ func (p *Pool) stream(address string) *stream {
 // run opens a stream, serves it until it ends, and removes it from the pool.
 func (p *Pool) run(s *stream) {
 	ctx, cancel := context.WithCancel(p.ctx)
-	transport, err := p.config.Open(ctx, s.address)
+	transport, first, err := p.config.Open(ctx, s.address)
 	if err == nil {
-		err = s.serve(transport, cancel)
+		err = s.serve(transport, first, cancel)
 	}
 	cancel()
 	if err != nil {

@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"io"
+	"maps"
 	"runtime"
 	"slices"
 	"sync"
@@ -11,58 +12,62 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/berth/berth/internal/callgroup"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 const (
 	// callsMax is how many calls may be in flight on one stream. It is below the server's limit.
 	callsMax = 1 << 15
-	// batchBytesMax is the size at which a batch takes no more calls.
-	batchBytesMax = 256 << 10
 	// idleTimeout is how long a stream stays open without calls, at least. Closing it spares an
 	// idle client gRPC's keepalive pings.
 	idleTimeout = 4 * time.Second
 	// yieldsMax bounds how often the sender yields to callers before it sends a batch.
 	yieldsMax = 4
+	// If a stream has had crowd calls in flight since its last sweep, a new call waits only for its
+	// result, and the stream checks its context every pollInterval. Waiting for both is a large part
+	// of a lookup's cost.
+	crowd        = 128
+	pollInterval = 5 * time.Millisecond
 )
 
 // stream is one stream to a server.
 type stream struct {
-	address   string
-	observe   func(address string, batch *apiv1.ResultBatch)
-	transport Transport // set before ready
-	ready     atomic.Bool
-	lastID    atomic.Uint64
-	wake      chan struct{} // for the sender
+	address string
+	config  *Config
+	ready   atomic.Bool
+	wake    chan struct{} // for the sender
 
-	mu        sync.Mutex
-	closed    bool
-	used      bool             // a call has started since the last check for idleness
-	inFlight  map[uint64]*Call // until the result arrives, even if the caller has given up
-	queue     []*batch         // not sent yet, oldest first
-	slowAt    time.Time        // when slowTimer fires; zero if it is stopped
-	slowTimer *time.Timer      // shared, because a timer for each call would cost as much as the rest
-	sending   bool             // a goroutine is in transport.Send, or about to be
+	// These are set before ready.
+	transport     Transport
+	acceptsGroups bool
+
+	mu         sync.Mutex
+	closed     bool
+	used       bool              // a call has started since the last check for idleness
+	groups     map[uint64]*group // by ID, until all results have arrived, even if callers have given up
+	lastID     uint64            // of a group
+	calls      int               // in flight, in all groups
+	peak       int               // of calls, since the last sweep
+	queue      []*batch          // not sent yet, oldest first
+	groupSize  int               // the average in the last batch
+	sweepAt    time.Time         // when sweepTimer fires; zero if it is stopped
+	sweepTimer *time.Timer       // shared, because a timer for each call would cost as much as the rest
+	polling    bool              // the next sweep is due for a polled call
+	sending    bool              // a goroutine is in transport.Send, or about to be
 }
 
-// batch is the content of one message to the server.
-type batch struct {
-	encoded []byte // the calls
-	ids     []uint64
-	cancel  []uint64
-}
-
-func newStream(address string, observe func(string, *apiv1.ResultBatch)) *stream {
-	s := &stream{address: address, observe: observe, wake: make(chan struct{}, 1), inFlight: map[uint64]*Call{}}
-	s.slowTimer = time.AfterFunc(time.Hour, s.notifySlow)
-	s.slowTimer.Stop()
+func newStream(address string, config *Config) *stream {
+	s := &stream{address: address, config: config, wake: make(chan struct{}, 1), groups: map[uint64]*group{}}
+	s.sweepTimer = time.AfterFunc(time.Hour, s.sweep)
+	s.sweepTimer.Stop()
 	return s
 }
 
 // serve runs the stream until it ends. It returns nil if the stream was closed for being idle.
-// interrupt must end the transport.
-func (s *stream) serve(transport Transport, interrupt func()) error {
-	s.transport = transport
+// first is the server's first message, and interrupt must end the transport.
+func (s *stream) serve(transport Transport, first *apiv1.ResultBatch, interrupt func()) error {
+	s.transport, s.acceptsGroups = transport, first.GetAcceptsGroups()
 	s.ready.Store(true)
 	received, idle := make(chan struct{}), make(chan bool, 1)
 	go func() {
@@ -80,63 +85,93 @@ func (s *stream) serve(transport Transport, interrupt func()) error {
 }
 
 // enqueue reports whether the stream has accepted the call.
-func (s *stream) enqueue(c *Call) bool {
+func (s *stream) enqueue(c *Call, timeout time.Duration) bool {
 	s.mu.Lock()
-	if s.closed || len(s.inFlight) >= callsMax {
+	if s.closed || s.calls >= callsMax {
 		s.mu.Unlock()
 		return false
 	}
-	c.alone = len(s.inFlight) == 0 && len(s.queue) == 0 && !s.sending
-	s.inFlight[c.id], s.used = c, true
-	if s.slowAt.IsZero() || c.slowAt.Before(s.slowAt) {
-		s.armLocked(c.slowAt)
+	c.alone = s.calls == 0 && len(s.queue) == 0 && !s.sending && s.peak < crowd
+	s.calls, s.used = s.calls+1, true
+	s.peak = max(s.peak, s.calls)
+	if c.polled = s.peak >= crowd; c.polled && !s.polling {
+		s.polling = true
+		s.sweepByLocked(time.Now().Add(pollInterval))
 	}
+	s.sweepByLocked(c.slowAt)
 	if !c.alone {
-		b := s.openBatchLocked()
-		b.encoded, b.ids = append(b.encoded, c.encoded...), append(b.ids, c.id)
+		s.addLocked(s.openBatchLocked(), c, timeout)
 		s.mu.Unlock()
 		return true
 	}
 	// The server has read everything so far, so flow control cannot block the caller. Sending here
 	// saves a lone caller a goroutine switch.
-	s.sending = true
+	b := &batch{}
+	s.sending, s.groupSize = true, 0
+	s.addLocked(b, c, timeout)
 	s.mu.Unlock()
-	s.send(c.encoded, nil)
+	s.send(b)
 	return true
 }
 
-func (s *stream) armLocked(at time.Time) {
-	s.slowAt = at
-	s.slowTimer.Reset(time.Until(at))
+// addLocked adds a call to a group of b.
+func (s *stream) addLocked(b *batch, c *Call, timeout time.Duration) {
+	g := b.groupFor(c.request)
+	if g == nil {
+		s.lastID += callgroup.Span
+		room := 1 + s.groupSize/(1+len(b.groups))
+		g = &group{Builder: callgroup.NewBuilder(s.lastID, c.request, s.config.Untraced, room), id: s.lastID, calls: make([]*Call, 0, room)}
+		s.groups[g.id], b.groups = g, append(b.groups, g)
+	}
+	c.id = g.id + uint64(len(g.calls))
+	g.calls, g.left = append(g.calls, c), g.left+1
+	b.calls, b.nameBytes = b.calls+1, b.nameBytes+g.Add(c.request, timeout)
 }
 
-// notifySlow wakes the callers whose calls have reached their slowAt.
-func (s *stream) notifySlow() {
+// sweepByLocked makes sure that there is a sweep at the given time or before it.
+func (s *stream) sweepByLocked(at time.Time) {
+	if s.sweepAt.IsZero() || at.Before(s.sweepAt) {
+		s.sweepAt = at
+		s.sweepTimer.Reset(time.Until(at))
+	}
+}
+
+// sweep wakes the callers whose calls have reached their slowAt, or are polled and canceled.
+func (s *stream) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, next := time.Now(), time.Time{}
-	for _, c := range s.inFlight {
-		switch {
-		case c.slowAt.IsZero():
-		case !now.Before(c.slowAt):
-			c.slowAt = time.Time{}
-			c.events <- false
-		case next.IsZero() || c.slowAt.Before(next):
-			next = c.slowAt
+	s.sweepAt, s.polling, s.peak = time.Time{}, false, s.calls
+	for _, g := range s.groups {
+		for _, c := range g.calls {
+			switch {
+			case c == nil || c.slowAt.IsZero():
+			case !now.Before(c.slowAt) || c.polled && c.ctx.Err() != nil:
+				c.slowAt = time.Time{}
+				c.events <- false
+			default:
+				if s.polling = s.polling || c.polled; next.IsZero() || c.slowAt.Before(next) {
+					next = c.slowAt
+				}
+			}
 		}
 	}
-	if s.slowAt = (time.Time{}); !next.IsZero() {
-		// The pause grows with the calls in flight, which bounds the share of time spent here.
-		pause := time.Duration(len(s.inFlight)) * time.Microsecond
-		s.armLocked(now.Add(max(pause, next.Sub(now))))
+	if next.IsZero() {
+		return
 	}
+	wait := next.Sub(now)
+	if s.polling {
+		wait = min(wait, pollInterval)
+	}
+	// The wait grows with the calls in flight, which bounds the share of time spent here.
+	s.sweepByLocked(now.Add(max(wait, time.Duration(s.calls)*time.Microsecond)))
 }
 
 // cancel asks the server to cancel a call.
 func (s *stream) cancel(c *Call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inFlight[c.id] == c {
+	if id, position := callgroup.Split(c.id); s.groups[id] != nil && s.groups[id].calls[position] == c {
 		b := s.openBatchLocked()
 		b.cancel = append(b.cancel, c.id)
 	}
@@ -144,10 +179,8 @@ func (s *stream) cancel(c *Call) {
 
 // openBatchLocked returns the last batch of the queue, after making sure that it has room.
 func (s *stream) openBatchLocked() *batch {
-	if n := len(s.queue); n > 0 {
-		if b := s.queue[n-1]; max(len(b.ids), len(b.cancel)) < apiv1.BatchMax && len(b.encoded) < batchBytesMax {
-			return b
-		}
+	if n := len(s.queue); n > 0 && !s.queue[n-1].full() {
+		return s.queue[n-1]
 	}
 	b := &batch{}
 	s.queue = append(s.queue, b)
@@ -163,10 +196,8 @@ func (s *stream) wakeSender() {
 }
 
 // send sends one message. The caller has set s.sending.
-func (s *stream) send(encodedCalls []byte, cancel []uint64) {
-	m := &apiv1.CallBatch{Cancel: cancel}
-	m.ProtoReflect().SetUnknown(encodedCalls) // the encoder copies these bytes unchanged
-	_ = s.transport.Send(m)                   // after an error, receiveLoop fails
+func (s *stream) send(b *batch) {
+	_ = s.transport.Send(b.message(s.acceptsGroups)) // after an error, receiveLoop fails
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sending = false; len(s.queue) > 0 {
@@ -183,7 +214,7 @@ func (s *stream) sendLoop(stop <-chan struct{}) (idle bool) {
 		select {
 		case <-s.wake:
 			if b := s.takeBatch(); b != nil {
-				s.send(b.encoded, b.cancel)
+				s.send(b)
 			}
 		case <-ticker.C:
 			if s.closeIfIdle() {
@@ -202,8 +233,8 @@ func (s *stream) sendLoop(stop <-chan struct{}) (idle bool) {
 func (s *stream) takeBatch() *batch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for size, yields := 0, 0; len(s.queue) == 1 && len(s.queue[0].ids) > size && yields < yieldsMax; yields++ {
-		size = len(s.queue[0].ids)
+	for size, yields := 0, 0; len(s.queue) == 1 && s.queue[0].calls > size && yields < yieldsMax; yields++ {
+		size = s.queue[0].calls
 		s.mu.Unlock()
 		runtime.Gosched()
 		s.mu.Lock()
@@ -213,60 +244,84 @@ func (s *stream) takeBatch() *batch {
 	}
 	b := s.queue[0]
 	s.queue[0], s.queue, s.sending = nil, s.queue[1:], true
+	s.groupSize = b.calls / max(1, len(b.groups))
 	return b
 }
 
 func (s *stream) closeIfIdle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	idle := !s.used && len(s.inFlight) == 0
+	idle := !s.used && s.calls == 0
 	s.used, s.closed = false, s.closed || idle
 	return idle
 }
 
+// delivery is a call with the place of its result in a message.
+type delivery struct {
+	call  *Call
+	list  resultList
+	index int
+}
+
 // receiveLoop delivers results until the stream ends.
 func (s *stream) receiveLoop() error {
-	var calls []*Call
+	var deliveries []delivery
 	for {
-		batch, err := s.transport.Recv()
+		m, err := s.transport.Recv()
 		if err != nil {
 			return err
 		}
-		if !wellFormed(batch.Settled) {
+		if !wellFormed(m) {
 			return status.Error(codes.Internal, "the server sent malformed results")
 		}
-		s.observe(s.address, batch)
-		s.mu.Lock()
-		calls = calls[:0]
-		for _, r := range batch.Results {
-			calls = append(calls, s.takeLocked(r.Id))
+		s.config.Observe(s.address, m)
+		deliveries = s.takeAll(deliveries[:0], m)
+		for _, d := range deliveries {
+			d.call.finish(outcome{batch: m, list: d.list, index: d.index})
 		}
-		for _, id := range batch.Settled.GetIds() {
-			calls = append(calls, s.takeLocked(id))
-		}
-		s.mu.Unlock()
-		for i, c := range calls {
-			if c != nil && i < len(batch.Results) {
-				c.finish(outcome{batch: batch, result: batch.Results[i]})
-			} else if c != nil {
-				c.finish(outcome{batch: batch, settled: i - len(batch.Results)})
-			}
-		}
+		clear(deliveries)
 	}
 }
 
-// wellFormed reports whether the lists of s, which may be nil, fit together.
-func wellFormed(s *apiv1.SettledResults) bool {
-	n := len(s.GetIds())
-	return len(s.GetEpochs()) == n && len(s.GetTemplateIndexes()) == n && len(s.GetCreated()) == n &&
-		(n == 0 || slices.Max(s.TemplateIndexes) < uint32(len(s.Templates)))
+// wellFormed reports whether the lists of each compact form in m fit together.
+func wellFormed(m *apiv1.ResultBatch) bool {
+	granted := len(m.Granted.GetIds())
+	return callgroup.WellFormed(m.Settled) && len(m.Granted.GetTokens()) == granted && len(m.Granted.GetTtlsNanos()) == granted
 }
 
-// takeLocked removes a call from those in flight. It returns nil if there is none with the ID.
-func (s *stream) takeLocked(id uint64) *Call {
-	c := s.inFlight[id]
-	delete(s.inFlight, id)
-	return c
+// takeAll removes the calls that have a result in m from those in flight, and appends them. It
+// ignores a result for any other ID.
+func (s *stream) takeAll(deliveries []delivery, m *apiv1.ResultBatch) []delivery {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var g *group // of the previous result, and so probably of the next
+	take := func(id uint64, list resultList, index int) {
+		groupID, position := callgroup.Split(id)
+		if g == nil || g.id != groupID {
+			g = s.groups[groupID]
+		}
+		if g == nil || position >= len(g.calls) || g.calls[position] == nil {
+			return
+		}
+		deliveries = append(deliveries, delivery{g.calls[position], list, index})
+		g.calls[position], g.left, s.calls = nil, g.left-1, s.calls-1
+		if g.left == 0 {
+			delete(s.groups, g.id)
+		}
+	}
+	for i, r := range m.Results {
+		take(r.Id, inResults, i)
+	}
+	for i, id := range m.Settled.GetIds() {
+		take(id, inSettled, i)
+	}
+	for i, id := range m.Granted.GetIds() {
+		take(id, inGranted, i)
+	}
+	for i, id := range m.Released {
+		take(id, inReleased, i)
+	}
+	return deliveries
 }
 
 // fail ends the calls in flight after the stream has ended with err.
@@ -275,12 +330,11 @@ func (s *stream) fail(err error) {
 	defer s.mu.Unlock()
 	s.closed = true
 	s.ready.Store(false)
-	s.slowTimer.Stop()
+	s.sweepTimer.Stop()
 	for _, b := range s.queue {
-		for _, id := range b.ids {
-			if c := s.takeLocked(id); c != nil {
-				c.finish(outcome{err: ErrDeclined})
-			}
+		for _, g := range b.groups {
+			delete(s.groups, g.id)
+			g.fail(ErrDeclined)
 		}
 	}
 	// Unless the server ended the stream with status OK, it may have applied any call that was sent.
@@ -289,8 +343,16 @@ func (s *stream) fail(err error) {
 	if err != io.EOF {
 		cause = status.Error(codes.Unavailable, status.Convert(err).Message())
 	}
-	for _, c := range s.inFlight {
-		c.finish(outcome{err: cause})
+	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
+		s.groups[id].fail(cause)
 	}
-	s.inFlight, s.queue = nil, nil
+	s.groups, s.queue, s.calls = nil, nil, 0
+}
+
+func (g *group) fail(err error) {
+	for _, c := range g.calls {
+		if c != nil {
+			c.finish(outcome{err: err})
+		}
+	}
 }

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/serving"
@@ -96,21 +95,6 @@ func (a *Ticket) Finished(n int) {
 		a.size -= n
 		a.control.count(a.client, -n)
 	}
-}
-
-// Admit waits until the leader can take on the Place commands, or returns OVERLOADED. The caller
-// must call Done on the result.
-func (c *Control) Admit(ctx context.Context, t serving.Leader, commands ...*fsm.Command) (*Ticket, error) {
-	a, unfinished := c.Begin(ctx, t, max(1, len(commands)))
-	err := a.ChooseOwners(unfinished, commands...)
-	if err == nil {
-		err = a.Enter(ctx)
-	}
-	if err != nil {
-		a.Done()
-		return nil, err
-	}
-	return a, nil
 }
 
 // Begin counts n placements of the calling client, and returns how many it now has unfinished. The

@@ -14,7 +14,6 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
 	"github.com/berth/berth/raftnode/internal/serving"
-	"github.com/berth/berth/snapshot"
 )
 
 const (
@@ -95,16 +94,10 @@ func (s *lockService) finishAcquire(ctx context.Context, a *acquireOp, r *fsm.Re
 
 func (s *lockService) acquireResponse(ctx context.Context, a *acquireOp, held bool) *apiv1.AcquireLockResponse {
 	v := a.Group.View()
-	resp := a.response(v, held)
-	resp.Read = s.ReadInfo(ctx, v)
-	return resp
-}
-
-// response returns the response without its Read.
-func (a *acquireOp) response(v *snapshot.View, held bool) *apiv1.AcquireLockResponse {
 	session, _ := v.Session(a.body.Session)
 	return &apiv1.AcquireLockResponse{
 		Name: a.body.Name, Token: uint64(a.token), Session: uint64(a.body.Session), Held: held, Ttl: durationpb.New(session.TTL),
+		Read: s.ReadInfo(ctx, v),
 	}
 }
 

@@ -7,15 +7,8 @@
 // gRPC server. [Server.Unary] is the interceptor of the public port and forwards calls.
 // [Server.UnaryPeer] is the interceptor of the peer port and does not.
 //
-// # Pipelines
-//
-// Calls on a pipeline need the same roles and pass the same admission control as unary calls, and
-// count under their own method in the metrics. A lookup that the read lease covers runs on the
-// goroutine that reads the stream. Writes of one method that arrive together with similar deadlines
-// share a goroutine, which proposes them together and responds to each as soon as it is complete. Any
-// other call gets its own goroutine. A server that stops finishes the calls that it has started and
-// declines the rest, which the client then sends elsewhere. A server also declines the calls of a
-// message that exceeds the budget of request memory.
+// Every placement takes the path of [placeRun], whether it comes alone, in a BatchPlace call or on a
+// pipeline.
 //
 // # Goroutines
 //

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"sync"
 
 	"google.golang.org/grpc/status"
 
@@ -10,10 +11,7 @@ import (
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/admission"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
-	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -26,71 +24,96 @@ func nearOf(n *apiv1.Near) (placement.Near, error) {
 	return near, nil
 }
 
-// newPlaceOp validates a request.
-func (s *Server) newPlaceOp(req *apiv1.PlaceRequest) (p placeOp, err error) {
-	p.server, p.keep = s, keepStateOf(req.Keep)
-	p.createdEpoch = placement.Epoch(req.CreatedEpoch)
-	if p.id, err = apimsg.IdentityOf(req.Kind, req.Key); err != nil {
-		return p, err
-	}
-	if p.near, err = nearOf(req.Near); err != nil {
-		return p, err
-	}
-	p.command, err = apimsg.RequestOf(req.Retry)
-	p.command.Body = &fsm.Place{Identity: p.id, Near: p.near, Keep: req.Keep}
-	return p, err
+// newPlaceOp returns the operation for a request. Its field invalid is set if the request is.
+func (s *Server) newPlaceOp(req *apiv1.PlaceRequest) placeOp {
+	near, badNear := nearOf(req.Near)
+	base, badRetry := apimsg.RequestOf(req.Retry)
+	p := s.newPlaceItem(req.Kind, req.Key, near, req.Keep, base)
+	p.createdEpoch, p.invalid = placement.Epoch(req.CreatedEpoch), cmp.Or(p.invalid, badNear, badRetry)
+	return p
+}
+
+// newPlaceItem returns the operation for one identity. command has the fields that deduplicate it.
+func (s *Server) newPlaceItem(kind, key string, near placement.Near, keep bool, command fsm.Command) placeOp {
+	id, err := apimsg.IdentityOf(kind, key)
+	command.Body = &fsm.Place{Identity: id, Near: near, Keep: keep}
+	return placeOp{server: s, id: id, near: near, keep: keepStateOf(keep), command: command, invalid: err}
 }
 
 // Place assigns an owner to an identity and waits until the placement is settled.
 func (s *Server) Place(ctx context.Context, req *apiv1.PlaceRequest) (*apiv1.PlaceResponse, error) {
-	p, err := s.newPlaceOp(req)
+	ops := []placeOp{s.newPlaceOp(req)}
+	if err := ops[0].invalid; err != nil {
+		return nil, err
+	}
+	results, err := s.placeAndWait(ctx, ops, req.Keep)
 	if err != nil {
 		return nil, err
 	}
-	if p.Leader, err = s.RequireLeader(); err != nil {
-		return nil, err
-	}
-	if err := allowKeep(ctx, p.Leader, req.Keep); err != nil {
-		return nil, err
-	}
-	admitted, err := s.admission.Admit(ctx, p.Leader, &p.command)
-	if err != nil {
-		return nil, err
-	}
-	defer admitted.Done()
-	if err := admission.QuotaOf(p.Leader).Check(p.id, p.command.Again); err != nil {
-		return nil, err
-	}
-	if err := p.propose(ctx); err != nil {
-		return nil, err
-	}
-	admitted.Committed(ctx)
-	return p.finish(ctx)
+	return ops[0].response(ctx, &results[0])
 }
 
-// finish waits until the placement is settled and returns the response.
-func (p *placeOp) finish(ctx context.Context) (*apiv1.PlaceResponse, error) {
-	within, span := p.server.StartSpan(ctx, "settle")
-	o, err := p.settle(within)
-	serving.EndSpan(span, err)
+// placeResult is how an operation ended.
+type placeResult struct {
+	observation
+	err error
+}
+
+// finish takes the remaining steps of a detached operation.
+func (p *placeOp) finish(ctx context.Context) placeResult {
+	o, err := p.settle(ctx)
 	if err != nil {
-		return nil, p.markKept(err)
+		err = p.markKept(err)
+	}
+	return placeResult{o, err}
+}
+
+func (p *placeOp) response(ctx context.Context, r *placeResult) (*apiv1.PlaceResponse, error) {
+	if r.err != nil {
+		return nil, r.err
 	}
 	return &apiv1.PlaceResponse{
-		Placement: apimsg.Placement(p.id, o.entry, o.owner), Created: p.created(o.entry), Kept: p.keep == keepRecorded, Read: p.server.ReadInfo(ctx, o.view),
+		Placement: apimsg.Placement(p.id, r.entry, r.owner), Created: p.created(r.entry), Kept: p.keep == keepRecorded, Read: p.server.ReadInfo(ctx, r.view),
 	}, nil
 }
 
-// looksUpFirst reports whether req may be served as a lookup.
-func looksUpFirst(req *apiv1.PlaceRequest) bool {
-	return req.GetLookupFirst() && !req.Keep && !req.Retry.GetAgain()
+// placeAndWait runs the operations of a unary call, and returns their results in order.
+func (s *Server) placeAndWait(ctx context.Context, ops []placeOp, keep bool) ([]placeResult, error) {
+	t, err := s.RequireLeader()
+	if err != nil {
+		return nil, err
+	}
+	if err := allowKeep(ctx, t, keep); err != nil {
+		return nil, err
+	}
+	sink := &unaryPlaces{ctx: ctx, ops: ops, results: make([]placeResult, len(ops))}
+	err = (&placeRun{Leader: t, server: s, ops: ops, sink: sink, whole: true}).run(ctx)
+	sink.detached.Wait()
+	return sink.results, err
+}
+
+// unaryPlaces is the [placeSink] of a unary call.
+type unaryPlaces struct {
+	ctx      context.Context
+	ops      []placeOp
+	results  []placeResult
+	detached sync.WaitGroup
+}
+
+func (u *unaryPlaces) canceled(int) bool            { return false } // the proposal checks the context
+func (u *unaryPlaces) settled(i int, o observation) { u.results[i].observation = o }
+func (u *unaryPlaces) failed(i int, err error)      { u.results[i].err = err }
+func (u *unaryPlaces) flush(*snapshot.View)         {}
+
+func (u *unaryPlaces) detach(i int) {
+	u.detached.Go(func() { u.results[i] = u.ops[i].finish(u.ctx) })
 }
 
 // lookUpFirst serves req as a lookup, if it asks for that and its identity is settled. Otherwise it
 // returns neither a response nor an error.
 func (s *Server) lookUpFirst(ctx context.Context, req *apiv1.PlaceRequest) (*apiv1.PlaceResponse, error) {
 	id := placement.Identity{Kind: req.Kind, Key: req.Key}
-	if !looksUpFirst(req) || id.Validate() != nil {
+	if !apimsg.LooksUpFirst(req) || id.Validate() != nil {
 		return nil, nil
 	}
 	var e placement.Entry
@@ -118,85 +141,35 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.RequireLeader()
-	if err != nil {
-		return nil, err
-	}
-	if err := allowKeep(ctx, t, req.Keep); err != nil {
-		return nil, err
-	}
-	if base.Caller, err = t.CommandCaller(ctx); err != nil {
-		return nil, apimsg.OutcomeError(err)
-	}
-	ops, toAdmit := make([]placeOp, len(req.Identities)), make([]*fsm.Command, len(req.Identities))
+	ops := make([]placeOp, len(req.Identities))
 	for i, x := range req.Identities {
-		id := placement.Identity{Kind: x.GetKind(), Key: x.GetKey()}
-		ops[i] = placeOp{Leader: t, server: s, id: id, near: near, keep: keepStateOf(req.Keep), command: base}
-		toAdmit[i] = &ops[i].command
+		ops[i] = s.newPlaceItem(x.GetKind(), x.GetKey(), near, req.Keep, base)
 		ops[i].command.Request = apimsg.ItemRequest(base.Request, i)
-		ops[i].command.Body = &fsm.Place{Identity: id, Near: near, Keep: req.Keep}
 	}
-	admitted, err := s.admission.Admit(ctx, t, toAdmit...)
+	results, err := s.placeAndWait(ctx, ops, req.Keep)
 	if err != nil {
 		return nil, err
 	}
-	defer admitted.Done()
-	quota := admission.QuotaOf(t)
-	results, commands := make([]*apiv1.PlaceResult, len(ops)), make([][]byte, 0, len(ops))
-	for i := range ops {
-		encoded, err := ops[i].encodeItem(quota)
-		if err != nil {
-			results[i] = &apiv1.PlaceResult{Error: apimsg.ItemError(err)}
-			continue
-		}
-		commands = append(commands, encoded)
-	}
-	outcomes, err := t.Group.ProposeAll(ctx, commands)
-	if err != nil {
-		return nil, apimsg.OutcomeError(err)
-	}
-	admitted.Committed(ctx)
-	within, span := s.StartSpan(ctx, "settle")
-	defer serving.EndSpan(span, nil)
-	for i := range ops {
-		if results[i] != nil {
-			continue
-		}
-		if results[i], err = ops[i].finishItem(within, &outcomes[0]); err != nil {
-			return nil, err
-		}
-		outcomes = outcomes[1:]
-	}
-	return &apiv1.BatchPlaceResponse{Results: results, Read: s.ReadInfo(ctx, t.Group.View())}, nil
-}
-
-// encodeItem validates one item of a batch and encodes its command.
-func (p *placeOp) encodeItem(quota admission.Quota) ([]byte, error) {
-	encoded, err := fsm.Encode(p.command) // validates the identity
-	if err != nil {
-		_, bad := apimsg.IdentityOf(p.id.Kind, p.id.Key)
-		return nil, cmp.Or(bad, apimsg.Invalid("%v", err))
-	}
-	return encoded, cmp.Or(p.checkOutage(), quota.Check(p.id, p.command.Again))
-}
-
-// finishItem waits for one item of a batch. It returns an error if the whole batch must be retried.
-// That is safe, because each item has its own request ID.
-func (p *placeOp) finishItem(ctx context.Context, outcome *group.Outcome) (*apiv1.PlaceResult, error) {
-	var o observation
-	err := p.handleResult(outcome.Result, outcome.Err)
-	if err == nil {
-		if o, err = p.settle(ctx); err != nil {
-			err = p.markKept(err)
+	resp := &apiv1.BatchPlaceResponse{Read: s.ReadInfo(ctx, s.Backend.Group().View())}
+	settled := apimsg.SettledResults{Room: len(ops)}
+	for i := range results {
+		switch p, r := &ops[i], &results[i]; {
+		case r.err == nil && req.Compact && !req.Keep:
+			settled.Add(uint64(i), r.entry, r.owner, p.created(r.entry))
+			settled.Message.Indexes = append(settled.Message.Indexes, r.view.Index)
+		case r.err == nil:
+			resp.Results = append(resp.Results, &apiv1.PlaceResult{
+				Placement: apimsg.Placement(p.id, r.entry, r.owner), Created: p.created(r.entry), Kept: p.keep == keepRecorded, Index: r.view.Index,
+			})
+		case retryableAtNextLeader(r.err) && ctx.Err() == nil:
+			// Retrying the whole batch is safe, because each item has its own request ID.
+			return nil, apimsg.Errorf(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown for %v and possibly other identities: %s", p.id, status.Convert(r.err).Message())
+		default:
+			resp.Results = append(resp.Results, &apiv1.PlaceResult{Error: apimsg.ItemError(r.err)})
 		}
 	}
-	switch {
-	case err == nil:
-		return &apiv1.PlaceResult{Placement: apimsg.Placement(p.id, o.entry, o.owner), Created: p.created(o.entry), Kept: p.keep == keepRecorded, Index: o.view.Index}, nil
-	case retryableAtNextLeader(err) && ctx.Err() == nil:
-		return nil, apimsg.Errorf(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown for %v and possibly other identities: %s", p.id, status.Convert(err).Message())
-	}
-	return &apiv1.PlaceResult{Error: apimsg.ItemError(err)}, nil
+	resp.Settled = settled.Message
+	return resp, nil
 }
 
 // retryableAtNextLeader reports whether the next leader may have a definite result.

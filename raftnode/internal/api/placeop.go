@@ -97,24 +97,29 @@ type placeOp struct {
 	// applied is set once any command of the request has changed the state. From then on no error
 	// may say that nothing was changed.
 	applied bool
+	// invalid is the error of a request that must not be proposed.
+	invalid error
 }
 
-// propose proposes the command and handles its result.
-func (p *placeOp) propose(ctx context.Context) (err error) {
+// checkProposal returns an error if only the leader knows that the command must not be proposed.
+func (p *placeOp) checkProposal() error {
 	if err := p.checkSuspect(); err != nil {
 		return err
 	}
-	if err := p.checkOutage(); err != nil {
+	return p.checkOutage()
+}
+
+// propose proposes a further command of the request, and handles its result.
+func (p *placeOp) propose(ctx context.Context) error {
+	if err := p.checkProposal(); err != nil {
 		return err
 	}
-	if p.command.Caller, err = p.CommandCaller(ctx); err != nil {
+	done := make(chan *group.Outcome, 1)
+	if err := proposePlacements(ctx, p.Leader, []*fsm.Command{&p.command}, func(_ int, o *group.Outcome) { done <- o }); err != nil {
 		return p.failed(err)
 	}
-	encoded, err := fsm.Encode(p.command)
-	if err != nil {
-		return apimsg.Invalid("%v", err)
-	}
-	return p.handleResult(p.Group.Propose(ctx, encoded))
+	o := <-done
+	return p.handleResult(o.Result, o.Err)
 }
 
 // handleResult moves to the state for the command's result, or returns the call's error.

@@ -58,3 +58,8 @@ func ItemRequest(r snapshot.RequestID, item int) snapshot.RequestID {
 	r[6], r[7] = r[6]^byte((item+1)>>8), r[7]^byte(item+1)
 	return r
 }
+
+// LooksUpFirst reports whether req, which may be nil, may be served as a lookup.
+func LooksUpFirst(req *apiv1.PlaceRequest) bool {
+	return req.GetLookupFirst() && !req.Keep && !req.Retry.GetAgain()
+}

@@ -115,7 +115,7 @@ func (m *Monitor) Observe(fullMethod string, response any, reason apiv1.Reason, 
 		return
 	}
 	if batch, ok := response.(*apiv1.BatchPlaceResponse); ok && batch != nil {
-		n = len(batch.Results)
+		n = len(batch.Results) + len(batch.Settled.GetIds())
 		for _, item := range batch.Results {
 			if e := item.GetError(); e != nil {
 				m.Observe(fullMethod, nil, apiv1.Reason(e.Reason), e.Metadata, 1)

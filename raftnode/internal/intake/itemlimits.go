@@ -15,7 +15,11 @@ type itemLimit struct {
 	noun, scope string // for the error message
 	// distinct is set if the field is a set or a map, in which a repeated value or key counts once.
 	distinct bool
+	// nested is set if the items contain lists. The limit of such a list covers all items together.
+	nested bool
 }
+
+var callLimit = itemLimit{maxItems: apiv1.BatchMax, noun: "calls", scope: " in one batch"}
 
 var heldLimit = itemLimit{maxItems: apimsg.HeldMax, noun: "activations in one message"}
 
@@ -24,7 +28,12 @@ var heldLimit = itemLimit{maxItems: apimsg.HeldMax, noun: "activations in one me
 var itemLimits = map[protoreflect.FullName]itemLimit{
 	"berth.v1.BatchLookupRequest.identities":    {maxItems: apiv1.BatchMax, noun: "identities", scope: " in one batch"},
 	"berth.v1.BatchPlaceRequest.identities":     {maxItems: apiv1.BatchMax, noun: "identities", scope: " in one batch"},
-	"berth.v1.CallBatch.calls":                  {maxItems: apiv1.BatchMax, noun: "calls", scope: " in one batch"},
+	"berth.v1.CallBatch.calls":                  callLimit,
+	"berth.v1.CallBatch.groups":                 {maxItems: apiv1.BatchMax, noun: "groups", scope: " in one batch", nested: true},
+	"berth.v1.CallGroup.name_lengths":           callLimit,
+	"berth.v1.CallGroup.timeouts_micros":        callLimit,
+	"berth.v1.CallGroup.sessions":               callLimit,
+	"berth.v1.CallGroup.tokens":                 callLimit,
 	"berth.v1.CallBatch.cancel":                 {maxItems: apiv1.BatchMax, noun: "cancellations", scope: " in one batch"},
 	"berth.v1.ExpireMemberRequest.incarnations": {maxItems: apimsg.HeldMax, noun: "incarnations"},
 	"berth.v1.SetKindRequest.require":           {maxItems: placement.RequireMax, noun: "labels", distinct: true},
@@ -99,7 +108,7 @@ func (s *itemScanner) scan(b []byte, m protoreflect.MessageDescriptor) error {
 			if err := s.count(field, wireType, value); err != nil {
 				return err
 			}
-		} else if field.Message() != nil { // no item of a list contains a list
+		} else if field.Message() != nil {
 			if err := s.scan(value, field.Message()); err != nil {
 				return err
 			}
@@ -134,7 +143,15 @@ func (s *itemScanner) count(field protoreflect.FieldDescriptor, wireType protowi
 		c.seen[string(value)] = true
 	}
 	c.n += n
-	return c.limit.check(c.n)
+	if err := c.limit.check(c.n); err != nil || !c.limit.nested {
+		return err
+	}
+	for i := range s.fields {
+		if s.fields[i].field.ContainingMessage() == field.Message() {
+			s.fields[i].runs = 0 // the item has lists of its own
+		}
+	}
+	return s.scan(value, field.Message())
 }
 
 func (s *itemScanner) countOf(field protoreflect.FieldDescriptor) *itemCount {

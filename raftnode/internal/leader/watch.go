@@ -64,17 +64,10 @@ type WatchSet struct {
 	changed []int // guarded by the lock of watches
 }
 
-// WatchAll watches the identities. The caller must check the state after this call, and must call
+// NewSet returns a set for the indexes below n that watches nothing yet. The caller must call
 // [WatchSet.Close] when done.
-func (ws *Watches) WatchAll(ids []placement.Identity) *WatchSet {
-	s := &WatchSet{C: make(chan struct{}, 1), watches: ws, links: make([]watchLink, len(ids))}
-	ws.mu.Lock()
-	defer ws.mu.Unlock()
-	for i, id := range ids {
-		s.links[i] = watchLink{id: id, set: s, index: i}
-		ws.linkLocked(&s.links[i])
-	}
-	return s
+func (ws *Watches) NewSet(n int) *WatchSet {
+	return &WatchSet{C: make(chan struct{}, 1), watches: ws, links: make([]watchLink, n)}
 }
 
 // Changed returns the indexes of the identities that may have changed since the previous call. They
@@ -86,12 +79,16 @@ func (s *WatchSet) Changed() (indexes []int) {
 	return indexes
 }
 
-// Rewatch watches the identity at an index for one more change.
-func (s *WatchSet) Rewatch(index int) {
+// Watch watches the identities at some indexes for one change each. The caller must check the state
+// after this call. identity is called under a lock.
+func (s *WatchSet) Watch(indexes []int, identity func(index int) placement.Identity) {
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
-	if l := &s.links[index]; !l.linked {
-		s.watches.linkLocked(l)
+	for _, i := range indexes {
+		if l := &s.links[i]; !l.linked {
+			*l = watchLink{id: identity(i), set: s, index: i}
+			s.watches.linkLocked(l)
+		}
 	}
 }
 

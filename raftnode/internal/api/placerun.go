@@ -1,0 +1,307 @@
+package api
+
+import (
+	"context"
+	"sync"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/admission"
+	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/serving"
+	"github.com/berth/berth/snapshot"
+)
+
+// proposePlacements is the only way in which the API proposes a Place command. It either returns an
+// error that rejects all commands, or calls done once for each. It may do that in any order, on any
+// goroutine and after it has returned, but soon after ctx ends at the latest. done does not block.
+func proposePlacements(ctx context.Context, t serving.Leader, commands []*fsm.Command, done func(i int, o *group.Outcome)) error {
+	encoded := make([][]byte, len(commands))
+	for i, c := range commands {
+		var err error
+		if encoded[i], err = fsm.Encode(*c); err != nil {
+			return apimsg.Invalid("%v", err)
+		}
+	}
+	outcomes, err := t.Group.ProposeAll(ctx, encoded)
+	for i := range outcomes {
+		done(i, &outcomes[i])
+	}
+	return err
+}
+
+// placeSink receives the outcomes of a [placeRun], by the index of the operation. The run calls one
+// of settled, failed and detach for each, on its own goroutine.
+type placeSink interface {
+	// canceled reports whether the operation is no longer wanted.
+	canceled(i int) bool
+	settled(i int, o observation)
+	failed(i int, err error)
+	// detach hands over an operation that needs more than the common steps. The sink continues with
+	// [placeOp.finish] on another goroutine.
+	detach(i int)
+	// flush follows the calls of settled that have the view v.
+	flush(v *snapshot.View)
+}
+
+// placeRun is the path of every placement that a client requests. On one goroutine, it admits some
+// operations, proposes their commands together, and reports each one as soon as it is settled. No
+// operation waits for another.
+type placeRun struct {
+	serving.Leader
+	server *Server
+	ops    []placeOp // with the same Retry.again
+	sink   placeSink
+	// whole is set if the operations are one call, which is admitted or rejected as a whole. Otherwise
+	// each is admitted as if it had arrived by itself, after those before it.
+	whole bool
+
+	ticket   *admission.Ticket
+	outcomes outcomeQueue
+	awaited  int              // commands without an outcome
+	watches  *leader.WatchSet // nil until an operation is pending
+	pending  []bool           // by operation: it waits for its owner to confirm
+	watched  int              // operations that are pending
+	reported int              // since the ticket was last told
+	ended    bool             // the context or the tenure has ended
+	span     trace.Span
+}
+
+// run returns once it has reported every operation. If r.whole is set, it may instead return an error
+// that rejects all of them.
+func (r *placeRun) run(ctx context.Context) error {
+	if len(r.ops) == 0 {
+		return nil
+	}
+	var unfinished int
+	r.ticket, unfinished = r.server.admission.Begin(ctx, r.Leader, len(r.ops))
+	defer r.ticket.Done()
+	open, err := r.admit(ctx, unfinished)
+	if err == nil {
+		open, err = r.propose(ctx, open)
+	}
+	switch {
+	case err == nil:
+		r.settle(ctx)
+	case r.whole:
+		return err
+	default:
+		for _, i := range open {
+			r.fail(i, err)
+		}
+	}
+	return nil
+}
+
+func (r *placeRun) fail(i int, err error) {
+	r.reported++
+	r.sink.failed(i, err)
+}
+
+// countReported tells admission control about the operations that no longer count as unfinished.
+func (r *placeRun) countReported() {
+	r.ticket.Finished(r.reported)
+	r.reported = 0
+}
+
+// admit waits until the leader can take on the operations. The client has so many unfinished,
+// including these. admit returns those that it has not reported, and the error that rejects them.
+func (r *placeRun) admit(ctx context.Context, unfinished int) (open []int, err error) {
+	open = make([]int, 0, len(r.ops))
+	var commands []*fsm.Command
+	for i := range r.ops {
+		p := &r.ops[i]
+		p.Leader = r.Leader
+		err := p.invalid
+		if err == nil && r.whole {
+			commands = append(commands, &p.command)
+		} else if err == nil {
+			err = r.ticket.ChooseOwners(unfinished-len(r.ops)+len(open)+1, &p.command)
+		}
+		if err != nil {
+			r.fail(i, err)
+		} else {
+			open = append(open, i)
+		}
+	}
+	if r.countReported(); len(open) == 0 {
+		return nil, nil
+	}
+	if err := r.ticket.ChooseOwners(unfinished, commands...); err != nil {
+		return open, err
+	}
+	return open, r.ticket.Enter(ctx)
+}
+
+// propose proposes the commands of the open operations. Its results are like those of admit.
+func (r *placeRun) propose(ctx context.Context, open []int) ([]int, error) {
+	if len(open) == 0 {
+		return nil, nil
+	}
+	caller, err := r.CommandCaller(ctx)
+	if err != nil {
+		return open, r.ops[0].failed(err)
+	}
+	quota := admission.QuotaOf(r.Leader)
+	proposed, commands := open[:0], make([]*fsm.Command, 0, len(open))
+	for _, i := range open {
+		p := &r.ops[i]
+		err := quota.Check(p.id, p.command.Again)
+		if r.sink.canceled(i) {
+			err = p.failed(context.Canceled)
+		} else if err == nil {
+			err = p.checkProposal()
+		}
+		if err != nil {
+			r.fail(i, err)
+			continue
+		}
+		p.command.Caller = caller
+		proposed, commands = append(proposed, i), append(commands, &p.command)
+	}
+	if r.countReported(); len(proposed) == 0 {
+		return nil, nil
+	}
+	r.outcomes = outcomeQueue{ready: make(chan struct{}, 1), list: make([]opOutcome, 0, len(proposed))}
+	done := func(n int, o *group.Outcome) { r.outcomes.put(opOutcome{proposed[n], o}) }
+	if err := proposePlacements(ctx, r.Leader, commands, done); err != nil {
+		return proposed, r.ops[0].failed(err)
+	}
+	r.awaited = len(proposed)
+	return nil, nil
+}
+
+// settle handles outcomes and confirmations until every operation is reported.
+func (r *placeRun) settle(ctx context.Context) {
+	ctxDone, tenureDone := ctx.Done(), r.Driver.Tenure().Context().Done()
+	var changed <-chan struct{}
+	for r.awaited > 0 || r.watched > 0 {
+		if r.watches != nil {
+			changed = r.watches.C
+		}
+		select {
+		case <-r.outcomes.ready:
+			r.handleOutcomes(ctx)
+			continue
+		case <-changed:
+			r.watch(r.observe(r.watches.Changed()))
+			continue
+		case <-ctxDone:
+		case <-tenureDone:
+		}
+		// Each operation finds its own error, or has time left. The remaining outcomes follow soon.
+		r.ended, ctxDone, tenureDone = true, nil, nil
+		for i, pending := range r.pending {
+			if pending {
+				r.leave(i)
+				r.sink.detach(i)
+			}
+		}
+	}
+	if r.watches != nil {
+		r.watches.Close()
+	}
+	serving.EndSpan(r.span, nil)
+}
+
+func (r *placeRun) handleOutcomes(ctx context.Context) {
+	outcomes := r.outcomes.take()
+	if r.awaited -= len(outcomes); r.awaited == 0 && len(outcomes) > 0 {
+		r.ticket.Committed(ctx)
+		_, r.span = r.server.StartSpan(ctx, "settle")
+	}
+	if r.pending == nil {
+		r.pending = make([]bool, len(r.ops))
+	}
+	var unconfirmed, others []int
+	for _, o := range outcomes {
+		if err := r.ops[o.op].handleResult(o.Result, o.Err); err != nil {
+			r.fail(o.op, err)
+			continue
+		}
+		r.pending[o.op], r.watched = true, r.watched+1
+		if o.Result.Entry.Phase == placement.Pending {
+			unconfirmed = append(unconfirmed, o.op)
+		} else {
+			others = append(others, o.op)
+		}
+	}
+	r.watch(append(unconfirmed, r.observe(others)...))
+}
+
+// watch watches some operations, and reports those that have changed before that.
+func (r *placeRun) watch(indexes []int) {
+	if len(indexes) == 0 {
+		return
+	}
+	if r.watches == nil {
+		r.watches = r.Driver.Watches.NewSet(len(r.ops))
+	}
+	r.watches.Watch(indexes, func(i int) placement.Identity { return r.ops[i].id })
+	r.observe(indexes)
+}
+
+// observe takes one step for some operations, and returns those that are still pending.
+func (r *placeRun) observe(indexes []int) (pending []int) {
+	v := r.Group.View()
+	pending = indexes[:0]
+	for _, i := range indexes {
+		if !r.pending[i] {
+			continue
+		}
+		switch o := r.ops[i].observe(v); {
+		case o.step == stepWait && o.entry.Phase == placement.Pending && !r.ended:
+			pending = append(pending, i)
+		case o.step == stepRespond:
+			r.leave(i)
+			r.sink.settled(i, o)
+		default:
+			r.leave(i)
+			r.sink.detach(i)
+		}
+	}
+	r.countReported()
+	r.sink.flush(v)
+	return pending
+}
+
+// leave records that a pending operation is about to be reported.
+func (r *placeRun) leave(i int) {
+	r.pending[i], r.watched, r.reported = false, r.watched-1, r.reported+1
+}
+
+// opOutcome is the outcome of an operation's command.
+type opOutcome struct {
+	op int
+	*group.Outcome
+}
+
+// outcomeQueue passes outcomes to the goroutine of a run.
+type outcomeQueue struct {
+	ready chan struct{} // receives a value if take may have something to return
+
+	mu   sync.Mutex
+	list []opOutcome
+}
+
+func (q *outcomeQueue) put(o opOutcome) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.list = append(q.list, o); len(q.list) == 1 {
+		select {
+		case q.ready <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (q *outcomeQueue) take() (list []opOutcome) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	list, q.list = q.list, q.list[len(q.list):]
+	return list
+}
