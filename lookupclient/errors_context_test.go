@@ -12,7 +12,7 @@ import (
 
 // Whatever a call was doing when its context ended, its error matches both the context's error and
 // the call's outcome. A definitive response is returned unchanged.
-func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
+func TestError_WrapsContextError(t *testing.T) {
 	lookup := func(ctx context.Context, c *lookupclient.Client) error {
 		_, err := c.Lookup(ctx, cart(1))
 		return err
@@ -37,32 +37,32 @@ func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 		_, err := apiv1.NewLocksClient(c.Conn()).AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "a"})
 		return err
 	}
-	long := found("s1", 10*time.Second)
+	long := respondAs("s1", 10*time.Second)
 	for _, tt := range []struct {
-		name   string
-		answer answer
-		cache  int
-		do     func(context.Context, *lookupclient.Client) error
-		want   error
-		ended  bool
+		name    string
+		handler lookupHandler
+		cache   int
+		do      func(context.Context, *lookupclient.Client) error
+		want    error
+		ended   bool
 	}{
-		{"a server has not answered a lookup", long, 0, lookup, lookupclient.ErrUnavailable, true},
-		{"nor another one that this one waits for", long, 10, shared, lookupclient.ErrUnavailable, true},
-		{"nor a change", long, 0, place, lookupclient.ErrUnknown, true},
-		{"a stream is idle", long, 0, stream, lookupclient.ErrUnavailable, true},
-		{"between two attempts", refused(apiv1.ReasonNoLeader, 0), 0, lookup, lookupclient.ErrUnavailable, true},
-		{"it is not settled", refused(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
-		{"it is not placed", refused(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
-		{"the server does not know the call", long, 0, acquire, nil, false},
+		{"lookup in flight", long, 0, lookup, lookupclient.ErrUnavailable, true},
+		{"shared lookup in flight", long, 10, shared, lookupclient.ErrUnavailable, true},
+		{"write in flight", long, 0, place, lookupclient.ErrUnknown, true},
+		{"idle stream", long, 0, stream, lookupclient.ErrUnavailable, true},
+		{"between two attempts", rejectWith(apiv1.ReasonNoLeader, 0), 0, lookup, lookupclient.ErrUnavailable, true},
+		{"unsettled", rejectWith(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
+		{"not placed", rejectWith(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
+		{"unimplemented method", long, 0, acquire, nil, false},
 	} {
-		for _, cancelled := range []bool{true, false} {
+		for _, canceled := range []bool{true, false} {
 			change := func(c *lookupclient.Config) { c.Cache, c.HedgeAfter = tt.cache, -1 }
-			told(t, change, []answer{tt.answer}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+			withFakeServers(t, change, []lookupHandler{tt.handler}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 				servers[0].takes = 2 * time.Second
 				defer time.Sleep(servers[0].takes) // let the server finish
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 				want := context.DeadlineExceeded
-				if cancelled {
+				if canceled {
 					ctx, cancel = context.WithCancel(context.Background())
 					time.AfterFunc(time.Second, cancel)
 					want = context.Canceled
@@ -70,7 +70,7 @@ func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 				defer cancel()
 				err := tt.do(ctx, c)
 				if tt.want != nil && !errors.Is(err, tt.want) || errors.Is(err, want) != tt.ended {
-					t.Errorf("%s: %v, which is %v: %t, want %v, and %t", tt.name, err, want, errors.Is(err, want), tt.want, tt.ended)
+					t.Errorf("%s: got %v, matching %v: %t; want %v and %t", tt.name, err, want, errors.Is(err, want), tt.want, tt.ended)
 				}
 			})
 		}
@@ -78,8 +78,8 @@ func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 }
 
 // The timeout of one of a method's calls is not reported as the expiry of the caller's context.
-func TestClient_TimeOfOneCallIsOver_CallersIsNot(t *testing.T) {
-	told(t, nil, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+func TestError_CallTimeoutIsNotCallerDeadline(t *testing.T) {
+	withFakeServers(t, nil, []lookupHandler{respondAs("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		servers[0].stop()
 		err := c.Remove(context.Background(), cart(1), 0, nil)
 		if _, moved := c.Move(context.Background(), lookupclient.MoveRequest{Identity: cart(1), To: "b"}); !errors.Is(err, lookupclient.ErrUnavailable) ||

@@ -14,7 +14,7 @@ import (
 
 // Member.Activation returns the activation, with the value that Kind.Activate set, only while it
 // may act and only for its epoch.
-func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
+func TestActivation_OnlyWhileOwner(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ready := make(chan struct{})
 		m := w.member("m", func(c *lookupclient.MemberConfig) {
@@ -27,7 +27,7 @@ func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
 		gone := func(when string, epoch placement.Epoch) {
 			t.Helper()
 			if a, err := m.Activation(t.Context(), cart(1), epoch); !errors.Is(err, lookupclient.ErrGone) || a != nil {
-				t.Errorf("%s: %+v, %v", when, a, err)
+				t.Errorf("%s: %+v, %v; want ErrGone", when, a, err)
 			}
 		}
 		for _, s := range w.c.Servers { // the caller of Place sees the confirmation before the member does
@@ -36,7 +36,7 @@ func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
 		gone("before it is placed", 0)
 		c := w.client("client")
 		time.AfterFunc(time.Second, func() {
-			gone("while it is made ready", 0)
+			gone("while it is activating", 0)
 			close(ready)
 		})
 		p, _, err := c.Place(t.Context(), cart(1))
@@ -45,7 +45,7 @@ func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
 		}
 		for _, epoch := range []placement.Epoch{0, p.Epoch} {
 			if a, err := m.Activation(t.Context(), cart(1), epoch); err != nil || a.Epoch != p.Epoch || a.Value != "state of "+cart(1).Key {
-				t.Errorf("epoch %d: %+v, %v", epoch, a, err)
+				t.Errorf("epoch %d: %+v, %v; want epoch %d with the value that Activate set", epoch, a, err, p.Epoch)
 			}
 		}
 		gone("another epoch", p.Epoch+1)
@@ -66,7 +66,7 @@ func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
 
 // Every request reaches an activation through Reach and Member.Activation, while members join and
 // leave gracefully.
-func TestMember_Activation_BehindReach_EveryRequestIsAnswered(t *testing.T) {
+func TestActivation_ReachedWhileMembersChange(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var mu sync.Mutex
 		members := map[placement.MemberID]*lookupclient.Member{}
@@ -84,7 +84,7 @@ func TestMember_Activation_BehindReach_EveryRequestIsAnswered(t *testing.T) {
 		join("a")
 		join("b")
 		c := w.clientWith("client", func(c *lookupclient.Config) { c.Cache = 1000 })
-		ask := func(ctx context.Context, p lookupclient.Placement) error {
+		call := func(ctx context.Context, p lookupclient.Placement) error {
 			mu.Lock()
 			m := members[p.Member]
 			mu.Unlock()
@@ -95,7 +95,7 @@ func TestMember_Activation_BehindReach_EveryRequestIsAnswered(t *testing.T) {
 			return err
 		}
 		for n := range 200 {
-			if err := c.Reach(t.Context(), cart(n%20), ask); err != nil {
+			if err := c.Reach(t.Context(), cart(n%20), call); err != nil {
 				t.Fatal(err)
 			}
 			switch n {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -44,23 +43,23 @@ func (g *gate) pass() {
 	}
 }
 
-// endsInTime checks that the contexts are canceled no later than the expiry of a 5s lease.
-func endsInTime(t *testing.T, what string, begin time.Time, list ...context.Context) {
+// wantCanceledInTime checks that the contexts are canceled no later than the expiry of a 5s lease.
+func wantCanceledInTime(t *testing.T, what string, begin time.Time, list ...context.Context) {
 	t.Helper()
 	for _, ctx := range list {
 		<-ctx.Done()
 		if took := time.Since(begin); took > 5*time.Second || took < 3*time.Second {
-			t.Errorf("%s: a context ended after %v, the lease is 5s", what, took)
+			t.Errorf("%s: a context was canceled after %v, want 3s to 5s", what, took)
 		}
 		if cause := context.Cause(ctx); !errors.Is(cause, lookupclient.ErrLeaseLost) {
-			t.Errorf("%s: it ended for %v", what, cause)
+			t.Errorf("%s: context cause = %v, want ErrLeaseLost", what, cause)
 		}
 	}
 }
 
 // If the servers' disks stall, the leader cannot confirm its leadership, although it still
 // responds. Activations and locks must end in time.
-func TestMember_ServersDisksStall_ContextsEndInTime(t *testing.T) {
+func TestMember_FencesOnServerDiskStall(t *testing.T) {
 	var disks gate
 	change := func(c *raftnode.Config) {
 		c.Seams.Write = func(string) error { disks.pass(); return nil }
@@ -80,7 +79,7 @@ func TestMember_ServersDisksStall_ContextsEndInTime(t *testing.T) {
 		ends = append(ends, acquire(t, w.session("b", 5*time.Second), "x", lookupclient.LockOptions{}).Context())
 		disks.close()
 		defer disks.open()
-		endsInTime(t, "the servers' disks stall", time.Now(), ends...)
+		wantCanceledInTime(t, "the servers' disks stall", time.Now(), ends...)
 	})
 }
 
@@ -94,28 +93,17 @@ func (l stalledLog) Handle(context.Context, slog.Record) error { l.disk.pass(); 
 
 // Contexts are canceled in time even if the member's process is blocked by a stalled logger or an
 // OnChange that does not return.
-func TestMember_OwnDiskStalls_ContextsEndInTime(t *testing.T) {
+func TestMember_FencesOnOwnDiskStall(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var disk gate
-		h := w.c.Network.Host("a")
-		c, err := lookupclient.Open(lookupclient.Config{
-			Servers: []string{"s1:7420", "s2:7420", "s3:7420"},
-			Dial:    func(ctx context.Context, a string) (net.Conn, error) { return h.Dial(ctx, a) },
-			Logger:  slog.New(stalledLog{slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelDebug}), &disk}),
+		c := w.clientWith("a", func(c *lookupclient.Config) {
+			c.Logger = slog.New(stalledLog{slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelDebug}), &disk})
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.clients = append(w.clients, c)
 		began := make(chan *lookupclient.Activation, 20)
-		m, err := c.Join(t.Context(), lookupclient.MemberConfig{
-			Name: "a", Address: "a:9000", Now: memberNow, OnChange: func(int) { disk.pass() },
-			Kinds: map[string]lookupclient.Kind{"cart": {Run: func(a *lookupclient.Activation) { began <- a; <-a.Context().Done() }}},
+		w.memberOf(c, "a", func(c *lookupclient.MemberConfig) {
+			c.OnChange = func(int) { disk.pass() }
+			c.Kinds["cart"] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { began <- a; <-a.Context().Done() }}
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.members = append(w.members, m)
 		if _, err := w.client("client").PlaceAll(t.Context(), carts(20)); err != nil {
 			t.Fatal(err)
 		}
@@ -126,7 +114,7 @@ func TestMember_OwnDiskStalls_ContextsEndInTime(t *testing.T) {
 		disk.close()
 		defer disk.open()
 		w.isolate("a", true)
-		endsInTime(t, "its own disk stalls", time.Now(), ends...)
+		wantCanceledInTime(t, "its own disk stalls", time.Now(), ends...)
 		w.isolate("a", false)
 	})
 }

@@ -21,7 +21,7 @@ import (
 // soon as a server of the new cluster responds, and the client's calls are rejected. New clients
 // and members work. A partitioned member that the new cluster does not know must not overlap with a
 // new owner, which the world checks.
-func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
+func TestRestore_RejectsOldMembersAndClients(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -51,7 +51,7 @@ func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 		}
 		cluster := c.Conn().Cluster()
 		if cluster != file.Cluster.ID {
-			t.Errorf("the client is of cluster %s, the file of %s", cluster, file.Cluster.ID)
+			t.Errorf("the client's cluster ID = %s, want the snapshot's %s", cluster, file.Cluster.ID)
 		}
 
 		w.isolate("b", true)
@@ -59,15 +59,15 @@ func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 		begin := time.Now()
 		<-a.Done()
 		if took := time.Since(begin); took > 2*time.Second {
-			t.Errorf("the member ended %v after the new servers were there", took)
+			t.Errorf("the member stopped %v after the restore, want at most 2s", took)
 		}
 		if err := a.Err(); !errors.Is(err, lookupclient.ErrClusterMismatch) {
-			t.Errorf("the member ended for %v", err)
+			t.Errorf("the member's error = %v, want ErrClusterMismatch", err)
 		}
 		w.mu.Lock()
 		for id, name := range w.owner {
 			if name == "a" {
-				t.Errorf("a, which has ended, acts on %v", id)
+				t.Errorf("a has stopped, but still runs %v", id)
 			}
 		}
 		w.mu.Unlock()
@@ -89,13 +89,13 @@ func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 					t.Fatalf("place %d: %v", i, err)
 				}
 				if err == nil && (i >= 20 || p.Epoch != before[i].Placement.Epoch) {
-					t.Fatalf("%d is placed under epoch %#x, the old cluster had made %#x", i, p.Epoch, highest)
+					t.Fatalf("cart %d has epoch %#x, want more than the old cluster's %#x", i, p.Epoch, highest)
 				}
 				time.Sleep(50 * time.Millisecond) // the old a's lease has not expired yet
 			}
 		}
 		if got := fresh.Conn().Cluster(); got == cluster || got == "" {
-			t.Errorf("the new client is of cluster %q", got)
+			t.Errorf("the new client's cluster ID = %q, want a new one", got)
 		}
 
 		// Every call of the old client is rejected without effect.
@@ -112,23 +112,23 @@ func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 			}
 		}
 		if _, err := fresh.Lookup(ctx, cart(100)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("what the old client wanted: %v", err)
+			t.Errorf("Lookup after the rejected Place: %v, want ErrNotPlaced", err)
 		}
 		// It cannot join a member either: the application needs a new client.
 		_, err = c.Join(ctx, lookupclient.MemberConfig{Name: "c", Address: "c:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow})
 		if !errors.Is(err, lookupclient.ErrClusterMismatch) {
-			t.Errorf("join by the old client: %v", err)
+			t.Errorf("join by the old client: %v, want ErrClusterMismatch", err)
 		}
 		// b was partitioned throughout. It lost its lease long ago, and stops when it reconnects.
 		w.isolate("b", false)
 		<-b.Done()
 		if err := b.Err(); !errors.Is(err, lookupclient.ErrClusterMismatch) {
-			t.Errorf("b ended for %v", err)
+			t.Errorf("b's error = %v, want ErrClusterMismatch", err)
 		}
 	})
 }
 
-func TestClient_Cluster_IsExpected(t *testing.T) {
+func TestConfig_ClusterID(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -146,53 +146,35 @@ func TestClient_Cluster_IsExpected(t *testing.T) {
 			}
 		}
 		if _, err := lookupclient.Open(lookupclient.Config{Cluster: "a b"}); err == nil {
-			t.Error("a cluster's id with a space was taken")
+			t.Error("Open accepted a cluster ID with a space")
 		}
 	})
 }
 
-// stranger is a fake server of another cluster.
-type stranger struct {
+// foreignServer is a fake server of another cluster.
+type foreignServer struct {
 	apiv1.UnimplementedMembersServer
 }
 
 // Session rejects the member.
-func (stranger) Session(grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
+func (foreignServer) Session(grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
 	return apiv1.Status(apiv1.ReasonClusterMismatch, "this is another cluster", nil, 0).Err()
 }
 
 // One wrong address does not stop a member while servers of its own cluster respond, even without a
 // leader.
-func TestMember_OneAddressIsAnotherClusters_GoesOn(t *testing.T) {
+func TestMember_ToleratesOneForeignAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
-		l, err := w.c.Network.Host("wrong").Listen("wrong:7420")
-		if err != nil {
-			t.Fatal(err)
-		}
 		server := grpc.NewServer()
-		apiv1.RegisterMembersServer(server, stranger{})
-		go func() { _ = server.Serve(l) }()
-		defer server.Stop()
-
-		h := w.c.Network.Host("a")
-		c, err := lookupclient.Open(lookupclient.Config{
-			Servers: []string{"wrong:7420", "s1:7420", "s2:7420", "s3:7420"}, Cluster: w.c.Leader(nil).Node.Cluster(),
-			Dial: func(ctx context.Context, a string) (net.Conn, error) { return h.Dial(ctx, a) },
+		apiv1.RegisterMembersServer(server, foreignServer{})
+		serveOn(t, w.c.Network, "wrong:7420", server)
+		c := w.clientWith("a", func(c *lookupclient.Config) {
+			c.Servers, c.Cluster = append([]string{"wrong:7420"}, c.Servers...), w.c.Leader(nil).Node.Cluster()
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.clients = append(w.clients, c)
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		m, err := c.Join(ctx, lookupclient.MemberConfig{Name: "a", Address: "a:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow})
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.members = append(w.members, m)
+		m := w.memberOf(c, "a", idleCarts)
 		inc := m.State().Incarnation
 		for range 4 {
 			leader := w.c.Leader(nil)
@@ -203,7 +185,7 @@ func TestMember_OneAddressIsAnotherClusters_GoesOn(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		if s := m.State(); s.Incarnation != inc || s.Lost != 0 || m.Err() != nil {
-			t.Errorf("the member: %+v, %v", s, m.Err())
+			t.Errorf("member state = %+v, %v; want incarnation %d with no lost lease", s, m.Err(), inc)
 		}
 	})
 }
@@ -211,7 +193,7 @@ func TestMember_OneAddressIsAnotherClusters_GoesOn(t *testing.T) {
 // Two of three servers restart with older states: one was down in the meantime, and the other's
 // disk is restored from a copy. Acknowledged placements are lost, and may be given to another
 // member. The original owner keeps running, but stops the activations that the state no longer has.
-func TestMember_ServersComeBackWithAnOlderState_StopsWhatTheyDoNotHave(t *testing.T) {
+func TestMember_StopsPlacementsLostInRollback(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -233,7 +215,7 @@ func TestMember_ServersComeBackWithAnOlderState_StopsWhatTheyDoNotHave(t *testin
 		copied.Start()
 		behind.Stop()
 		place(carts(100))
-		until(t, "it has heard that it owns all", func() bool { return m.State().Held == 100 })
+		until(t, "the member holds all placements", func() bool { return m.State().Held == 100 })
 		incarnation := m.State().Incarnation
 		copied.Kill()
 		whole.Kill()
@@ -243,10 +225,10 @@ func TestMember_ServersComeBackWithAnOlderState_StopsWhatTheyDoNotHave(t *testin
 		w.c.Leader(whole)
 		whole.Start()
 		place(carts(10)) // these survive
-		until(t, "it has stopped what the state does not have", func() bool { return m.State().Held <= 50 })
+		until(t, "the member has stopped the lost placements", func() bool { return m.State().Held <= 50 })
 		time.Sleep(time.Minute)
 		if s := m.State(); s.Held != 50 || s.Incarnation != incarnation {
-			t.Errorf("the member: %+v, it was %d", s, incarnation)
+			t.Errorf("member state = %+v, want 50 activations in incarnation %d", s, incarnation)
 		}
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"runtime"
 	"slices"
 	"strings"
@@ -23,25 +22,26 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// watching is a watch that runs in the background.
-type watching struct {
+// backgroundWatch is a watch that runs in the background.
+type backgroundWatch struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 
 	mu  sync.Mutex
-	o   observed
+	o   watchHistory
 	err error
 }
 
 // watch starts a watch that runs until the test stops it.
-func (w *world) watch(c *lookupclient.Client, config lookupclient.WatchConfig) *watching {
+func (w *world) watch(c *lookupclient.Client, config lookupclient.WatchConfig) *backgroundWatch {
 	ctx, cancel := context.WithCancel(context.Background())
-	x := &watching{cancel: cancel, done: make(chan struct{}), o: observed{config: config}}
+	x := &backgroundWatch{cancel: cancel, done: make(chan struct{}), o: watchHistory{config: config}}
 	go func() {
 		defer close(x.done)
 		for u, err := range c.Watch(ctx, config) {
 			x.mu.Lock()
-			if x.err = err; err == nil {
+			x.err = err
+			if err == nil {
 				x.o.updates = append(x.o.updates, u)
 			}
 			x.mu.Unlock()
@@ -51,7 +51,7 @@ func (w *world) watch(c *lookupclient.Client, config lookupclient.WatchConfig) *
 }
 
 // at returns the latest position.
-func (x *watching) at() lookupclient.Position {
+func (x *backgroundWatch) at() lookupclient.Position {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for i := len(x.o.updates) - 1; i >= 0; i-- {
@@ -63,7 +63,7 @@ func (x *watching) at() lookupclient.Position {
 }
 
 // reach waits until the watch has reached index, and stops it.
-func (x *watching) reach(t *testing.T, index uint64) *observed {
+func (x *backgroundWatch) reach(t *testing.T, index uint64) *watchHistory {
 	t.Helper()
 	for range 6000 {
 		if x.at().Index >= index {
@@ -74,7 +74,7 @@ func (x *watching) reach(t *testing.T, index uint64) *observed {
 	x.cancel()
 	<-x.done
 	if x.at().Index < index {
-		t.Errorf("a minute later it has heard of %v, want %d; %v", x.at(), index, x.err)
+		t.Errorf("after a minute, the watch is at %v, want index %d; %v", x.at(), index, x.err)
 	}
 	return &x.o
 }
@@ -95,43 +95,34 @@ func (w *world) index() (index uint64) {
 // only returns a client that is configured with one server.
 func (w *world) only(host string, s *raftnodetest.Server) *lookupclient.Client {
 	w.t.Helper()
-	h := w.c.Network.Host(host)
-	c, err := lookupclient.Open(lookupclient.Config{
-		Servers: []string{s.Host + ":7420"}, ServersOnly: true, Timeout: 10 * time.Second,
-		Dial: func(ctx context.Context, a string) (net.Conn, error) { return h.Dial(ctx, a) },
-	})
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	w.clients = append(w.clients, c)
-	return c
+	return w.clientWith(host, func(c *lookupclient.Config) { c.Servers, c.ServersOnly = []string{s.Host + ":7420"}, true })
 }
 
 // all returns all events since the first index, as delivered by s.
 func (w *world) all(s *raftnodetest.Server) []*apiv1.Event {
 	w.t.Helper()
 	o := w.watch(w.only("reader", s), lookupclient.WatchConfig{Since: &lookupclient.Position{}}).reach(w.t, w.index())
-	for _, v := range o.violations(o.told()) { // check it against itself for order, uniqueness and positions
+	for _, v := range o.violations(o.events()) { // check it against itself for order, uniqueness and positions
 		w.t.Errorf("%s: %s", s.Name, v)
 	}
-	return o.told()
+	return o.events()
 }
 
-// turmoil runs a mixed workload for a while, and kills and partitions servers.
-func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
+// runFaultWorkload runs a mixed workload for a while, and kills and partitions servers.
+func (w *world) runFaultWorkload(ctx context.Context, c *lookupclient.Client) {
 	t := w.t
-	sometimes := func(err error) {
+	tolerate := func(err error) {
 		if err != nil && ctx.Err() == nil && !errors.Is(err, lookupclient.ErrUnsettled) && !errors.Is(err, lookupclient.ErrUnavailable) &&
 			!errors.Is(err, lookupclient.ErrNotPlaced) && !errors.Is(err, lookupclient.ErrFenced) && !errors.Is(err, lookupclient.ErrBlocked) &&
 			!errors.Is(err, lookupclient.ErrUnknown) && !errors.Is(err, lookupclient.ErrNoMember) && !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("turmoil: %v", err)
+			t.Errorf("workload: %v", err)
 		}
 	}
-	s, err := c.OpenSession(ctx, lookupclient.SessionConfig{Holder: "turmoil"})
+	s, err := c.OpenSession(ctx, lookupclient.SessionConfig{Holder: "workload"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.locking = append(w.locking, s)
+	w.sessions = append(w.sessions, s)
 	blocks := apiv1.NewBlocksClient(c.Conn())
 	kinds := apiv1.NewKindsClient(c.Conn())
 	for round := range 12 {
@@ -140,24 +131,24 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 			ids = append(ids, placement.Identity{Kind: []string{"cart", "room"}[i%2], Key: fmt.Sprintf("%d/%d", round%3, i)})
 		}
 		_, err := c.PlaceAll(ctx, ids)
-		sometimes(err)
+		tolerate(err)
 		short, cancel := context.WithTimeout(ctx, 3*time.Second)
 		for _, id := range ids[:4] {
-			sometimes(c.Remove(short, id, 0, nil))
+			tolerate(c.Remove(short, id, 0, nil))
 		}
 		_, err = c.Move(short, lookupclient.MoveRequest{Identity: ids[5], To: "b"})
-		sometimes(err)
+		tolerate(err)
 		if l, err := s.Acquire(short, fmt.Sprint("lock", round%2), lookupclient.LockOptions{}); err == nil {
-			sometimes(l.Release(short))
+			tolerate(l.Release(short))
 		}
 		_, err = blocks.Block(short, &apiv1.BlockRequest{Kind: "cart", Key: "0/0", Reason: fmt.Sprint("round ", round)})
-		sometimes(err)
+		tolerate(err)
 		_, err = blocks.Unblock(short, &apiv1.UnblockRequest{Kind: "cart", Key: "0/0"})
-		sometimes(err)
+		tolerate(err)
 		_, _, err = c.Place(short, placement.Identity{Kind: "broken", Key: "1"})
-		sometimes(err)
+		tolerate(err)
 		_, err = kinds.SetKind(short, &apiv1.SetKindRequest{Name: "room", Attempts: uint32(1 + round%3), Settle: []string{"on-confirm", "on-place"}[round/6]})
-		sometimes(err)
+		tolerate(err)
 		cancel()
 		switch round {
 		case 2, 8:
@@ -167,7 +158,7 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 			lead.Start()
 		case 3: // so that one index, and a member's end, have more events than fit in a message
 			_, err := c.PlaceAll(ctx, carts(1000))
-			sometimes(err)
+			tolerate(err)
 		case 4:
 			cut := w.c.Leader(nil)
 			cut.Isolate(true)
@@ -190,7 +181,7 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 
 // Whatever happens to the servers, every watcher gets all matching events once, in order and
 // atomically, and can resume on any server. All servers deliver the same events.
-func TestWatch_Turmoil_EveryPromiseHolds(t *testing.T) {
+func TestWatch_GuaranteesUnderFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -208,26 +199,26 @@ func TestWatch_Turmoil_EveryPromiseHolds(t *testing.T) {
 			t.Fatal(err)
 		}
 		ends := []apiv1.Event_Type{apiv1.Event_REMOVED, apiv1.Event_UNSETTLED}
-		watchers := map[string]*watching{}
+		watchers := map[string]*backgroundWatch{}
 		for name, config := range map[string]lookupclient.WatchConfig{
-			"of all":                  {},
-			"from the beginning":      {Since: &lookupclient.Position{}},
-			"behind a snapshot":       {Snapshot: true},
-			"of a kind":               {Kind: "cart", Snapshot: true},
-			"of a prefix":             {Prefix: "1/", Snapshot: true},
-			"of a member":             {Member: "a"},
-			"of a type":               {Types: []apiv1.Event_Type{apiv1.Event_SETTLED}},
-			"of ends of a kind":       {Kind: "room", Types: ends},
-			"of ends of a member":     {Member: "b", Types: ends},
-			"of members and leaders":  {Types: []apiv1.Event_Type{apiv1.Event_MEMBER_EXPIRED, apiv1.Event_MEMBER_JOINED, apiv1.Event_LEADER_CHANGED}},
-			"of locks, by a snapshot": {Types: []apiv1.Event_Type{apiv1.Event_LOCK_GRANTED, apiv1.Event_LOCK_RELEASED}, Snapshot: true},
-			"of retries, by snapshot": {Types: []apiv1.Event_Type{apiv1.Event_RETRY_THROTTLED}, Snapshot: true},
-			"of nothing that happens": {Kind: "stranger"},
+			"all":                      {},
+			"from the start":           {Since: &lookupclient.Position{}},
+			"with a snapshot":          {Snapshot: true},
+			"by kind":                  {Kind: "cart", Snapshot: true},
+			"by prefix":                {Prefix: "1/", Snapshot: true},
+			"by member":                {Member: "a"},
+			"by type":                  {Types: []apiv1.Event_Type{apiv1.Event_SETTLED}},
+			"removals by kind":         {Kind: "room", Types: ends},
+			"removals by member":       {Member: "b", Types: ends},
+			"members and leaders":      {Types: []apiv1.Event_Type{apiv1.Event_MEMBER_EXPIRED, apiv1.Event_MEMBER_JOINED, apiv1.Event_LEADER_CHANGED}},
+			"locks, with a snapshot":   {Types: []apiv1.Event_Type{apiv1.Event_LOCK_GRANTED, apiv1.Event_LOCK_RELEASED}, Snapshot: true},
+			"retries, with a snapshot": {Types: []apiv1.Event_Type{apiv1.Event_RETRY_THROTTLED}, Snapshot: true},
+			"no match":                 {Kind: "unused"},
 		} {
 			watchers[name] = w.watch(w.client("watcher"), config)
 		}
 		time.Sleep(time.Second)
-		w.turmoil(ctx, c)
+		w.runFaultWorkload(ctx, c)
 		time.Sleep(2 * time.Second)
 		reference := w.all(w.c.Servers[0])
 		counts := map[apiv1.Event_Type]int{}
@@ -257,47 +248,47 @@ func TestWatch_Turmoil_EveryPromiseHolds(t *testing.T) {
 				}
 			}
 			if want := map[bool]int{true: 1}[o.config.Snapshot]; resets != want {
-				t.Errorf("%s was given %d snapshots, want %d", name, resets, want)
+				t.Errorf("%s got %d snapshots, want %d", name, resets, want)
 			}
-			if n := len(o.told()); (n == 0) != (o.config.Kind == "stranger") {
-				t.Errorf("%s was told %d events", name, n)
+			if n := len(o.events()); (n == 0) != (o.config.Kind == "unused") {
+				t.Errorf("%s got %d events, want none only for the unused kind", name, n)
 			}
 		}
 		// All servers deliver the same events. Replaying them, from the start or from a snapshot,
 		// yields the servers' state.
 		for _, s := range w.c.Servers {
 			if other := sorted(w.all(s)); len(other) < len(reference) {
-				t.Errorf("%s tells %d events, %s %d", s.Name, len(other), w.c.Servers[0].Name, len(reference))
+				t.Errorf("%s delivered %d events, want at least as many as %s: %d", s.Name, len(other), w.c.Servers[0].Name, len(reference))
 			} else {
 				for i, e := range sorted(reference) {
 					if !proto.Equal(e, other[i]) {
-						t.Fatalf("%s tells %v, %s %v", s.Name, other[i], w.c.Servers[0].Name, e)
+						t.Fatalf("%s delivered %v, want the same as %s: %v", s.Name, other[i], w.c.Servers[0].Name, e)
 					}
 				}
 			}
 		}
-		for _, name := range []string{"from the beginning", "behind a snapshot"} {
-			p := picture{}
+		for _, name := range []string{"from the start", "with a snapshot"} {
+			p := replayedState{}
 			for _, u := range watchers[name].o.updates {
-				for _, fault := range p.take(&u) {
+				for _, fault := range p.apply(&u) {
 					t.Errorf("%s: %s", name, fault)
 				}
 			}
-			want := picture{}
+			want := replayedState{}
 			for x := range w.c.Save().Placements() {
-				want[x.Identity] = pictured(&apiv1.Placement{
+				want[x.Identity] = describePlacement(&apiv1.Placement{
 					Phase: apiv1.Placement_Phase(x.Entry.Phase) + apiv1.Placement_ABSENT, Draining: x.Entry.Draining, Epoch: uint64(x.Entry.Epoch), Member: ownerOf(x.Owner),
 				})
 			}
 			if len(want) < 50 || !maps.Equal(p, want) {
-				t.Errorf("%s: it knows %d placements, want %d:\n%v\n%v", name, len(p), len(want), p, want)
+				t.Errorf("%s: replay gives %d placements, want %d:\n%v\n%v", name, len(p), len(want), p, want)
 			}
 		}
 		// Resuming from any position, on any server, yields the events after it.
-		marks := watchers["from the beginning"].o.updates
+		marks := watchers["from the start"].o.updates
 		for i := 0; i < len(marks); i += 1 + len(marks)/12 {
 			at := marks[i].Position
-			w.watch(w.only("resumer", w.c.Servers[i%3]), lookupclient.WatchConfig{Since: &at}).reach(t, end).check(t, fmt.Sprint("behind ", at), reference)
+			w.watch(w.only("resumer", w.c.Servers[i%3]), lookupclient.WatchConfig{Since: &at}).reach(t, end).check(t, fmt.Sprint("after ", at), reference)
 		}
 	})
 }
@@ -310,7 +301,7 @@ func ownerOf(m *placement.Member) string {
 }
 
 // Each event type is delivered when the corresponding change happens.
-func TestWatch_EveryType_IsTold(t *testing.T) {
+func TestWatch_AllEventTypes(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
@@ -327,7 +318,7 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return fail }}
 		})
 		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNoMember) {
-			t.Fatalf("placed where it fails: %v", err)
+			t.Fatalf("Place on a failing member: %v, want ErrNoMember", err)
 		}
 		must(bad.Leave(ctx))
 		w.member("a", nil)
@@ -366,11 +357,7 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 		must(err)
 		w.isolate("b", true)
 		// b's previous incarnation is superseded, and expires
-		again, err := w.client("b2").Join(ctx, lookupclient.MemberConfig{
-			Name: "b", Address: "b2:9000", Kinds: map[string]lookupclient.Kind{"cart": {Run: w.run("b2")}}, Now: memberNow,
-		})
-		must(err)
-		w.members = append(w.members, again)
+		w.member("b2", func(c *lookupclient.MemberConfig) { c.Name = "b" })
 		time.Sleep(10 * time.Second)
 		first, err := c.OpenSession(ctx, lookupclient.SessionConfig{Holder: "first"})
 		must(err)
@@ -394,16 +381,16 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 		room := placement.Identity{Kind: "room", Key: "1"}
 		for range placement.CrashesFree + 1 {
 			if _, _, err := c.Place(ctx, room); !errors.Is(err, lookupclient.ErrNoMember) {
-				t.Fatalf("placed where it fails: %v", err)
+				t.Fatalf("Place on a failing member: %v, want ErrNoMember", err)
 			}
 		}
 		if _, _, err := c.Place(ctx, room); !errors.Is(err, lookupclient.ErrBlocked) {
-			t.Fatalf("it is not held back: %v", err)
+			t.Fatalf("Place after repeated crashes: %v, want ErrBlocked", err)
 		}
 		must(broken.Leave(ctx))
 		o := x.reach(t, w.index())
 		seen := map[apiv1.Event_Type]*apiv1.Event{}
-		for _, e := range o.told() {
+		for _, e := range o.events() {
 			if seen[e.Type] == nil {
 				seen[e.Type] = e
 			}
@@ -413,7 +400,7 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 		}
 		for number, name := range apiv1.Event_Type_name {
 			if seen[apiv1.Event_Type(number)] == nil && number != 0 {
-				t.Errorf("%s is not told", name)
+				t.Errorf("no %s event was delivered", name)
 			}
 		}
 		if t.Failed() {
@@ -445,31 +432,32 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 			{apiv1.Event_LEADER_CHANGED, "s", func(e *apiv1.Event) string { return e.Server[:1] }},
 		} {
 			if got := tt.got(seen[tt.t]); got != tt.want {
-				t.Errorf("%v says %q, want %q: %v", tt.t, got, tt.want, seen[tt.t])
+				t.Errorf("%v has details %q, want %q: %v", tt.t, got, tt.want, seen[tt.t])
 			}
 		}
 		if e := seen[apiv1.Event_BLOCK_ADDED]; e.Placements != 3 {
 			t.Errorf("the block counts %d placements, want 3: %v", e.Placements, e)
 		}
 		// The failure, the block and the throttling event appear in this order, at one log index.
-		list := o.told()
+		list := o.events()
 		i := slices.IndexFunc(list, func(e *apiv1.Event) bool { return e.Type == apiv1.Event_RETRY_THROTTLED })
 		crash, block, e := list[i-2], list[i-1], list[i]
 		if crash.Type != apiv1.Event_FAILED || block.Type != apiv1.Event_BLOCK_ADDED || crash.Index != e.Index || block.Index != e.Index ||
 			crash.Incarnation != e.Incarnation || crash.Epoch != e.Epoch || block.Kind != e.Kind || block.Key != e.Key || block.Block.GetBy() != "berth" ||
 			block.Reason != e.Reason || !proto.Equal(block.Block.GetUntil(), e.Until) {
-			t.Errorf("before %v come %v and %v", e, crash, block)
+			t.Errorf("%v follows %v and %v, want its failure and its block at the same index", e, crash, block)
 		}
 	})
 }
 
-// long returns an identity so long that a few thousand of them overflow a server's event buffer.
-func long(i int) placement.Identity {
+// longIdentity returns an identity so long that a few thousand of them overflow a server's event
+// buffer.
+func longIdentity(i int) placement.Identity {
 	return placement.Identity{Kind: "cart", Key: fmt.Sprintf("%d-%s", i, strings.Repeat("x", 490))}
 }
 
 // A watcher that does not read slows no other client, and gets a snapshot when it reads again.
-func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
+func TestWatch_SlowReaderGetsSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -479,13 +467,13 @@ func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 		w.member("a", nil)
 		w.member("b", nil)
 		c := w.client("client")
-		blocked, goOn := make(chan struct{}), make(chan struct{})
-		done := make(chan picture)
+		blocked, resume := make(chan struct{}), make(chan struct{})
+		done := make(chan replayedState)
 		var why apiv1.WatchReset_Why
 		var faults []string
 		end := make(chan uint64, 1)
 		go func() {
-			p, last, until := picture{}, uint64(0), uint64(1<<60)
+			p, last, until := replayedState{}, uint64(0), uint64(1<<60)
 			defer func() { done <- p }()
 			for u, err := range w.only("slow", w.c.Servers[0]).Watch(ctx, lookupclient.WatchConfig{}) {
 				if err != nil {
@@ -495,15 +483,16 @@ func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 				if u.Reset != 0 {
 					why = u.Reset
 				}
-				faults = append(faults, p.take(&u)...)
+				faults = append(faults, p.apply(&u)...)
 				if !u.Partial && u.Position.Index < last {
-					t.Errorf("behind %d comes %v", last, u.Position)
+					t.Errorf("index %d was followed by position %v, want no decrease", last, u.Position)
 				}
 				if last == 0 {
 					close(blocked)
-					<-goOn
+					<-resume
 				}
-				if last = max(last, u.Position.Index); last >= until {
+				last = max(last, u.Position.Index)
+				if last >= until {
 					return
 				}
 				select {
@@ -517,7 +506,7 @@ func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 		for i := range 10 {
 			var ids []placement.Identity
 			for j := range 1000 {
-				ids = append(ids, long(i*1000+j))
+				ids = append(ids, longIdentity(i*1000+j))
 			}
 			results, err := c.PlaceAll(ctx, ids)
 			if err != nil {
@@ -530,29 +519,29 @@ func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 			}
 		}
 		if took := time.Since(begin); took > 20*time.Second {
-			t.Errorf("while a watcher does not read, placing takes %v", took)
+			t.Errorf("with a stalled watcher, placing took %v, want at most 20s", took)
 		}
 		end <- w.index()
-		close(goOn)
+		close(resume)
 		if _, _, err := c.Place(ctx, cart(1)); err != nil { // so that there is an event to deliver
 			t.Fatal(err)
 		}
 		p := <-done
 		if why != apiv1.WatchReset_BEHIND {
-			t.Errorf("who was too slow was given a snapshot for %v", why)
+			t.Errorf("the slow watcher's reset reason = %v, want BEHIND", why)
 		}
 		for _, fault := range faults {
 			t.Error(fault)
 		}
 		if len(p) < 10_000 {
-			t.Errorf("who was too slow knows %d placements", len(p))
+			t.Errorf("the slow watcher has %d placements, want at least 10,000", len(p))
 		}
 	})
 }
 
 // Watchers that never read hold no snapshot slot and pin no state. Other watchers still get
 // snapshots, and memory use stays low.
-func TestWatch_NeverRead_TakesLittle(t *testing.T) {
+func TestWatch_StalledReadersUseLittleMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -565,7 +554,7 @@ func TestWatch_NeverRead_TakesLittle(t *testing.T) {
 			for i := range 4 {
 				var ids []placement.Identity
 				for j := range 1000 {
-					ids = append(ids, long(from+i*1000+j))
+					ids = append(ids, longIdentity(from+i*1000+j))
 				}
 				if _, err := c.PlaceAll(ctx, ids); err != nil {
 					t.Fatal(err)
@@ -605,7 +594,7 @@ func TestWatch_NeverRead_TakesLittle(t *testing.T) {
 			}
 		}
 		if took := time.Since(begin); took > 90*time.Second {
-			t.Errorf("while others do not read, a snapshot takes %v", took)
+			t.Errorf("with stalled watchers, a snapshot took %v, want at most 90s", took)
 		}
 		place(8000)                 // they do not read these either
 		time.Sleep(2 * time.Minute) // let the server release what it held for them
@@ -619,13 +608,13 @@ func TestWatch_NeverRead_TakesLittle(t *testing.T) {
 		without := heap()
 		t.Logf("with them the heap is %d bytes, without them %d", with, without)
 		if with > without && with-without > all<<19 {
-			t.Errorf("%d who never read take %d bytes each", all, (with-without)/all)
+			t.Errorf("%d stalled watchers use %d bytes each, want at most 512 KiB", all, (with-without)/all)
 		}
 	})
 }
 
 // Marks arrive every second while the log advances, and every five seconds otherwise.
-func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
+func TestWatch_PeriodicMarks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -638,10 +627,10 @@ func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
 		last, longest := time.Now(), time.Duration(0)
 		position := lookupclient.Position{}
 		go func() {
-			for u, err := range w.only("watcher", w.c.Servers[0]).Watch(ctx, lookupclient.WatchConfig{Kind: "stranger"}) {
+			for u, err := range w.only("watcher", w.c.Servers[0]).Watch(ctx, lookupclient.WatchConfig{Kind: "unused"}) {
 				mu.Lock()
 				if err == nil && (u.Position.Index < position.Index || len(u.Events) > 0) {
-					t.Errorf("behind %v comes %v", position, u)
+					t.Errorf("position %v was followed by %v, want a later mark without events", position, u)
 				}
 				longest, last, position = max(longest, time.Since(last)), time.Now(), u.Position
 				mu.Unlock()
@@ -660,8 +649,9 @@ func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if longest = max(longest, time.Since(last)); longest > most {
-				t.Errorf("no mark came for %v, want %v", longest, most)
+			longest = max(longest, time.Since(last))
+			if longest > most {
+				t.Errorf("no mark arrived for %v, want at most %v", longest, most)
 			}
 		}
 		period(1200*time.Millisecond, func(i int) {
@@ -672,7 +662,7 @@ func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
 		index := w.index()
 		mu.Lock()
 		if position.Index+100 < index {
-			t.Errorf("the newest mark is %v, and the state is at %d", position, index)
+			t.Errorf("the newest mark is %v, want it within 100 of index %d", position, index)
 		}
 		mu.Unlock()
 		if err := m.Leave(ctx); err != nil {
@@ -684,7 +674,7 @@ func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
 }
 
 // A filter with an invalid name is rejected, because it could never match.
-func TestWatch_NothingCanBeCalledSo_IsInvalid(t *testing.T) {
+func TestWatch_InvalidFilter(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		c := w.client("client")
 		for _, config := range []lookupclient.WatchConfig{{Kind: "cart/42"}, {Kind: "cart "}, {Prefix: "42\n"}, {Member: "host 1"}, {Member: "host-1:9000", Snapshot: true}} {
@@ -699,7 +689,7 @@ func TestWatch_NothingCanBeCalledSo_IsInvalid(t *testing.T) {
 }
 
 // If a server is partitioned from its peers, its watchers soon resume on another one.
-func TestWatch_ServerIsCutOff_AnotherGoesOn(t *testing.T) {
+func TestWatch_FailsOverFromPartitionedServer(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
@@ -728,7 +718,7 @@ func TestWatch_ServerIsCutOff_AnotherGoesOn(t *testing.T) {
 				time.Sleep(200 * time.Millisecond)
 			}
 			if took := time.Since(begin); servedBy() == cut.Name || took > 12*time.Second {
-				t.Errorf("%s is cut off for %v, and %s tells what happens", cut.Name, took, servedBy())
+				t.Errorf("%s has been partitioned for %v and the watch is on %s, want another server within 12s", cut.Name, took, servedBy())
 			}
 			cut.Isolate(false)
 			time.Sleep(3 * time.Second)
@@ -737,13 +727,13 @@ func TestWatch_ServerIsCutOff_AnotherGoesOn(t *testing.T) {
 			}
 		}
 		o := x.reach(t, w.index())
-		o.check(t, "whoever watches", w.all(w.c.Servers[0]))
+		o.check(t, "the watcher", w.all(w.c.Servers[0]))
 	})
 }
 
 // A restored cluster is a different cluster. Existing watchers get an error, and old positions are
 // not valid in it.
-func TestWatch_Restored_IsAReset(t *testing.T) {
+func TestWatch_AfterRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -770,7 +760,7 @@ func TestWatch_Restored_IsAReset(t *testing.T) {
 		w.c.Leader(nil)
 		<-x.done
 		if !errors.Is(x.err, lookupclient.ErrClusterMismatch) {
-			t.Errorf("the watcher got %v", x.err)
+			t.Errorf("the watcher got %v, want ErrClusterMismatch", x.err)
 		}
 		fresh := w.client("fresh")
 		for _, at := range positions {
@@ -781,35 +771,35 @@ func TestWatch_Restored_IsAReset(t *testing.T) {
 				}
 			}
 			if e == nil || e.Reason != apiv1.ReasonIndexCompacted || e.Metadata["generation"] != fmt.Sprint(at.Generation+1) {
-				t.Errorf("behind %v: %v", at, e)
+				t.Errorf("Watch since %v = %v, want INDEX_COMPACTED with the next generation", at, e)
 			}
 			begin, first := time.Now(), true
-			p := picture{}
+			p := replayedState{}
 			for u, err := range fresh.Watch(ctx, lookupclient.WatchConfig{Since: &at, Snapshot: true}) {
 				if err != nil {
 					t.Fatal(err)
 				}
 				if (u.Reset == apiv1.WatchReset_RESTORED) != first {
-					t.Errorf("a snapshot comes for %v", u.Reset)
+					t.Errorf("reset reason = %v, want RESTORED in the first update only", u.Reset)
 				}
 				first = false
-				p.take(&u)
+				p.apply(&u)
 				if !u.Partial {
 					if u.Position.Generation != at.Generation+1 {
-						t.Errorf("the new position is %v, and it was %v", u.Position, at)
+						t.Errorf("new position = %v, want the generation after %v", u.Position, at)
 					}
 					break
 				}
 			}
 			if len(p) != 20 || time.Since(begin) > 5*time.Second {
-				t.Errorf("after %v it knows %d placements", time.Since(begin), len(p))
+				t.Errorf("after %v, the watcher has %d placements, want 20 within 5s", time.Since(begin), len(p))
 			}
 		}
 		// A position that no server can have is the caller's error.
 		far := lookupclient.Position{Index: 1 << 40, Generation: positions[0].Generation + 1}
 		for _, err := range fresh.Watch(ctx, lookupclient.WatchConfig{Since: &far}) {
 			if !errors.Is(err, lookupclient.ErrInvalid) {
-				t.Errorf("behind %v: %v", far, err)
+				t.Errorf("Watch since %v: %v, want ErrInvalid", far, err)
 			}
 		}
 	})

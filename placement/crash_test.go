@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCrashBackoffMs_DoublesUpToItsMaximum(t *testing.T) {
+func TestCrashBackoffMs(t *testing.T) {
 	for count, want := range map[uint32]uint64{
 		0: 0, 1: 0, 2: 0, 3: 1000, 4: 2000, 5: 4000, 10: 128_000, 11: 256_000, 12: 300_000, 13: 300_000, 40: 300_000, math.MaxUint32: 300_000,
 	} {
@@ -20,10 +20,10 @@ func TestFailureCode_Crash(t *testing.T) {
 		FailureUnspecified: false, FailureActivation: true, FailureTimeout: true, FailureRefused: false, FailureCrash: true, FailureCrashAfterWork: true, 6: false,
 	} {
 		if got := code.Crash(); got != want {
-			t.Errorf("%v is a crash: %t, want %t", code, got, want)
+			t.Errorf("%v.Crash() = %t, want %t", code, got, want)
 		}
 		if code.Known() != (code <= FailureCrashAfterWork) {
-			t.Errorf("%d is known: %t", code, code.Known())
+			t.Errorf("FailureCode(%d).Known() = %t, want the opposite", code, code.Known())
 		}
 	}
 }

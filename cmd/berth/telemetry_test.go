@@ -38,28 +38,23 @@ type collector struct {
 	endpoint string
 
 	mu      sync.Mutex
-	spans   []arrived
+	spans   []receivedSpan
 	metrics map[string]map[string]bool // names by instance
 }
 
-// arrived is a span and the instance that sent it.
-type arrived struct {
+// receivedSpan is a span and the instance that sent it.
+type receivedSpan struct {
 	*tracev1.Span
 	instance string
 }
 
 func newCollector(t *testing.T) *collector {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &collector{endpoint: "http://" + l.Addr().String(), metrics: map[string]map[string]bool{}}
-	s := grpc.NewServer()
-	traceservice.RegisterTraceServiceServer(s, c)
-	metricservice.RegisterMetricsServiceServer(s, metrics{c})
-	go func() { _ = s.Serve(l) }()
-	t.Cleanup(s.Stop)
+	c := &collector{metrics: map[string]map[string]bool{}}
+	c.endpoint = "http://" + serveLoopback(t, func(s *grpc.Server) {
+		traceservice.RegisterTraceServiceServer(s, c)
+		metricservice.RegisterMetricsServiceServer(s, metrics{c})
+	})
 	return c
 }
 
@@ -79,7 +74,7 @@ func (c *collector) Export(_ context.Context, req *traceservice.ExportTraceServi
 	for _, r := range req.ResourceSpans {
 		for _, s := range r.ScopeSpans {
 			for _, x := range s.Spans {
-				c.spans = append(c.spans, arrived{x, instance(r.Resource)})
+				c.spans = append(c.spans, receivedSpan{x, instance(r.Resource)})
 			}
 		}
 	}
@@ -112,21 +107,21 @@ func (m metrics) Export(_ context.Context, req *metricservice.ExportMetricsServi
 func (c *collector) trace(root string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at := slices.IndexFunc(c.spans, func(s arrived) bool { return s.Name == root })
+	at := slices.IndexFunc(c.spans, func(s receivedSpan) bool { return s.Name == root })
 	if at < 0 {
 		return ""
 	}
 	var b strings.Builder
-	var draw func(s arrived, depth int)
-	draw = func(s arrived, depth int) {
+	var draw func(s receivedSpan, depth int)
+	draw = func(s receivedSpan, depth int) {
 		fmt.Fprintf(&b, "%s%s %s\n", strings.Repeat("  ", depth), s.instance, s.Name)
-		var below []arrived
+		var below []receivedSpan
 		for _, x := range c.spans {
 			if bytes.Equal(x.ParentSpanId, s.SpanId) && bytes.Equal(x.TraceId, s.TraceId) {
 				below = append(below, x)
 			}
 		}
-		slices.SortFunc(below, func(a, b arrived) int { return int(int64(a.StartTimeUnixNano) - int64(b.StartTimeUnixNano)) })
+		slices.SortFunc(below, func(a, b receivedSpan) int { return int(int64(a.StartTimeUnixNano) - int64(b.StartTimeUnixNano)) })
 		for _, x := range below {
 			draw(x, depth+1)
 		}
@@ -156,17 +151,18 @@ func (c *collector) missing(instance string, names []string) (out []string) {
 func eventually(t *testing.T, wrong func() string) {
 	t.Helper()
 	var last string
-	for deadline := time.Now().Add(scriptPatience); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		if last = wrong(); last == "" {
+	for deadline := time.Now().Add(scriptTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		last = wrong()
+		if last == "" {
 			return
 		}
 	}
-	t.Fatalf("after %v: %s", scriptPatience, last)
+	t.Fatalf("after %v: %s", scriptTimeout, last)
 }
 
 // A Place call through a follower produces one trace across real processes, from the client to the
 // leader's state machine. Each process's metrics arrive under their usual names.
-func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
+func TestTelemetry_ForwardedPlaceIsOneTrace(t *testing.T) {
 	c := newCollector(t)
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "100")
 	t.Setenv("OTEL_METRIC_EXPORT_INTERVAL", "500")
@@ -204,7 +200,7 @@ func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, created, err := client.Place(t.Context(), placement.Identity{Kind: "cart", Key: "42"}); err != nil || !created {
-		t.Fatal(created, err)
+		t.Fatalf("Place: created %t, %v; want it created", created, err)
 	}
 	if err := client.Close(); err != nil {
 		t.Fatal(err)
@@ -231,7 +227,7 @@ func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 	})
 	eventually(t, func() string {
 		if got := c.trace("activate"); got != "host-1 activate\n" {
-			return "of the member there is\n" + got
+			return "the member's trace is\n" + got + "want host-1 activate"
 		}
 		return ""
 	})
@@ -259,14 +255,14 @@ func metricNames(t *testing.T, address string) (names []string) {
 		names = append(names, m[1])
 	}
 	if len(names) < 20 || !slices.Contains(names, "berth_published_index") {
-		t.Fatalf("the server has the metrics %q", names)
+		t.Fatalf("metrics = %q, want at least 20, including berth_published_index", names)
 	}
 	return names
 }
 
 // If the collector accepts connections but never responds, the server still serves, warns once, and
 // shuts down in time.
-func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
+func TestServe_UnresponsiveCollector(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -285,7 +281,7 @@ func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
 		}
 	}()
 	address := freeport.Address(t)
-	var log logged
+	var log lockedBuffer
 	server := exec.Command(executable, "serve", "--name", "s1", "--data-dir", t.TempDir(), "--raft-addr", "127.0.0.1:0", "--grpc-addr", address, "--http-addr", "127.0.0.1:0")
 	server.Env = append(os.Environ(), "BERTH_OTLP_ENDPOINT=http://"+l.Addr().String(), "OTEL_BSP_SCHEDULE_DELAY=100", "OTEL_METRIC_EXPORT_INTERVAL=100", "OTEL_EXPORTER_OTLP_TIMEOUT=500")
 	server.Stderr = &log
@@ -319,7 +315,7 @@ func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
 	const trouble = "cannot export traces"
 	eventually(t, func() string {
 		if !strings.Contains(log.String(), trouble) {
-			return "it does not say that its collector does not answer:\n" + log.String()
+			return "the log has no warning about the collector:\n" + log.String()
 		}
 		return ""
 	})
@@ -330,30 +326,30 @@ func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
 	select {
 	case err := <-ended:
 		if err != nil {
-			t.Errorf("it ended with %v:\n%s", err, log.String())
+			t.Errorf("the server exited with %v, want status 0:\n%s", err, log.String())
 		}
-	case <-time.After(scriptPatience):
-		t.Fatalf("it does not end:\n%s", log.String())
+	case <-time.After(scriptTimeout):
+		t.Fatalf("the server did not exit:\n%s", log.String())
 	}
 	if n := strings.Count(log.String(), trouble); n != 1 {
-		t.Errorf("it said %d times that its collector does not answer:\n%s", n, log.String())
+		t.Errorf("got %d warnings about the collector, want 1:\n%s", n, log.String())
 	}
 }
 
-// logged is a buffer that can be read while a process writes to it.
-type logged struct {
+// lockedBuffer is a buffer that can be read while a process writes to it.
+type lockedBuffer struct {
 	mu sync.Mutex
 	b  strings.Builder
 }
 
 // Write implements io.Writer.
-func (l *logged) Write(p []byte) (int, error) {
+func (l *lockedBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
 }
 
-func (l *logged) String() string {
+func (l *lockedBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestTake_TakenPort_IsNamed(t *testing.T) {
+func TestTake_ErrorNamesBusyPort(t *testing.T) {
 	p, err := Take(3)
 	if err != nil {
 		t.Fatal(err)
@@ -20,7 +20,7 @@ func TestTake_TakenPort_IsNamed(t *testing.T) {
 		}
 		again := &Ports{First: p.First, Count: 3}
 		if err := again.claim(); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("port %d is taken", p.First+1)) {
-			t.Errorf("somebody listens on %s: %v", host, err)
+			t.Errorf("with a listener on %s: got %v, want an error that names the port", host, err)
 		}
 		again.Close()
 		if err := l.Close(); err != nil {
@@ -31,7 +31,7 @@ func TestTake_TakenPort_IsNamed(t *testing.T) {
 
 // A reserved port has no listener and a server can bind it, but Take does not return it again until
 // it is released.
-func TestTake_Twice_NobodyElseGetsIt(t *testing.T) {
+func TestTake_ReservesUntilClose(t *testing.T) {
 	p, err := Take(2)
 	if err != nil {
 		t.Fatal(err)
@@ -52,12 +52,12 @@ func TestTake_Twice_NobodyElseGetsIt(t *testing.T) {
 	p.Close()
 	other = &Ports{First: p.First + 1, Count: 1}
 	if err := other.claim(); err != nil {
-		t.Errorf("it was given back: %v", err)
+		t.Errorf("claim of a released port: %v", err)
 	}
 	other.Close()
 }
 
-func TestAddress_OfATest_IsFreeForAServer(t *testing.T) {
+func TestAddress_CanBeBound(t *testing.T) {
 	l, err := net.Listen("tcp", Address(t))
 	if err != nil {
 		t.Fatal(err)

@@ -97,8 +97,8 @@ func TestListener_NoExtendedKeyUsage(t *testing.T) {
 		{"listed host with clientAuth only", keys("s2", clientAuth), Servers, ErrNotAServer},
 		{"unlisted server with both usages", keys("s3", serverAuth, clientAuth), Servers, nil},
 	} {
-		if ofServer, ofClient := meet(t, keys("s1"), tt.client, tt.from, "s1:7421"); !errors.Is(ofServer, tt.want) || (ofClient == nil) != (tt.want == nil) {
-			t.Errorf("%s: server: %v; client: %v; want %v", tt.name, ofServer, ofClient, tt.want)
+		if serverErr, clientErr := handshake(t, keys("s1"), tt.client, tt.from, "s1:7421"); !errors.Is(serverErr, tt.want) || (clientErr == nil) != (tt.want == nil) {
+			t.Errorf("%s: server: %v; client: %v; want %v", tt.name, serverErr, clientErr, tt.want)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func TestStatus_NotYetValid(t *testing.T) {
 	c := issue(t, ca, "s1", time.Hour)
 	synctest.Test(t, func(t *testing.T) { // virtual time starts in 2000
 		if s := openServer(t, c.certPEM, c.keyPEM, ca.certPEM).Status(); !strings.Contains(fmt.Sprint(s.Invalid), "is not valid before") {
-			t.Error(s.Invalid)
+			t.Errorf("got %v, want an error about the start of the validity", s.Invalid)
 		}
 	})
 }

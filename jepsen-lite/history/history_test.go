@@ -87,7 +87,7 @@ func decode(r io.Reader) (events []Event, torn bool, err error) {
 }
 
 // The encoding of the newest format must never differ from the golden file.
-func TestAppend_Golden_SameBytes(t *testing.T) {
+func TestAppend_Golden(t *testing.T) {
 	const golden = "testdata/history-9.jsonl"
 	got := encode(t, everything())
 	if *update {
@@ -100,16 +100,16 @@ func TestAppend_Golden_SameBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("the bytes are\n%s\nwant\n%s", got, want)
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	events, torn, err := decode(bytes.NewReader(want))
 	if err != nil || torn || !reflect.DeepEqual(events, everything()) {
-		t.Errorf("read again: %v, torn %t, %v", events, torn, err)
+		t.Errorf("decode = %v, torn %t, %v; want the encoded events", events, torn, err)
 	}
 }
 
 // Every older format stays readable.
-func TestRead_OldFormats_AreRead(t *testing.T) {
+func TestRead_OldFormats(t *testing.T) {
 	for format := 1; format < Format; format++ {
 		b, err := os.ReadFile(fmt.Sprintf("testdata/history-%d.jsonl", format))
 		if err != nil {
@@ -119,7 +119,8 @@ func TestRead_OldFormats_AreRead(t *testing.T) {
 			blocks := e.Invoke != nil && e.Invoke.F == Block || e.OK != nil && e.OK.Op == 5
 			return e.Restored != nil && format < 2 || e.Usage != nil && format < 4 || blocks && format < 5 || (e.Reply != nil || e.Recovery != nil) && format < 9
 		})
-		if want[0].Run.Format = format; format < 4 {
+		want[0].Run.Format = format
+		if format < 4 {
 			want[0].Run.Bounds.Goroutines, want[0].Run.Bounds.Descriptors = 0, 0
 		}
 		if format < 3 {
@@ -138,13 +139,13 @@ func TestRead_OldFormats_AreRead(t *testing.T) {
 		}
 		events, torn, err := decode(bytes.NewReader(b))
 		if err != nil || torn || !reflect.DeepEqual(events, want) {
-			t.Errorf("format %d: %v, torn %t, %v", format, events, torn, err)
+			t.Errorf("format %d: decode = %v, torn %t, %v; want %v", format, events, torn, err, want)
 		}
 	}
 }
 
 // The golden file covers every field of every event, so that renaming a field fails a test.
-func TestEverything_EachField_IsSet(t *testing.T) {
+func TestGolden_CoversEveryField(t *testing.T) {
 	seen := map[string]bool{}
 	var walk func(path string, v reflect.Value)
 	walk = func(path string, v reflect.Value) {
@@ -175,14 +176,14 @@ func TestEverything_EachField_IsSet(t *testing.T) {
 			}
 		}
 		if !set && !strings.Contains(path, ".Started.") {
-			t.Errorf("%s is nowhere set", path)
+			t.Errorf("no event sets %s", path)
 		}
 	}
 }
 
 const head = `{"at":0,"run":{"format":1,"scenario":"x","seed":1}}` + "\n"
 
-func TestRead_BadInput_NamesTheLine(t *testing.T) {
+func TestRead_ErrorNamesLine(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -200,19 +201,19 @@ func TestRead_BadInput_NamesTheLine(t *testing.T) {
 		{"a torn line in the middle", head + head[:20] + "\n" + head, 2, ErrBadLine},
 		{"an unknown field", head + `{"at":0,"phase":{"name":"final","x":1}}` + "\n", 2, ErrBadLine},
 		{"an unknown event", head + `{"at":0,"what":{}}` + "\n", 2, ErrBadLine},
-		{"two things", head + `{"at":0,"phase":{"name":"final"},"end":{}}` + "\n", 2, ErrBadLine},
+		{"two values", head + `{"at":0,"phase":{"name":"final"},"end":{}}` + "\n", 2, ErrBadLine},
 		{"two events", head + `{"at":0,"end":{}}{"at":0,"end":{}}` + "\n", 2, ErrBadLine},
-		{"before the beginning", head + `{"at":-1,"end":{}}` + "\n", 2, ErrBadLine},
+		{"negative time", head + `{"at":-1,"end":{}}` + "\n", 2, ErrBadLine},
 		{"too long", head + `{"at":0,"end":{"error":"` + strings.Repeat("x", LineBytesMax) + `"}}` + "\n", 2, ErrLineTooLong},
 		{"a long text", head + `{"at":0,"end":{"error":"` + strings.Repeat("x", textBytesMax+1) + `"}}` + "\n", 2, ErrBadLine},
 		{"an unknown operation", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"cook"}}` + "\n", 2, ErrBadLine},
-		{"a lock's operation on an identity", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"acquire","identity":"a/b"}}` + "\n", 2, ErrBadLine},
-		{"settled under no epoch", head + `{"at":0,"ok":{"op":1,"phase":"settled","member":"m"}}` + "\n", 2, ErrBadLine},
+		{"a lock operation on an identity", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"acquire","identity":"a/b"}}` + "\n", 2, ErrBadLine},
+		{"settled without an epoch", head + `{"at":0,"ok":{"op":1,"phase":"settled","member":"m"}}` + "\n", 2, ErrBadLine},
 		{"a hold that ends before it begins", head + `{"at":0,"hold":{"identity":"a/b","member":"m","epoch":1,"from":5,"to":4}}` + "\n", 2, ErrBadLine},
-		{"an answer to nothing", head + `{"at":0,"ok":{"op":1}}` + "\n", 2, ErrOrder},
-		{"begun twice", head + strings.Repeat(`{"at":0,"invoke":{"op":1,"client":"c","f":"export"}}`+"\n", 2), 3, ErrOrder},
-		{"answered twice", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"export"}}` + "\n" + strings.Repeat(`{"at":1,"ok":{"op":1}}`+"\n", 2), 4, ErrOrder},
-		{"answered before", head + `{"at":5,"invoke":{"op":1,"client":"c","f":"export"}}` + "\n" + `{"at":4,"ok":{"op":1}}` + "\n", 3, ErrOrder},
+		{"a result without a call", head + `{"at":0,"ok":{"op":1}}` + "\n", 2, ErrOrder},
+		{"invoked twice", head + strings.Repeat(`{"at":0,"invoke":{"op":1,"client":"c","f":"export"}}`+"\n", 2), 3, ErrOrder},
+		{"two results", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"export"}}` + "\n" + strings.Repeat(`{"at":1,"ok":{"op":1}}`+"\n", 2), 4, ErrOrder},
+		{"a result before its call", head + `{"at":5,"invoke":{"op":1,"client":"c","f":"export"}}` + "\n" + `{"at":4,"ok":{"op":1}}` + "\n", 3, ErrOrder},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := Load(strings.NewReader(tt.text), Limits{})
@@ -223,35 +224,35 @@ func TestRead_BadInput_NamesTheLine(t *testing.T) {
 		})
 	}
 	if _, err := Load(strings.NewReader(strings.Repeat(head, 3)), Limits{Events: 1}); err == nil {
-		t.Error("three runs are a history")
+		t.Error("Load of three runs succeeded, want an error")
 	}
 	if _, _, err := decode(strings.NewReader(head + strings.Repeat(`{"at":1,"end":{}}`+"\n", 99_999))); err != nil {
 		t.Errorf("as many lines as the limit: %v", err)
 	}
 	if _, _, err := decode(strings.NewReader(head + strings.Repeat(`{"at":1,"end":{}}`+"\n", 100_000))); !errors.Is(err, ErrTooManyEvents) {
-		t.Errorf("more lines than the limit: %v", err)
+		t.Errorf("decode = %v, want ErrTooManyEvents", err)
 	}
 }
 
 // If a history is truncated anywhere in its last line, only that line is lost.
-func TestLoad_TornAnywhere_LosesTheLastLine(t *testing.T) {
+func TestLoad_TruncatedLastLine(t *testing.T) {
 	b := encode(t, everything())
 	last := bytes.LastIndexByte(b[:len(b)-1], '\n') + 1
 	for n := last; n < len(b); n++ {
 		h, err := Load(bytes.NewReader(b[:n]), Limits{})
 		if err != nil || h.Torn != (n > last) || h.End != nil || len(h.Leaks) != 1 {
-			t.Fatalf("cut after %d bytes of the last line: %+v, %v", n-last, h, err)
+			t.Fatalf("truncated after %d bytes of the last line: got %+v, %v; want only that line lost", n-last, h, err)
 		}
 	}
 }
 
-func TestLoad_Operations_AreJoined(t *testing.T) {
+func TestLoad_JoinsOperations(t *testing.T) {
 	h, err := Load(bytes.NewReader(encode(t, everything())), Limits{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(h.Ops) != 5 || h.Last != 24 || h.End == nil || h.Run.Seed != 42 {
-		t.Fatalf("%+v", h)
+		t.Fatalf("got %+v, want 5 operations, seed 42 and an end at 24", h)
 	}
 	for i, want := range []struct {
 		begin, end int64
@@ -263,14 +264,14 @@ func TestLoad_Operations_AreJoined(t *testing.T) {
 	}
 	open, err := FromEvents(everything()[:4])
 	if err != nil || open.Ops[0].End != Never || open.Ops[0].Outcome != OutcomeUnknown {
-		t.Errorf("without an answer: %+v, %v", open, err)
+		t.Errorf("without a result: got %+v, %v; want an unknown outcome", open, err)
 	}
 	if _, err := FromEvents(everything()[1:]); !errors.Is(err, ErrNotAHistory) {
-		t.Errorf("without a run: %v", err)
+		t.Errorf("without a run: got %v, want ErrNotAHistory", err)
 	}
 }
 
-func TestRecorder_ManyAtOnce_NothingIsLost(t *testing.T) {
+func TestRecorder_Concurrent(t *testing.T) {
 	var b bytes.Buffer
 	var now atomic.Int64
 	r := NewRecorder(&b, func() int64 { return now.Add(1) })
@@ -290,23 +291,23 @@ func TestRecorder_ManyAtOnce_NothingIsLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := r.Close(); err != nil {
-		t.Errorf("closed again: %v", err)
+		t.Errorf("second Close: %v", err)
 	}
 	// The run event is written first. The other events may be in any order, and Load sorts them. A
 	// result never precedes its invocation, because the client records it later.
 	h, err := Load(&b, Limits{})
 	if err != nil || len(h.Ops) != clients*each {
-		t.Fatalf("%d operations, %v", len(h.Ops), err)
+		t.Fatalf("got %d operations, %v; want %d", len(h.Ops), err, clients*each)
 	}
 	for _, op := range h.Ops {
 		if op.Outcome != OutcomeOK || op.End <= op.Begin {
-			t.Fatalf("%+v", op)
+			t.Fatalf("got %+v, want ok with End after Begin", op)
 		}
 	}
 }
 
 // An event is flushed promptly even if no other event follows. This also works in virtual time.
-func TestRecorder_NothingFollows_WrittenSoon(t *testing.T) {
+func TestRecorder_FlushesWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b lockedBuffer
 		start := time.Now()
@@ -326,27 +327,27 @@ func TestRecorder_NothingFollows_WrittenSoon(t *testing.T) {
 
 // Invoke returns only after the invocation is written, so a killed client leaves no request that is
 // missing from the history.
-func TestRecorder_Invoke_ReturnsWhenItIsWritten(t *testing.T) {
+func TestRecorder_InvokeWaitsForWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{gate: make(chan struct{})}
 		r := NewRecorder(w, func() int64 { return 0 })
-		var asked atomic.Int64
+		var returned atomic.Int64
 		const clients = 3
 		for c := range clients {
 			go func() {
 				r.Invoke(Call{Client: fmt.Sprint(c), F: Lookup, Identity: "cart/1"})
-				asked.Add(1)
+				returned.Add(1)
 			}()
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if n := asked.Load(); n != 0 {
-			t.Errorf("%d clients ask, and nothing is written", n)
+		if n := returned.Load(); n != 0 {
+			t.Errorf("%d calls of Invoke returned before the write, want 0", n)
 		}
 		close(w.gate)
 		synctest.Wait()
-		if n := asked.Load(); n != clients {
-			t.Errorf("%d clients ask when all is written, want %d", n, clients)
+		if n := returned.Load(); n != clients {
+			t.Errorf("%d calls of Invoke returned after the write, want %d", n, clients)
 		}
 		if err := r.Close(); err != nil {
 			t.Error(err)
@@ -355,14 +356,14 @@ func TestRecorder_Invoke_ReturnsWhenItIsWritten(t *testing.T) {
 }
 
 // Invoke does not block forever if the history cannot be written.
-func TestRecorder_Invoke_DiskIsFull_Returns(t *testing.T) {
+func TestRecorder_InvokeOnFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder(&fullDisk{}, func() int64 { return 0 })
 		for range 3 {
 			r.Invoke(Call{Client: "c1", F: Lookup, Identity: "cart/1"})
 		}
 		if err := r.Close(); !errors.Is(err, errFull) {
-			t.Errorf("close: %v", err)
+			t.Errorf("Close = %v, want errFull", err)
 		}
 		r.Invoke(Call{Client: "c1", F: Lookup, Identity: "cart/1"})
 	})
@@ -398,7 +399,7 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 }
 
 // If the disk hangs, Record blocks and memory stays bounded.
-func TestRecorder_DiskHangs_MemoryIsBounded(t *testing.T) {
+func TestRecorder_BoundedWhileDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{gate: make(chan struct{})}
 		r := NewRecorder(w, func() int64 { return 0 })
@@ -416,12 +417,12 @@ func TestRecorder_DiskHangs_MemoryIsBounded(t *testing.T) {
 		synctest.Wait()
 		// One full buffer is pending, and another is in the blocked write.
 		if got := recorded.Load() * textBytesMax; got > 2*bufferBytesMax {
-			t.Errorf("%d bytes are in memory, at most %d are wanted", got, 2*bufferBytesMax)
+			t.Errorf("%d bytes are buffered, want at most %d", got, 2*bufferBytesMax)
 		}
 		close(w.gate)
 		<-done
 		if err := r.Close(); err != nil || w.bytes.Load() < 1000*textBytesMax {
-			t.Errorf("%d bytes written, %v", w.bytes.Load(), err)
+			t.Errorf("wrote %d bytes, %v; want at least %d", w.bytes.Load(), err, 1000*textBytesMax)
 		}
 	})
 }
@@ -431,13 +432,14 @@ type fullDisk struct{ n int }
 var errFull = errors.New("no space left")
 
 func (w *fullDisk) Write(p []byte) (int, error) {
-	if w.n++; w.n > 1 {
+	w.n++
+	if w.n > 1 {
 		return 0, errFull
 	}
 	return len(p), nil
 }
 
-func TestRecorder_DiskIsFull_SaysSoAndDoesNotHang(t *testing.T) {
+func TestRecorder_ReportsFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder(&fullDisk{}, func() int64 { return 0 })
 		for range 10_000 {
@@ -446,39 +448,39 @@ func TestRecorder_DiskIsFull_SaysSoAndDoesNotHang(t *testing.T) {
 		select {
 		case <-r.Failed():
 		case <-time.After(time.Second):
-			t.Error("it did not say so by itself")
+			t.Error("timed out waiting for Failed")
 		}
 		if err := r.Err(); !errors.Is(err, errFull) {
-			t.Errorf("err: %v", err)
+			t.Errorf("Err = %v, want errFull", err)
 		}
 		if err := r.Close(); !errors.Is(err, errFull) {
-			t.Errorf("close: %v", err)
+			t.Errorf("Close = %v, want errFull", err)
 		}
 	})
 }
 
-func TestRecorder_BadEvent_IsAnError(t *testing.T) {
+func TestRecorder_RejectsInvalidEvent(t *testing.T) {
 	for name, record := range map[string]func(r *Recorder){
-		"no event":      func(r *Recorder) { r.Record(Event{}) },
-		"a bad one":     func(r *Recorder) { r.Invoke(Call{Client: "c", F: "cook"}) },
-		"after the end": func(r *Recorder) { _ = r.Close(); r.Record(Event{End: &End{}}) },
+		"no event":         func(r *Recorder) { r.Record(Event{}) },
+		"an invalid event": func(r *Recorder) { r.Invoke(Call{Client: "c", F: "cook"}) },
+		"after the end":    func(r *Recorder) { _ = r.Close(); r.Record(Event{End: &End{}}) },
 	} {
 		r := NewRecorder(io.Discard, func() int64 { return 0 })
 		record(r)
 		if err := r.Close(); err == nil {
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: Close = nil, want an error", name)
 		}
 	}
 }
 
 // A killed process leaves only whole lines, except for the last, and loses only its most recent
 // events.
-func TestRecorder_Killed_LinesAreWhole(t *testing.T) {
+func TestRecorder_KillLeavesWholeLines(t *testing.T) {
 	if child := os.Getenv("HISTORY_CHILD"); child != "" { // before t.TempDir, which the killed child would leak
-		recordForEver(child)
+		recordForever(child)
 	}
 	path := filepath.Join(t.TempDir(), "history.jsonl")
-	command := exec.Command(os.Args[0], "-test.run=^TestRecorder_Killed_LinesAreWhole$")
+	command := exec.Command(os.Args[0], "-test.run=^TestRecorder_KillLeavesWholeLines$")
 	command.Env = append(os.Environ(), "HISTORY_CHILD="+path)
 	out, err := command.StdoutPipe()
 	if err != nil {
@@ -497,17 +499,17 @@ func TestRecorder_Killed_LinesAreWhole(t *testing.T) {
 	_ = command.Wait()
 	h, err := Open(path)
 	if err != nil || len(h.Ops) < 5_000 || h.End != nil {
-		t.Fatalf("%d operations, %v", len(h.Ops), err)
+		t.Fatalf("got %d operations, %v; want at least 5000 and no end", len(h.Ops), err)
 	}
 	for i, op := range h.Ops {
 		if op.Op != uint64(i+1) || op.End == Never && i < len(h.Ops)-1 {
-			t.Fatalf("operation %d: %+v", i, op)
+			t.Fatalf("operation %d = %+v, want the next number and a result", i, op)
 		}
 	}
 }
 
-// recordForEver is the body of the child process that gets killed.
-func recordForEver(path string) {
+// recordForever is the body of the child process that gets killed.
+func recordForever(path string) {
 	f, err := os.Create(path)
 	if err != nil {
 		panic(err)
@@ -522,7 +524,7 @@ func recordForEver(path string) {
 	}
 }
 
-func TestMerge_TwoWriters_OneClock(t *testing.T) {
+func TestMerge_OrdersByTime(t *testing.T) {
 	first := encode(t, everything())
 	second := encode(t, []Event{
 		{Run: &Run{Format: 1, Scenario: "x"}},
@@ -538,19 +540,19 @@ func TestMerge_TwoWriters_OneClock(t *testing.T) {
 	}
 	events, _, err := decode(bytes.NewReader(b.Bytes()))
 	if err != nil || len(events) != len(everything())+4 {
-		t.Fatalf("%d events, %v", len(events), err)
+		t.Fatalf("got %d events, %v; want %d", len(events), err, len(everything())+4)
 	}
 	for i := 1; i < len(events); i++ {
 		if events[i].At < events[i-1].At {
-			t.Errorf("event %d is at %d, the one before at %d", i, events[i].At, events[i-1].At)
+			t.Errorf("event %d is at %d, want at least %d", i, events[i].At, events[i-1].At)
 		}
 	}
 	h, err := Load(&b, Limits{})
 	if err != nil || len(h.Ops) != 6 || h.Ops[1].Op != 6 || h.Ops[1].End != 7 || h.Watches[0].V.Stream != 2 || h.Faults[0].V.Fault != 2 || h.End.At != 24 {
-		t.Errorf("%+v, %v", h, err)
+		t.Errorf("got %+v, %v; want 6 operations, renumbered", h, err)
 	}
 	if err := Merge(io.Discard, Limits{}, strings.NewReader("")); !errors.Is(err, ErrEmpty) {
-		t.Errorf("of nothing: %v", err)
+		t.Errorf("Merge of empty input = %v, want ErrEmpty", err)
 	}
 }
 
@@ -567,7 +569,7 @@ func FuzzRead(f *testing.F) {
 		if err != nil {
 			var le *LineError
 			if !errors.As(err, &le) {
-				t.Fatalf("an error without a line: %v", err)
+				t.Fatalf("got %v, want a LineError", err)
 			}
 			return
 		}
@@ -581,10 +583,10 @@ func FuzzRead(f *testing.F) {
 		}
 		twice, _, err := decode(bytes.NewReader(again))
 		if err != nil || !reflect.DeepEqual(events, twice) {
-			t.Fatalf("written and read again: %v, %v", twice, err)
+			t.Fatalf("round trip = %v, %v; want %v", twice, err, events)
 		}
 		if h, err := Load(bytes.NewReader(b), Limits{}); err == nil && h.Torn != torn {
-			t.Errorf("torn is %t and %t", h.Torn, torn)
+			t.Errorf("Torn = %t, want %t", h.Torn, torn)
 		}
 	})
 }

@@ -28,68 +28,52 @@ import (
 
 // A process that is stopped and immediately restarted is not recorded as crashed, and its exit
 // status is recorded.
-func TestCluster_Launch_RightAfterStop_IsNoCrash(t *testing.T) {
+func TestCluster_RestartIsNoCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	var b bytes.Buffer
 	rec := history.NewRecorder(&b, func() int64 { return 0 })
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
-	w := &worker{kind: "server", Process: &procs.Process{Config: procs.Config{
-		Name: "s1", Args: []string{"sleep", "60"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site,
-	}}}
+	w := &worker{kind: "server", Process: newProcess(t, site, "s1", "sleep", "60")}
 	const rounds = 50
 	for range rounds {
-		if err := k.launch(w); err != nil {
-			t.Fatal(err)
-		}
-		if err := stopAll([]*worker{w}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, k.launch(w))
+		must(t, stopAll([]*worker{w}))
 	}
 	k.exitWatchers.Wait()
-	if err := rec.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, rec.Close())
 	if n := strings.Count(b.String(), `"what":"exit","status":"signal: terminated"`); n != rounds || strings.Contains(b.String(), `"what":"crash"`) {
-		t.Errorf("%d of %d lives ended as they were told to:\n%s", n, rounds, b.String())
+		t.Errorf("%d graceful exits, want %d and no crash:\n%s", n, rounds, b.String())
 	}
 }
 
 // A server that exits with an error after SIGTERM has crashed. So has a member, if the scenario has
 // only graceful faults. In other scenarios the member may be unable to leave.
-func TestCluster_Stop_PoliteOneEndsWithAnError_IsACrash(t *testing.T) {
+func TestCluster_ErrorAfterSIGTERMIsCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	var b bytes.Buffer
 	rec := history.NewRecorder(&b, func() int64 { return 0 })
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	for _, kind := range []string{"server", "member"} {
-		w := &worker{kind: kind, mustExitCleanly: kind == "server", Process: &procs.Process{Config: procs.Config{
-			Name: kind, Args: []string{"sh", "-c", "trap 'exit 3' TERM; echo ready; while :; do sleep 0.01; done"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site,
-		}}}
-		if err := k.launch(w); err != nil {
-			t.Fatal(err)
-		}
+		w := &worker{kind: kind, mustExitCleanly: kind == "server", Process: newProcess(t, site, kind, "sh", "-c", "trap 'exit 3' TERM; echo ready; while :; do sleep 0.01; done")}
+		must(t, k.launch(w))
 		if !k.await(t.Context(), func() bool { return w.Tail(100) == "ready" }) {
-			t.Fatal("it does not begin")
+			t.Fatal("timed out waiting for the process to start")
 		}
-		if err := stopAll([]*worker{w}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, stopAll([]*worker{w}))
 	}
 	k.exitWatchers.Wait()
-	if err := rec.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, rec.Close())
 	for kind, what := range map[string]string{"server": history.ProcessCrash, "member": history.ProcessExit} {
 		if want := fmt.Sprintf(`"kind":"%s","what":"%s","status":"exit status 3"`, kind, what); !strings.Contains(b.String(), want) {
-			t.Errorf("there is no %s in\n%s", want, b.String())
+			t.Errorf("want %s in the history:\n%s", want, b.String())
 		}
 	}
 }
 
 // A member that restarts after all its original servers were replaced gets the current servers.
-func TestCluster_Launch_MemberAfterChanges_IsToldWhereServersAre(t *testing.T) {
+func TestCluster_MemberGetsCurrentServers(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
@@ -103,36 +87,30 @@ func TestCluster_Launch_MemberAfterChanges_IsToldWhereServersAre(t *testing.T) {
 		for _, s := range servers {
 			k.mu.servers = append(k.mu.servers, &server{grpc: s})
 		}
-		if err := k.launch(w); err != nil {
-			t.Fatal(err)
-		}
+		must(t, k.launch(w))
 		<-w.Done()
 	}
 	k.exitWatchers.Wait()
-	if err := rec.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if said, err := os.ReadFile(log); string(said) != "--servers a:1,b:1 --kinds room\n--servers c:1 --kinds room\n" {
-		t.Errorf("it is started with %q (%v)", said, err)
+	must(t, rec.Close())
+	if output, err := os.ReadFile(log); string(output) != "--servers a:1,b:1 --kinds room\n--servers c:1 --kinds room\n" {
+		t.Errorf("arguments = %q, %v; want the current servers at each start", output, err)
 	}
 }
 
 // A process that two faults have paused resumes only after both have ended.
-func TestCluster_PausedTwice_GoesOnWhenBothAreOver(t *testing.T) {
+func TestCluster_PausesNest(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
-	w := &worker{kind: "client", Process: &procs.Process{Config: procs.Config{Name: "l1", Args: []string{"sleep", "60"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+	w := &worker{kind: "client", Process: newProcess(t, site, "l1", "sleep", "60")}
 	k := &cluster{config: &Config{}, rec: rec, lockers: []*worker{w}}
-	if err := w.Process.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.Process.Start())
 	for i, step := range []struct {
 		do      func(string) error
 		stopped bool
 	}{{k.Pause, true}, {k.Pause, true}, {k.Resume, true}, {k.Resume, false}, {k.Pause, true}, {k.resume, false}} {
 		if err := step.do("l1"); err != nil || w.Stopped() != step.stopped {
-			t.Errorf("step %d: stopped is %t, want %t (%v)", i, w.Stopped(), step.stopped, err)
+			t.Errorf("step %d: Stopped = %t, want %t (%v)", i, w.Stopped(), step.stopped, err)
 		}
 	}
 	if err := errors.Join(w.Process.Kill(), rec.Close()); err != nil {
@@ -142,16 +120,14 @@ func TestCluster_PausedTwice_GoesOnWhenBothAreOver(t *testing.T) {
 
 // A process that is paused while it is down restarts paused, and resumes after both faults have
 // ended.
-func TestCluster_PausedWhileItDoesNotRun_BeginsStopped(t *testing.T) {
+func TestCluster_PauseWhileDown(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
-	w := &worker{kind: "server", Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"sleep", "60"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+	w := &worker{kind: "server", Process: newProcess(t, site, "s1", "sleep", "60")}
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	k.mu.servers = []*server{{worker: w}}
-	if err := k.launch(w); err != nil {
-		t.Fatal(err)
-	}
+	must(t, k.launch(w))
 	for i, step := range []struct {
 		do            func(string) error
 		runs, stopped bool
@@ -173,16 +149,14 @@ func TestCluster_PausedWhileItDoesNotRun_BeginsStopped(t *testing.T) {
 
 // A process that two faults have killed restarts only after both have ended. Healing its disk ends
 // neither.
-func TestCluster_KilledTwice_BeginsWhenBothAreOver(t *testing.T) {
+func TestCluster_KillsNest(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
-	w := &worker{kind: "server", Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"sleep", "60"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+	w := &worker{kind: "server", Process: newProcess(t, site, "s1", "sleep", "60")}
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	k.mu.servers = []*server{{worker: w}}
-	if err := k.launch(w); err != nil {
-		t.Fatal(err)
-	}
+	must(t, k.launch(w))
 	lose := func(name string) error { return k.PowerLoss([]string{name}, 0, 1) }
 	for i, step := range []struct {
 		do   func(string) error
@@ -193,7 +167,7 @@ func TestCluster_KilledTwice_BeginsWhenBothAreOver(t *testing.T) {
 		{func(string) error { return w.Process.Kill() }, false}, {k.Revive, true}, {k.Kill, false}, {k.ensureRunning, true},
 	} {
 		if err := step.do("s1"); err != nil || w.Runs() != step.runs {
-			t.Errorf("step %d: it runs is %t, want %t (%v)", i, w.Runs(), step.runs, err)
+			t.Errorf("step %d: Runs = %t, want %t (%v)", i, w.Runs(), step.runs, err)
 		}
 	}
 	if err := k.Kill("s1"); err != nil {
@@ -207,7 +181,7 @@ func TestCluster_KilledTwice_BeginsWhenBothAreOver(t *testing.T) {
 
 // Machines boot at different times, so each process has its own clock offset. The offset survives a
 // restart and is recorded.
-func TestCluster_StartClock_IsTheProcessesOwn(t *testing.T) {
+func TestCluster_ClockOffsetPerProcess(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	var b bytes.Buffer
@@ -220,32 +194,28 @@ func TestCluster_StartClock_IsTheProcessesOwn(t *testing.T) {
 		}
 		ahead := k.startClock(name).Step
 		if ahead <= 0 || started[ahead] != "" || k.startClock(name).Step != ahead {
-			t.Errorf("seed and process %s: the clock begins %v ahead, then %v; others: %v", life, ahead, k.startClock(name).Step, started)
+			t.Errorf("%s: clock offset = %v, then %v; want it positive, stable and not among %v", life, ahead, k.startClock(name).Step, started)
 		}
 		started[ahead] = life
 	}
-	w := &worker{kind: "server", leaving: true, Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"true"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+	w := &worker{kind: "server", leaving: true, Process: newProcess(t, site, "s1", "true")}
 	err := k.launch(w)
 	k.exitWatchers.Wait()
-	if err := errors.Join(err, k.rec.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, k.rec.Close()))
 	if says := fmt.Sprintf(`"status":"its clock is %v ahead"`, k.startClock("s1").Step.Round(time.Second)); !strings.Contains(b.String(), says) {
 		t.Errorf("want %s:\n%s", says, b.String())
 	}
 }
 
 // A process that has just started does not listen on its clock socket yet.
-func TestCluster_Clock_JustStarted(t *testing.T) {
+func TestCluster_SetClockAfterStart(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	dir := t.TempDir()
 	k := &cluster{config: &Config{Scenario: Scenario{Faults: clocks}}, resourceSocket: filepath.Join(dir, "resource")}
 	k.members = []*worker{{kind: "member", Process: &procs.Process{Config: procs.Config{Name: "m1", Args: []string{"sleep", "60"}, Log: filepath.Join(dir, "stdout.log"), Site: site}}}}
-	if err := k.members[0].Process.Start(); err != nil {
-		t.Fatal(err)
-	}
-	told := make(chan string, 1)
+	must(t, k.members[0].Process.Start())
+	received := make(chan string, 1)
 	time.AfterFunc(300*time.Millisecond, func() {
 		var line string
 		l, err := net.Listen("unix", filepath.Join(dir, "m1.clock"))
@@ -258,37 +228,31 @@ func TestCluster_Clock_JustStarted(t *testing.T) {
 			}
 			err = errors.Join(err, l.Close())
 		}
-		told <- fmt.Sprint(line, err)
+		received <- fmt.Sprint(line, err)
 	})
 	if _, err := k.Clock("m1", nemesis.ClockFault{RatePPM: 50_000}); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-told; got != "{\"RatePPM\":50000,\"Step\":0,\"Wall\":0}\n<nil>" {
-		t.Errorf("it was told %s", got)
+	if got := <-received; got != "{\"RatePPM\":50000,\"Step\":0,\"Wall\":0}\n<nil>" {
+		t.Errorf("clock request = %s, want a rate of 50000 ppm", got)
 	}
 }
 
 // Failing to set a clock is an error, unless the process was paused or killed in the meantime.
-func TestCluster_Clock_ProcessDoesNotAnswer_IsAnError(t *testing.T) {
+func TestCluster_SetClockTimeout(t *testing.T) {
 	for name, stops := range map[string]bool{"it runs": false, "it is stopped meanwhile": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // waits for the response timeout
 			site := procs.OpenMachine()
 			defer site.Close()
 			dir, err := shortDir(t.TempDir())
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer func() { _ = os.RemoveAll(dir) }()
 			m := procs.Process{Config: procs.Config{Name: "m1", Args: []string{"sleep", "60"}, Log: filepath.Join(dir, "stdout.log"), Site: site}}
 			k := &cluster{config: &Config{Scenario: Scenario{Faults: []nemesis.Fault{{Kind: nemesis.Drift}}}}, resourceSocket: filepath.Join(dir, "guarded"), members: []*worker{{kind: "member", Process: &m}}}
-			if err := m.Start(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, m.Start())
 			l, err := net.Listen("unix", filepath.Join(dir, "m1.clock"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer func() { _ = l.Close() }()
 			if stops {
 				time.AfterFunc(100*time.Millisecond, func() {
@@ -298,39 +262,35 @@ func TestCluster_Clock_ProcessDoesNotAnswer_IsAnError(t *testing.T) {
 				})
 			}
 			if _, err := k.Clock("m1", nemesis.ClockFault{RatePPM: 50_000}); errors.Is(err, os.ErrDeadlineExceeded) == stops {
-				t.Errorf("its clock was not set: %v", err)
+				t.Errorf("Clock = %v, want a timeout only if the process was not paused", err)
 			}
 		})
 	}
 }
 
 // A server that is being removed may exit on its own, even if another fault has just restarted it.
-func TestCluster_Launch_ServerIsTakenOutMeanwhile_IsNoCrash(t *testing.T) {
+func TestCluster_ExitOnRemovalIsNoCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
-	lives := func(leaving ...bool) string {
+	historyOf := func(leaving ...bool) string {
 		var b bytes.Buffer
 		rec := history.NewRecorder(&b, func() int64 { return 0 })
 		k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
-		w := &worker{kind: "server", Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"false"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+		w := &worker{kind: "server", Process: newProcess(t, site, "s1", "false")}
 		for _, yes := range leaving {
 			w.setLeaving(yes)
 		}
-		if err := k.launch(w); err != nil {
-			t.Fatal(err)
-		}
+		must(t, k.launch(w))
 		k.exitWatchers.Wait()
-		if err := rec.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, rec.Close())
 		return b.String()
 	}
-	if said := lives(true); strings.Contains(said, `"what":"crash"`) || !strings.Contains(said, `"what":"exit"`) {
-		t.Errorf("taken out: %s", said)
+	if output := historyOf(true); strings.Contains(output, `"what":"crash"`) || !strings.Contains(output, `"what":"exit"`) {
+		t.Errorf("removed server: want an exit and no crash in %s", output)
 	}
 	for _, stays := range [][]bool{nil, {true, false}} {
-		if said := lives(stays...); !strings.Contains(said, `"what":"crash"`) {
-			t.Errorf("it stays: %s", said)
+		if output := historyOf(stays...); !strings.Contains(output, `"what":"crash"`) {
+			t.Errorf("remaining server: want a crash in %s", output)
 		}
 	}
 }
@@ -363,9 +323,7 @@ func (f *fakeCluster) RemoveServer(ctx context.Context, _ *apiv1.RemoveServerReq
 func (f *fakeCluster) serve(t *testing.T, address string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := grpc.NewServer()
 	apiv1.RegisterClusterServer(s, f)
 	go func() { _ = s.Serve(l) }()
@@ -375,7 +333,7 @@ func (f *fakeCluster) serve(t *testing.T, address string) string {
 
 // If a removal takes effect after its request timed out, the server's exit is not a crash, and the
 // server ends up removed.
-func TestCluster_Remove_NobodyHeardOfIt_IsDoneInTheEnd(t *testing.T) {
+func TestCluster_UnconfirmedRemoval(t *testing.T) {
 	api := &fakeCluster{}
 	site := procs.OpenMachine()
 	defer site.Close()
@@ -383,39 +341,33 @@ func TestCluster_Remove_NobodyHeardOfIt_IsDoneInTheEnd(t *testing.T) {
 	rec := history.NewRecorder(&b, func() int64 { return 0 })
 	k := &cluster{hosts: &hosts{machine: site}, config: &Config{Note: t.Logf}, rec: rec}
 	process := func(name string) *worker {
-		return &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: []string{"false"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+		return &worker{kind: "server", mustExitCleanly: true, Process: newProcess(t, site, name, "false")}
 	}
 	removed, stays := &server{worker: process("s1")}, &server{worker: process("s2"), grpc: api.serve(t, "127.0.0.1:0")}
 	k.mu.servers = []*server{removed, stays}
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	if k.remove(ctx, removed) {
-		t.Fatal("the removal was reported as confirmed")
+		t.Fatal("remove = true, want it unconfirmed")
 	}
-	if err := k.ensureRunning("s1"); err != nil { // as heal does
-		t.Fatal(err)
-	}
+	must(t, k.ensureRunning("s1")) // as heal does
 	k.exitWatchers.Wait()
 	api.answers.Store(true)
 	k.retryRemovals(t.Context())
 	if got := k.Servers(); !slices.Equal(got, []string{"s2"}) {
-		t.Errorf("the cluster has %v", got)
+		t.Errorf("Servers = %v, want [s2]", got)
 	}
-	if err := rec.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if said := b.String(); strings.Contains(said, `"what":"crash"`) || !strings.Contains(said, `"what":"removed"`) {
-		t.Errorf("it was not taken out:\n%s", said)
+	must(t, rec.Close())
+	if output := b.String(); strings.Contains(output, `"what":"crash"`) || !strings.Contains(output, `"what":"removed"`) {
+		t.Errorf("want a removal and no crash in:\n%s", output)
 	}
 }
 
 // A corrupt server that refuses to start has not crashed, even if it refuses again after its
 // replacement timed out.
-func TestCluster_Damage_NobodyTakesItsPlace_IsNoCrash(t *testing.T) {
+func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "berth") // s1 refuses to start, and s2 never becomes a voter
-	if err := os.WriteFile(binary, []byte("#!/bin/sh\n[ $3 = s1 ] || exec sleep 60\nexit 1\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(binary, []byte("#!/bin/sh\n[ $3 = s1 ] || exec sleep 60\nexit 1\n"), 0o700))
 	var b bytes.Buffer
 	k := &cluster{rec: history.NewRecorder(&b, func() int64 { return 0 }), config: &Config{
 		Binary: binary, Note: t.Logf, Tier: 2, Scenario: Scenario{Servers: 1, Faults: []nemesis.Fault{{Kind: nemesis.Damage}}},
@@ -429,35 +381,27 @@ func TestCluster_Damage_NobodyTakesItsPlace_IsNoCrash(t *testing.T) {
 	}
 	defer func() { _ = k.hosts.close() }()
 	s1, err := k.newServerLocked(nil, 1, false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s1.data = t.TempDir()
-	if err := os.WriteFile(filepath.Join(s1.data, "log.db"), []byte("log"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(s1.data, "log.db"), []byte("log"), 0o600))
 	k.mu.servers = []*server{s1}
 	(&fakeCluster{once: true}).serve(t, s1.grpc) // until it is corrupted
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if what, _, err := k.Damage(ctx, "s1", 1); err != nil || !strings.Contains(what, "refused to start: s2 was added but is not a voter yet") {
-		t.Fatalf("%s (%v)", what, err)
+		t.Fatalf("Damage = %q, %v; want a refusal to start and an unfinished replacement", what, err)
 	}
-	if err := errors.Join(k.ensureRunning("s1"), stopAll([]*worker{k.find("s2")})); err != nil { // as heal does
-		t.Fatal(err)
-	}
+	must(t, errors.Join(k.ensureRunning("s1"), stopAll([]*worker{k.find("s2")}))) // as heal does
 	k.exitWatchers.Wait()
-	if err := k.rec.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if said := b.String(); strings.Contains(said, `"what":"crash"`) {
-		t.Errorf("it crashed:\n%s", said)
+	must(t, k.rec.Close())
+	if output := b.String(); strings.Contains(output, `"what":"crash"`) {
+		t.Errorf("want no crash in:\n%s", output)
 	}
 }
 
 // With compaction, one server keeps its log for checking the history, and every server compacts
 // with some seed.
-func TestCluster_Compact_OneServerKeepsItsLog(t *testing.T) {
+func TestCluster_OneServerKeepsLog(t *testing.T) {
 	keepers := map[string]bool{}
 	for seed := range uint64(12) {
 		for _, compact := range []bool{true, false} {
@@ -467,9 +411,7 @@ func TestCluster_Compact_OneServerKeepsItsLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			k, err := newCluster(r)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			var keep []string
 			for _, s := range k.currentServers() {
 				if s.Args[slices.Index(s.Args, "--snapshot-entries")+1] == fmt.Sprint(neverSnapshot) {
@@ -479,11 +421,22 @@ func TestCluster_Compact_OneServerKeepsItsLog(t *testing.T) {
 			if compact && len(keep) == 1 {
 				keepers[keep[0]] = true
 			} else if compact || len(keep) != 3 {
-				t.Errorf("seed %d: %v keep their logs, compact is %t", seed, keep, compact)
+				t.Errorf("seed %d: %v keep their logs with Compact %t, want one if it is set and otherwise all", seed, keep, compact)
 			}
 		}
 	}
 	if len(keepers) != 3 {
-		t.Errorf("in 12 runs only %v kept their logs", keepers)
+		t.Errorf("in 12 runs %v kept their logs, want all three", keepers)
 	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newProcess(t *testing.T, site procs.Site, name string, args ...string) *procs.Process {
+	return &procs.Process{Config: procs.Config{Name: name, Args: args, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}
 }

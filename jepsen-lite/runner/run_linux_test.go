@@ -56,9 +56,7 @@ func TestMain(m *testing.M) {
 func short(t *testing.T, faults ...nemesis.Fault) Config {
 	t.Helper()
 	binary, err := berth()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	root := t.TempDir()
 	t.Cleanup(func() {
 		if t.Failed() { // keep the run directory
@@ -73,99 +71,91 @@ func short(t *testing.T, faults ...nemesis.Fault) Config {
 	}
 }
 
-// passes runs and checks c. It also fails if the history silently lacks data that a checker needs.
-func passes(t *testing.T, c Config) *Report {
+// checkPasses runs and checks c. It also fails if the history silently lacks data that a checker needs.
+func checkPasses(t *testing.T, c Config) *Report {
 	t.Helper()
 	t.Logf("seed %d", c.Seed)
 	report, err := Run(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	results, err := Judge(report.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if !results.Passed {
 		t.Errorf("%s", Verdict(results))
 	}
 	for _, x := range results.Checkers {
 		t.Logf("%s: %s, looked at %d", x.Checker, x.Valid, x.Looked)
 		if x.Valid == check.Idle && slices.Contains([]string{"terms", "positions", "log", "requests"}, x.Checker) {
-			t.Errorf("%s has nothing to look at", x.Checker)
+			t.Errorf("%s is idle, want it to check something", x.Checker)
 		}
 	}
 	return report
 }
 
-func TestRun_Processes_KilledAndStopped_Passes(t *testing.T) {
+func TestRun_ProcessFaults(t *testing.T) {
 	c := short(t,
 		fault(nemesis.Kill, nemesis.Leader, 300*ms, 800*ms), fault(nemesis.Pause, nemesis.Follower, 300*ms, 800*ms), fault(nemesis.Kill, nemesis.Member, 300*ms, 800*ms))
 	c.Duration = 5500 * ms // enough for two faults, whatever the gap between them
-	report := passes(t, c)
+	report := checkPasses(t, c)
 	if len(report.Steps) < 2 {
-		t.Errorf("there were the faults %v", report.Steps)
+		t.Errorf("faults = %v, want at least two", report.Steps)
 	}
-	kept(t, report)
-	observed(t, report)
+	checkPinned(t, report)
+	checkObserved(t, report)
 }
 
 // Client processes are paused for longer than every lease, and killed. They use the same identities
 // as the other clients.
-func TestRun_Clients_StoppedAndKilled_Passes(t *testing.T) {
+func TestRun_ClientFaults(t *testing.T) {
 	longtest.Skip(t)
 	c := short(t, fault(nemesis.Pause, nemesis.Client, 2700*ms, 2800*ms), fault(nemesis.Kill, nemesis.Client, 300*ms, 800*ms))
 	c.Duration = 7500 * ms // enough for both faults, whatever the gap between them
 	for seed := range uint64(1000) {
 		if steps := nemesis.Plan(c.Scenario.Faults, false, seed, c.Duration); len(steps) < 2 || steps[0].Kind == steps[1].Kind {
-			t.Fatalf("seed %d: %v", seed, steps)
+			t.Fatalf("seed %d: steps = %v, want two kinds first", seed, steps)
 		}
 	}
-	report := passes(t, c)
+	report := checkPasses(t, c)
 	h, err := history.Open(report.Dir.History())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	at := map[string]int64{} // time of the first event of each kind
 	for _, p := range h.Processes {
 		if p.V.Name == "a1" && at[p.V.What] == 0 {
 			at[p.V.What] = p.At
 		}
 	}
-	stopped, goesOn := at[history.ProcessStop], at[history.ProcessGoOn]
-	if goesOn-stopped < int64(2700*ms) || at[history.ProcessKill] == 0 {
-		t.Fatalf("a1 was not stopped and killed: %v", at)
+	stopped, resumed := at[history.ProcessStop], at[history.ProcessGoOn]
+	if resumed-stopped < int64(2700*ms) || at[history.ProcessKill] == 0 {
+		t.Fatalf("events of a1 = %v, want a pause of 2.7s and a kill", at)
 	}
-	meanwhile, later, lives, both := 0, 0, map[string]bool{}, map[string]int{}
+	meanwhile, later, incarnations, both := 0, 0, map[string]bool{}, map[string]int{}
 	for _, op := range h.Ops {
 		life, ofA1 := strings.CutPrefix(op.Client, "a1.")
 		if ofA1 && op.Outcome == history.OutcomeOK {
 			life, _, _ = strings.Cut(life, ".")
-			lives[life] = true
+			incarnations[life] = true
 			both[op.Identity] |= 1
 		} else if op.Client == "common" && op.Outcome == history.OutcomeOK {
 			both[op.Identity] |= 2
 		}
 		switch {
 		case !ofA1 || op.Begin <= stopped: // the signal was sent before it was recorded
-		case op.Begin < goesOn-int64(100*ms):
+		case op.Begin < resumed-int64(100*ms):
 			meanwhile++
-		case op.Begin > goesOn && op.Outcome == history.OutcomeOK:
+		case op.Begin > resumed && op.Outcome == history.OutcomeOK:
 			later++
 		}
 	}
-	if meanwhile > 0 || later == 0 || len(lives) < 2 || !slices.Contains(slices.Collect(maps.Values(both)), 3) {
-		t.Errorf("a1 asks %d times while it is stopped, and is answered %d times when it goes on; lives with answers: %v; who is asked about by whom: %v", meanwhile, later, lives, both)
+	if meanwhile > 0 || later == 0 || len(incarnations) < 2 || !slices.Contains(slices.Collect(maps.Values(both)), 3) {
+		t.Errorf("a1 invoked %d operations while paused, and completed %d afterwards; incarnations with results: %v; callers by identity: %v; want 0, some, two and a shared identity", meanwhile, later, incarnations, both)
 	}
 }
 
-// observed checks that each server was seen with a valid read lease and with a recomputed digest,
+// checkObserved checks that each server was seen with a valid read lease and with a recomputed digest,
 // and that its final reads were followed by reads from another server.
-func observed(t *testing.T, report *Report) {
+func checkObserved(t *testing.T, report *Report) {
 	t.Helper()
 	h, err := history.Open(report.Dir.History())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var last []string // the servers of the final reads, in order
 	for _, op := range h.Ops {
 		if op.Final && (len(last) == 0 || last[len(last)-1] != op.Server) {
@@ -173,7 +163,7 @@ func observed(t *testing.T, report *Report) {
 		}
 	}
 	if len(last) != len(h.Run.Servers)+1 || last[0] != last[len(last)-1] {
-		t.Errorf("final reads went to %v: none follows the last server", last)
+		t.Errorf("final reads went to %v, want each server and then the first again", last)
 	}
 	for _, name := range h.Run.Servers {
 		if !slices.ContainsFunc(h.Servers, func(s history.Timed[history.Server]) bool { return s.V.Name == name && s.V.LeaseUntil > s.At }) {
@@ -185,14 +175,12 @@ func observed(t *testing.T, report *Report) {
 	}
 }
 
-// kept checks that each member owned its pinned identity when the faults began, so that a
+// checkPinned checks that each member owned its pinned identity when the faults began, so that a
 // partitioned member has something to lose.
-func kept(t *testing.T, report *Report) {
+func checkPinned(t *testing.T, report *Report) {
 	t.Helper()
 	h, err := history.Open(report.Dir.History())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	i := slices.IndexFunc(h.Phases, func(p history.Timed[history.Phase]) bool { return p.V.Name == history.PhaseFaults })
 	owner := map[string]string{}
 	for _, op := range h.Ops { // sorted by Begin
@@ -202,17 +190,17 @@ func kept(t *testing.T, report *Report) {
 	}
 	for _, m := range h.Run.Members {
 		if got := owner[identityKind+"/kept-"+m]; got != m {
-			t.Errorf("what is kept at %s is owned by %q when the faults begin", m, got)
+			t.Errorf("the identity pinned to %s is owned by %q when the faults start, want that member", m, got)
 		}
 	}
 }
 
-func TestRun_ClocksWithoutTheSource_CannotBeRun(t *testing.T) {
-	cannot(t, short(t, fault(nemesis.Drift, nemesis.Everyone, 800*ms, 1200*ms)), "source")
+func TestRun_ClocksNeedSource(t *testing.T) {
+	checkUnavailable(t, short(t, fault(nemesis.Drift, nemesis.Everyone, 800*ms, 1200*ms)), "source")
 }
 
-// cannot checks that a run with an unmet requirement names it and leaves nothing behind.
-func cannot(t *testing.T, c Config, word string) {
+// checkUnavailable checks that a run with an unmet requirement names it and leaves nothing behind.
+func checkUnavailable(t *testing.T, c Config, word string) {
 	t.Helper()
 	report, err := Run(t.Context(), c)
 	var missing *UnavailableError
@@ -220,11 +208,11 @@ func cannot(t *testing.T, c Config, word string) {
 		t.Fatalf("Run: %v, want an UnavailableError", err)
 	}
 	if left := names(t, c.Root); len(left) > 0 || report.Dir.Path() != "" || len(report.Steps) > 0 {
-		t.Errorf("it left %v, and says it has %+v", left, report)
+		t.Errorf("leftover files = %v, report = %+v; want neither", left, report)
 	}
 }
 
-func TestRun_BrokenOffAsClocksAreBuilt_LeavesNothing(t *testing.T) {
+func TestRun_CancelDuringBuild(t *testing.T) {
 	c := short(t, fault(nemesis.Drift, nemesis.Everyone, 800*ms, 1200*ms))
 	c.Source = "../.."
 	ctx, cancel := context.WithCancel(t.Context())
@@ -235,14 +223,14 @@ func TestRun_BrokenOffAsClocksAreBuilt_LeavesNothing(t *testing.T) {
 	}
 	begin := time.Now()
 	if _, err := Run(ctx, c); err == nil || ctx.Err() == nil {
-		t.Errorf("Run: %v", err)
+		t.Errorf("Run = %v, want an error after cancellation", err)
 	}
 	if left := names(t, c.Root); len(left) > 0 || time.Since(begin) > 10*time.Second {
-		t.Errorf("it left %v, after %v", left, time.Since(begin))
+		t.Errorf("leftover files = %v after %v, want none within 10s", left, time.Since(begin))
 	}
 }
 
-func TestRun_BrokenOff_LeavesNothingButItsFolder(t *testing.T) {
+func TestRun_CancelCleansUp(t *testing.T) {
 	c := short(t, fault(nemesis.Pause, nemesis.Leader, 3*time.Second, 4*time.Second))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -252,29 +240,27 @@ func TestRun_BrokenOff_LeavesNothingButItsFolder(t *testing.T) {
 		}
 		if strings.HasPrefix(fmt.Sprintf(format, args...), " ") {
 			if ctx.Err() == nil && len(processesOf(t, c.Binary)) == 0 {
-				t.Error("no process is found during the run")
+				t.Error("found no process during the run, want some")
 			}
 			cancel() // while the leader is paused
 		}
 	}
 	report, err := Run(ctx, c)
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("Run: %v", err)
+		t.Errorf("Run = %v, want context.Canceled", err)
 	}
 	h, err := history.Open(report.Dir.History())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if h.End == nil || h.End.V.Error == "" {
-		t.Errorf("the history ends with %+v", h.End)
+		t.Errorf("End = %+v, want an error", h.End)
 	}
 	for _, l := range h.Leaks {
 		if l.V.Goroutines+l.V.Processes+l.V.Namespaces+l.V.Files > 0 {
-			t.Errorf("it left %+v", l.V)
+			t.Errorf("leaks = %+v, want none", l.V)
 		}
 	}
 	if len(h.Leaks) == 0 {
-		t.Error("what is left was not looked at")
+		t.Error("the history has no leak check")
 	}
 	if left := processesOf(t, c.Binary); len(left) > 0 {
 		t.Errorf("still running: %q", left)
@@ -298,57 +284,55 @@ func processesOf(t *testing.T, binary string) (found []string) {
 }
 
 // Socket paths stay short regardless of TMPDIR.
-func TestRun_LongTMPDIR_Passes(t *testing.T) {
+func TestRun_LongTMPDIR(t *testing.T) {
 	longtest.Skip(t)
 	dir := filepath.Join(t.TempDir(), strings.Repeat("deep/", 20))
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(dir, 0o700))
 	t.Setenv("TMPDIR", dir)
 	c := short(t)
 	c.Duration = 2 * time.Second
-	passes(t, c)
+	checkPasses(t, c)
 }
 
-func TestRun_NoBinary_SaysSo(t *testing.T) {
+func TestRun_MissingBinary(t *testing.T) {
 	c := short(t)
 	c.Binary = filepath.Join(t.TempDir(), "nothing")
 	if _, err := Run(t.Context(), c); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("Run: %v", err)
+		t.Errorf("Run = %v, want ErrNotExist", err)
 	}
 }
 
-func TestConfig_Validate_NamesEveryFault(t *testing.T) {
+func TestConfig_Validate(t *testing.T) {
 	err := Config{Duration: time.Second, Tier: 4, Members: 10, Lockers: 10, Clients: 100}.Validate()
 	for _, word := range []string{"scenario", "duration", "tier", "directory", "binary", "members", "lock holders", "clients"} {
 		if err == nil || !strings.Contains(err.Error(), word) {
-			t.Errorf("%s is not named in %v", word, err)
+			t.Errorf("want %s in the error %v", word, err)
 		}
 	}
 	c := Config{Scenario: Scenario{Name: "x", Servers: 3, Faults: partitions}, Tier: 2, Root: "x", Binary: "x"}
 	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "needs tier 3") {
-		t.Errorf("faults of the network in tier 2: %v", err)
+		t.Errorf("network faults in tier 2: got %v, want an error that asks for tier 3", err)
 	}
 	for name, least := range map[string]string{"clocks-beyond": "7.3s", "server-clocks-beyond": "7.3s", "locks-unfenced": "7.3s", "stale-lookups": "7.3s"} {
 		beyond, _ := Find(name)
 		c := Config{Scenario: beyond, Duration: 5 * time.Second, Lockers: 1, Root: "x", Binary: "x"}
 		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), name+" needs "+least) {
-			t.Errorf("too short for what has to be found: %v", err)
+			t.Errorf("short run: got %v, want an error with the minimum duration", err)
 		}
 		if err := c.Validate(); strings.Contains(err.Error(), "needs two") != beyond.Unfenced {
-			t.Errorf("%s with one holder of locks: %v", name, err)
+			t.Errorf("%s with one lock holder: got %v, want a second one required: %t", name, err, beyond.Unfenced)
 		}
 	}
 }
 
 // A deliberately unsafe fault lasts until another holder can get the lease, even if a new leader
 // restarts the wait for it.
-func TestScenarios_Beyond_OutlastANewLeadersWait(t *testing.T) {
+func TestScenarios_UnsafeOutlastLeases(t *testing.T) {
 	const election = time.Second
 	for _, s := range Scenarios() {
 		for _, f := range s.Faults {
 			if wait := 2*lease.Stretch(memberTTL) + election; len(s.Breaks) > 0 && f.Least < wait {
-				t.Errorf("%s: %s of a %s lasts %v, and others may wait for %v", s.Name, f.Kind, f.Target, f.Least, wait)
+				t.Errorf("%s: %s of a %s lasts %v, want at least %v", s.Name, f.Kind, f.Target, f.Least, wait)
 			}
 		}
 	}
@@ -356,7 +340,7 @@ func TestScenarios_Beyond_OutlastANewLeadersWait(t *testing.T) {
 
 // A paused server resumes only after the others consider its read lease expired. Before that it
 // could not serve a stale read.
-func TestScenarios_Pauses_OutlastReadLeases(t *testing.T) {
+func TestScenarios_PausesOutlastReadLeases(t *testing.T) {
 	k := &cluster{config: &Config{Tier: 2}}
 	var err error
 	if k.dir, err = rundir.Create(t.TempDir(), "test", 1, time.Now()); err != nil {
@@ -366,9 +350,7 @@ func TestScenarios_Pauses_OutlastReadLeases(t *testing.T) {
 		t.Fatal(err)
 	}
 	server, err := k.newServerLocked(nil, 1, false)
-	if err := errors.Join(err, k.hosts.close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, k.hosts.close()))
 	lasts := raftnode.ReadLeaseDefault
 	if i := slices.Index(server.Args, "--read-lease"); i >= 0 {
 		lasts, _ = time.ParseDuration(server.Args[i+1])
@@ -376,29 +358,29 @@ func TestScenarios_Pauses_OutlastReadLeases(t *testing.T) {
 	for _, s := range Scenarios() {
 		for _, f := range s.Faults {
 			if of := f.Target == nemesis.Leader || f.Target == nemesis.Follower; of && f.Kind == nemesis.Pause && f.Most <= lease.Stretch(lasts) {
-				t.Errorf("%s: a %s is stopped for %v at most, and its read lease is over after %v", s.Name, f.Target, f.Most, lease.Stretch(lasts))
+				t.Errorf("%s: a %s is paused for at most %v, want more than its read lease of %v", s.Name, f.Target, f.Most, lease.Stretch(lasts))
 			}
 		}
 	}
 }
 
-func TestScenarios_All_AreValid(t *testing.T) {
+func TestScenarios_Valid(t *testing.T) {
 	seen := map[string]bool{}
 	for _, s := range Scenarios() {
 		if err := (Config{Scenario: s, Root: "x", Binary: "x"}).Validate(); err != nil || s.About == "" || seen[s.Name] {
-			t.Errorf("%s: %v, about %q", s.Name, err, s.About)
+			t.Errorf("%s: Validate = %v, About = %q; want a valid, described and unique scenario", s.Name, err, s.About)
 		}
 		seen[s.Name] = true
 		if found, ok := Find(s.Name); !ok || found.About != s.About {
-			t.Errorf("%s is not found", s.Name)
+			t.Errorf("Find(%s) did not return that scenario", s.Name)
 		}
 	}
 	if _, ok := Find("nothing"); ok {
-		t.Error("a scenario that is not there is found")
+		t.Error("Find of an unknown scenario succeeded")
 	}
 }
 
-func TestUnknownServer_NobodyReached_IsNotThat(t *testing.T) {
+func TestUnknownServer(t *testing.T) {
 	for _, tt := range []struct {
 		reason  apiv1.Reason
 		message string
@@ -414,22 +396,20 @@ func TestUnknownServer_NobodyReached_IsNotThat(t *testing.T) {
 	}
 }
 
-func TestOpenHosts_PortsOfServers_AreDistinct(t *testing.T) {
+func TestOpenHosts_DistinctPorts(t *testing.T) {
 	h, err := openHosts(&Config{Tier: 2, Seed: 1}, hostNames(3, 1, 1, 0), 3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = h.close() }()
 	seen := map[string]bool{}
 	for i := range 3 {
 		for _, a := range func() []string { g, r, w := h.addresses("s1", i); return []string{g, r, w} }() {
 			if _, _, err := net.SplitHostPort(a); err != nil || seen[a] {
-				t.Errorf("address %q (%v), twice: %t", a, err, seen[a])
+				t.Errorf("address %q: %v, duplicate %t; want it valid and unique", a, err, seen[a])
 			}
 			seen[a] = true
 		}
 	}
 	if _, err := h.Degrade(nil); err == nil {
-		t.Error("the links of this machine were changed")
+		t.Error("Degrade without a network succeeded, want an error")
 	}
 }

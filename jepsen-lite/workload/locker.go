@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -15,8 +16,8 @@ import (
 
 // LockerConfig configures a lock holder process.
 type LockerConfig struct {
-	Name    string
-	Servers []string
+	Name    string   // of the process, in the history
+	Servers []string // gRPC addresses
 	TLS     lookupclient.TLSFiles
 	// Locks lists the locks that the process competes for. It runs one holder per entry.
 	Locks []string
@@ -70,7 +71,7 @@ func RunLocker(ctx context.Context, c LockerConfig, ready func()) (err error) {
 		h.Contender = Contender{
 			Caller: &Caller{Name: name, Journal: file.Recorder, Random: rand.New(rand.NewPCG(c.Seed, uint64(i)))},
 			Client: client, Session: lookupclient.SessionConfig{Holder: name, TTL: c.TTL}, Opened: func() { once.Do(ready) },
-			Want: h.nextWish, Use: h.useLock, Rest: h.sleepBetweenLocks,
+			Want: h.nextRequest, Use: h.useLock, Rest: h.sleepBetweenLocks,
 		}
 		group.Go(func() { h.Run(ctx) })
 	}
@@ -90,7 +91,7 @@ const (
 
 // breakLoop breaks [Book] or [Lanes] at random intervals until ctx is done.
 func (c *Caller) breakLoop(ctx context.Context, api apiv1.LocksClient) {
-	for sleep(ctx, c.randomDuration(breakIntervalMax)); ctx.Err() == nil; sleep(ctx, c.randomDuration(breakIntervalMax)) {
+	for ctxtime.Sleep(ctx, c.randomDuration(breakIntervalMax)); ctx.Err() == nil; ctxtime.Sleep(ctx, c.randomDuration(breakIntervalMax)) {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 		c.Break(call, api, []string{Book, Lanes}[c.Random.IntN(2)])
 		cancel()
@@ -112,12 +113,12 @@ type holder struct {
 	keeps    bool
 }
 
-// nextWish picks the next lock to acquire.
-func (h *holder) nextWish() Wish {
+// nextRequest picks the next lock to acquire.
+func (h *holder) nextRequest() LockRequest {
 	if h.careless != "" {
-		return Wish{Name: h.careless, Mode: history.Exclusive}
+		return LockRequest{Name: h.careless, Mode: history.Exclusive}
 	}
-	return DrawWish(h.Random, h.config.Locks, "")
+	return DrawLockRequest(h.Random, h.config.Locks, "")
 }
 
 // holdContext returns a context that ends when the holder should release the lock. Most holds are
@@ -157,15 +158,5 @@ func (h *holder) useLock(ctx context.Context, l *Holding) {
 }
 
 func (h *holder) sleepBetweenLocks(ctx context.Context) {
-	sleep(ctx, h.randomDuration(50*time.Millisecond))
-}
-
-// sleep waits until d has passed or ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	ctxtime.Sleep(ctx, h.randomDuration(50*time.Millisecond))
 }

@@ -112,10 +112,10 @@ func TestContracts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	placementtest.Run(t, ofCluster)
+	placementtest.Run(t, clusterFactory)
 }
 
-var ofCluster = placementtest.Factory{
+var clusterFactory = placementtest.Factory{
 	New: func(t testing.TB) placementtest.Place {
 		w := newWorld(t)
 		return placementtest.Place{Open: w.open, Host: w.host}
@@ -128,7 +128,7 @@ func TestContracts_CallsFail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	placementtest.Run(t, placementtest.Failing(ofCluster, 1))
+	placementtest.Run(t, placementtest.Failing(clusterFactory, 1))
 }
 
 func within(t testing.TB) context.Context {
@@ -138,8 +138,8 @@ func within(t testing.TB) context.Context {
 }
 
 var (
-	cart = placement.Identity{Kind: "cart", Key: "1"}
-	here = placement.StoredActivation{Member: "member-1", Ref: "pid-1"}
+	cart             = placement.Identity{Kind: "cart", Key: "1"}
+	sampleActivation = placement.StoredActivation{Member: "member-1", Ref: "pid-1"}
 )
 
 func store(t testing.TB, s *contract.Storage, id placement.Identity, a placement.StoredActivation) {
@@ -154,17 +154,17 @@ func store(t testing.TB, s *contract.Storage, id placement.Identity, a placement
 }
 
 // A partitioned Storage detects the loss by its own clock before another one can store.
-func TestStorage_CutOff_IsToldBeforeAnotherStores(t *testing.T) {
-	toldBeforeAnotherStores(t, func(*world) {})
+func TestStorage_LostOnPartition(t *testing.T) {
+	testLostBeforeNextStore(t, func(*world) {})
 }
 
 // The same holds if the activation's lock is broken during the partition.
-func TestStorage_CutOffAndBroken_IsToldBeforeAnotherStores(t *testing.T) {
-	toldBeforeAnotherStores(t, func(w *world) {
+func TestStorage_LostOnPartitionAndBreak(t *testing.T) {
+	testLostBeforeNextStore(t, func(w *world) {
 		api := apiv1.NewLocksClient(w.client("operator").Conn())
 		list, err := api.ListLocks(within(w.t), &apiv1.ListLocksRequest{PageToken: "berth.storage/default/stored/"})
 		if err != nil || len(list.Locks) != 1 {
-			w.t.Fatal(list, err)
+			w.t.Fatalf("ListLocks = %v, %v; want one lock", list, err)
 		}
 		if _, err := api.BreakLock(within(w.t), &apiv1.BreakLockRequest{Name: list.Locks[0].Name}); err != nil {
 			w.t.Fatal(err)
@@ -172,17 +172,17 @@ func TestStorage_CutOffAndBroken_IsToldBeforeAnotherStores(t *testing.T) {
 	})
 }
 
-func toldBeforeAnotherStores(t *testing.T, meanwhile func(*world)) {
+func testLostBeforeNextStore(t *testing.T, meanwhile func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		lost := make(chan time.Time, 1)
 		s, host := w.storage(contract.Config{OnLost: func(id placement.Identity, a placement.StoredActivation) {
-			if id != cart || a != here {
-				t.Errorf("lost %v %v", id, a)
+			if id != cart || a != sampleActivation {
+				t.Errorf("OnLost(%v, %v), want %v, %v", id, a, cart, sampleActivation)
 			}
 			lost <- time.Now()
 		}})
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		other, _ := w.storage(contract.Config{})
 		w.c.Network.Isolate(host, true, "s1", "s2", "s3")
 		meanwhile(w)
@@ -201,9 +201,9 @@ func toldBeforeAnotherStores(t *testing.T, meanwhile func(*world)) {
 		}
 		select {
 		case at := <-lost:
-			t.Logf("told %v before", time.Since(at))
+			t.Logf("OnLost was called %v earlier", time.Since(at))
 		default:
-			t.Error("another has stored, and the first one was not told")
+			t.Error("another Storage stored before OnLost was called")
 		}
 		w.c.Network.Isolate(host, false, "s1", "s2", "s3")
 	})
@@ -211,7 +211,7 @@ func toldBeforeAnotherStores(t *testing.T, meanwhile func(*world)) {
 
 // During a system suspend, timers stop but the clock advances. The loss is reported as soon as the
 // process resumes, even with a renewal in flight. A backward clock jump has the same effect.
-func TestStorage_Suspended_IsToldAtOnce(t *testing.T) {
+func TestStorage_LostOnClockJump(t *testing.T) {
 	for _, jump := range []time.Duration{time.Hour, -time.Hour} {
 		for _, cut := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
@@ -222,17 +222,17 @@ func TestStorage_Suspended_IsToldAtOnce(t *testing.T) {
 					OnLost: func(id placement.Identity, _ placement.StoredActivation) { lost <- id },
 					Now:    func() time.Duration { return now() + time.Duration(skip.Load()) },
 				})
-				store(t, s, cart, here)
+				store(t, s, cart, sampleActivation)
 				time.Sleep(3 * time.Second)
 				w.c.Network.Isolate(host, cut, "s1", "s2", "s3")
 				time.Sleep(2 * time.Second)
 				if len(lost) != 0 {
-					t.Fatal("it was lost before")
+					t.Fatal("OnLost was called before the jump")
 				}
 				skip.Store(int64(jump))
 				time.Sleep(100 * time.Millisecond)
 				if len(lost) != 1 || <-lost != cart {
-					t.Errorf("jump %v, cut off: %t: it was not told", jump, cut)
+					t.Errorf("jump %v, partitioned %t: OnLost was not called once for the cart", jump, cut)
 				}
 			})
 		}
@@ -240,30 +240,30 @@ func TestStorage_Suspended_IsToldAtOnce(t *testing.T) {
 }
 
 // OnLost is called for a removal by another Storage, but not for a local one.
-func TestStorage_RemovedElsewhere_IsLost(t *testing.T) {
+func TestStorage_LostOnRemoteRemove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		lost := make(chan placement.Identity, 10)
 		s, _ := w.storage(contract.Config{OnLost: func(id placement.Identity, _ placement.StoredActivation) { lost <- id }})
 		other, _ := w.storage(contract.Config{})
 		second := placement.Identity{Kind: "cart", Key: "2"}
-		store(t, s, cart, here)
-		store(t, s, second, here)
-		if err := other.Remove(within(t), cart, here); err != nil {
+		store(t, s, cart, sampleActivation)
+		store(t, s, second, sampleActivation)
+		if err := other.Remove(within(t), cart, sampleActivation); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Remove(within(t), second, here); err != nil {
+		if err := s.Remove(within(t), second, sampleActivation); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second) // a renewal is sent after 1.25 s and completes within half a second
 		if len(lost) != 1 || <-lost != cart {
-			t.Errorf("%d were lost", len(lost))
+			t.Errorf("%d calls of OnLost remain, want one for the remote removal only", len(lost))
 		}
 	})
 }
 
 // A stored activation survives a leader change and ends when its Storage is closed.
-func TestStorage_LeaderKilled_StaysUntilClose(t *testing.T) {
+func TestStorage_SurvivesFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		l := w.c.Leader(nil)
@@ -273,12 +273,12 @@ func TestStorage_LeaderKilled_StaysUntilClose(t *testing.T) {
 		}
 		lost := 0
 		s, _ := w.storage(contract.Config{OnLost: func(placement.Identity, placement.StoredActivation) { lost++ }})
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		l.Kill()
 		w.c.Leader(l)
 		time.Sleep(20 * time.Second)
-		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != here {
-			t.Errorf("after a failover Load = %v, %t, %v", a, ok, err)
+		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != sampleActivation {
+			t.Errorf("after a failover Load = %v, %t, %v; want %v", a, ok, err, sampleActivation)
 		}
 		for w.c.Servers[w.clients%3] == l {
 			w.clients++
@@ -291,33 +291,33 @@ func TestStorage_LeaderKilled_StaysUntilClose(t *testing.T) {
 			t.Errorf("again: %v", err)
 		}
 		if a, ok, err := other.Load(within(t), cart); err != nil || ok {
-			t.Errorf("after Close Load = %v, %t, %v", a, ok, err)
+			t.Errorf("after Close Load = %v, %t, %v; want nothing stored", a, ok, err)
 		}
 		if _, err := s.TryAcquire(within(t), cart); !errors.Is(err, lookupclient.ErrClosed) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("after Close: %v, want ErrClosed", err)
 		}
 		if lost != 0 {
-			t.Errorf("OnLost was called %d times", lost)
+			t.Errorf("OnLost was called %d times, want 0", lost)
 		}
 	})
 }
 
 // Close returns when its context is done, even if an earlier request is still unanswered.
-func TestStorage_Close_CutOff_EndsWithTheContext(t *testing.T) {
+func TestStorage_CloseHonorsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, host := w.storage(contract.Config{Stale: 8 * time.Second})
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		w.c.Network.Isolate(host, true, "s1")
 		time.Sleep(3 * time.Second) // a renewal is now in flight
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		begin := time.Now()
 		if err := s.Close(ctx); err == nil {
-			t.Error("the cluster was told, over links that are cut")
+			t.Error("Close succeeded during a partition, want an error")
 		}
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("Close took %v", took)
+			t.Errorf("Close took %v, want at most 1s", took)
 		}
 		w.c.Network.Isolate(host, false, "s1")
 	})
@@ -325,7 +325,7 @@ func TestStorage_Close_CutOff_EndsWithTheContext(t *testing.T) {
 
 // A Store concurrent with Close must not leave an activation that is never renewed or reported
 // lost. Either Store fails or Close removes it.
-func TestStorage_ClosedWithinAStore_NothingIsLeft(t *testing.T) {
+func TestStorage_CloseDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		other, _ := w.storage(contract.Config{})
@@ -339,7 +339,7 @@ func TestStorage_ClosedWithinAStore_NothingIsLeft(t *testing.T) {
 				t.Fatalf("%d ms: %v", i, err)
 			}
 			stored := make(chan error, 1)
-			go func() { stored <- s.Store(within(t), l, here) }()
+			go func() { stored <- s.Store(within(t), l, sampleActivation) }()
 			time.Sleep(time.Duration(i+1) * time.Millisecond)
 			if err := s.Close(within(t)); err != nil {
 				t.Error(err)
@@ -350,34 +350,34 @@ func TestStorage_ClosedWithinAStore_NothingIsLeft(t *testing.T) {
 				t.Errorf("closed after %d ms: %v", i, err)
 			}
 			if a, ok, err := other.Load(within(t), id); ok || err != nil {
-				t.Fatalf("closed after %d ms, and %v is stored, %v", i, a, err)
+				t.Fatalf("closed after %d ms: Load = %v, %v; want nothing stored", i, a, err)
 			}
 		}
 		if closed == 0 || closed == 40 {
-			t.Errorf("%d of 40 were closed meanwhile", closed)
+			t.Errorf("Close interrupted %d of 40 Store calls, want some but not all", closed)
 		}
 	})
 }
 
 // Spaces are isolated from each other and from unrelated locks.
-func TestStorage_Spaces_AreApart(t *testing.T) {
+func TestStorage_SpacesAreIsolated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		a, _ := w.storage(contract.Config{Space: "a"})
 		b, _ := w.storage(contract.Config{Space: "b"})
-		store(t, a, cart, here)
+		store(t, a, cart, sampleActivation)
 		store(t, b, cart, placement.StoredActivation{Member: "member-2", Ref: "pid-2"})
-		if err := b.RemoveMember(within(t), here.Member); err != nil {
+		if err := b.RemoveMember(within(t), sampleActivation.Member); err != nil {
 			t.Fatal(err)
 		}
-		if got, ok, err := a.Load(within(t), cart); err != nil || !ok || got != here {
-			t.Errorf("Load = %v, %t, %v", got, ok, err)
+		if got, ok, err := a.Load(within(t), cart); err != nil || !ok || got != sampleActivation {
+			t.Errorf("Load = %v, %t, %v; want %v", got, ok, err, sampleActivation)
 		}
 	})
 }
 
 // A Store that is interrupted at any point either completes or stores nothing.
-func TestStorage_StoreIsCutShort_DoneOrNothing(t *testing.T) {
+func TestStorage_InterruptedStoreIsAtomic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -395,31 +395,31 @@ func TestStorage_StoreIsCutShort_DoneOrNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(i)*time.Millisecond)
-			err = s.Store(ctx, l, here)
+			err = s.Store(ctx, l, sampleActivation)
 			cancel()
 			a, ok, loadErr := s.Load(within(t), id)
-			if loadErr != nil || ok != (err == nil) || ok && a != here {
-				t.Errorf("Store within %d ms: %v; Load = %v, %t, %v", i, err, a, ok, loadErr)
+			if loadErr != nil || ok != (err == nil) || ok && a != sampleActivation {
+				t.Errorf("Store within %d ms: %v; Load = %v, %t, %v; want it stored exactly if Store succeeded", i, err, a, ok, loadErr)
 			}
 			if !ok {
 				short++
 				continue
 			}
 			done++
-			if err := s.Remove(within(t), id, here); err != nil {
+			if err := s.Remove(within(t), id, sampleActivation); err != nil {
 				t.Error(err)
 			}
 		}
-		t.Logf("%d were done, %d cut short", done, short)
+		t.Logf("%d completed, %d were interrupted", done, short)
 		if done < 5 || short < 5 {
-			t.Errorf("%d were done, %d cut short: nothing is shown", done, short)
+			t.Errorf("%d completed and %d were interrupted, want at least 5 each", done, short)
 		}
 	})
 }
 
-// part acquires the spawn lock of cart and a shared claim to a member's lock, like a Store whose
-// process then dies.
-func (w *world) part(s *contract.Storage, member string) placement.SpawnLock {
+// beginStore acquires the spawn lock of cart and a shared claim to a member's lock, like a Store
+// whose process then dies.
+func (w *world) beginStore(s *contract.Storage, member string) placement.SpawnLock {
 	w.t.Helper()
 	l, err := s.TryAcquire(within(w.t), cart)
 	if err != nil {
@@ -441,50 +441,50 @@ func (w *world) part(s *contract.Storage, member string) placement.SpawnLock {
 
 // Removing a member keeps a session that has a claim to that member's lock but stored an activation
 // of another member.
-func TestStorage_PartInAnotherMember_IsNotRemoved(t *testing.T) {
+func TestStorage_RemoveMemberSparesOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
-		l := w.part(s, "member-2")
-		if err := s.Store(within(t), l, here); err != nil {
+		l := w.beginStore(s, "member-2")
+		if err := s.Store(within(t), l, sampleActivation); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.RemoveMember(within(t), "member-2"); err != nil {
 			t.Fatal(err)
 		}
-		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != here {
-			t.Errorf("Load = %v, %t, %v", a, ok, err)
+		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != sampleActivation {
+			t.Errorf("Load = %v, %t, %v; want %v", a, ok, err, sampleActivation)
 		}
 	})
 }
 
 // A Store fails if its member is removed while it is in flight.
-func TestStorage_MemberIsRemovedWithinAStore_NothingIsStored(t *testing.T) {
+func TestStorage_RemoveMemberDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
-		l := w.part(s, string(here.Member))
-		if err := s.RemoveMember(within(t), here.Member); err != nil {
+		l := w.beginStore(s, string(sampleActivation.Member))
+		if err := s.RemoveMember(within(t), sampleActivation.Member); err != nil {
 			t.Fatal(err)
 		}
 		other := placement.StoredActivation{Member: "member-2", Ref: "pid-2"}
 		if err := s.Store(within(t), l, other); !errors.Is(err, placement.ErrLockNotFound) {
-			t.Errorf("Store with the lock of that session: %v", err)
+			t.Errorf("Store with the lock of that session: %v, want ErrLockNotFound", err)
 		}
 		if _, ok, err := s.Load(within(t), cart); err != nil || ok {
-			t.Errorf("Load = %t, %v", ok, err)
+			t.Errorf("Load = %t, %v; want nothing stored", ok, err)
 		}
 		store(t, s, cart, other)
 	})
 }
 
 // Removing a member again restarts its bar. The bar of an old removal has expired.
-func TestStorage_RemovedAgain_IsBarredFromThenOn(t *testing.T) {
+func TestStorage_RemoveMemberRestartsBar(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, _ := w.storage(contract.Config{})
 		for range 2 {
-			if err := s.RemoveMember(within(t), here.Member); err != nil {
+			if err := s.RemoveMember(within(t), sampleActivation.Member); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(placement.MemberBarredMin - 10*time.Second)
@@ -493,11 +493,11 @@ func TestStorage_RemovedAgain_IsBarredFromThenOn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Store(within(t), l, here); !errors.Is(err, placement.ErrMemberBarred) {
-			t.Errorf("Store: %v", err)
+		if err := s.Store(within(t), l, sampleActivation); !errors.Is(err, placement.ErrMemberBarred) {
+			t.Errorf("Store: %v, want ErrMemberBarred", err)
 		}
 		time.Sleep(placement.MemberBarredMin * 5 / 4)
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 	})
 }
 
@@ -507,18 +507,18 @@ func (w *world) spawnName() string {
 	const root = "berth.storage/default/spawn/"
 	resp, err := apiv1.NewLocksClient(w.client("lists").Conn()).ListLocks(within(w.t), &apiv1.ListLocksRequest{PageToken: root})
 	if err != nil || len(resp.Locks) == 0 || !strings.HasPrefix(resp.Locks[0].Name, root) {
-		w.t.Fatalf("%v, %v", resp, err)
+		w.t.Fatalf("ListLocks = %v, %v; want a spawn lock", resp, err)
 	}
 	return resp.Locks[0].Name
 }
 
 // A Release does not undo an in-flight Store that has already written its record.
-func TestStorage_ReleasedWithinAStore_StoreStands(t *testing.T) {
+func TestStorage_ReleaseDuringStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
-		l := w.part(s, string(here.Member))
-		name := strings.Replace(w.spawnName(), "/spawn/", "/stored/", 1) + "/0/" + string(here.Member) + "/" + here.Ref
+		l := w.beginStore(s, string(sampleActivation.Member))
+		name := strings.Replace(w.spawnName(), "/spawn/", "/stored/", 1) + "/0/" + string(sampleActivation.Member) + "/" + sampleActivation.Ref
 		session, _, _ := strings.Cut(l.ID, ".")
 		number, _ := strconv.ParseUint(session, 36, 64)
 		if _, err := apiv1.NewLocksClient(w.client("stores").Conn()).AcquireLock(within(t), &apiv1.AcquireLockRequest{Name: name, Session: number}); err != nil {
@@ -527,14 +527,14 @@ func TestStorage_ReleasedWithinAStore_StoreStands(t *testing.T) {
 		if err := s.Release(within(t), l); err != nil {
 			t.Fatal(err)
 		}
-		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != here {
-			t.Errorf("Load = %v, %t, %v", a, ok, err)
+		if a, ok, err := s.Load(within(t), cart); err != nil || !ok || a != sampleActivation {
+			t.Errorf("Load = %v, %t, %v; want %v", a, ok, err, sampleActivation)
 		}
 	})
 }
 
 // Wait calls hold the spawn lock briefly. That must not make TryAcquire fail.
-func TestStorage_WaitersPass_LockIsGranted(t *testing.T) {
+func TestStorage_AcquireOutwaitsWaiters(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -582,20 +582,20 @@ func TestStorage_WaitersPass_LockIsGranted(t *testing.T) {
 
 // An abandoned Wait does not block TryAcquire, whenever it is canceled and with or without a
 // deadline.
-func TestStorage_WaiterGivesUp_LockIsGranted(t *testing.T) {
+func TestStorage_AcquireAfterCanceledWait(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
-		givesUp := func(name string, want error, ctx context.Context) {
+		abandon := func(name string, want error, ctx context.Context) {
 			l, err := s.TryAcquire(within(t), cart)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if _, _, err := s.Wait(ctx, cart); !errors.Is(err, want) {
-				t.Errorf("%s: Wait: %v", name, err)
+				t.Errorf("%s: Wait: %v, want %v", name, err, want)
 			}
 			if err := s.Release(within(t), l); err != nil {
 				t.Fatal(err)
@@ -605,7 +605,7 @@ func TestStorage_WaiterGivesUp_LockIsGranted(t *testing.T) {
 				t.Fatalf("%s: %v", name, err)
 			}
 			if took := time.Since(begin); took > 200*time.Millisecond {
-				t.Errorf("%s: TryAcquire took %v", name, took)
+				t.Errorf("%s: TryAcquire took %v, want at most 200ms", name, took)
 			}
 			if err := s.Release(within(t), l); err != nil {
 				t.Fatal(err)
@@ -614,25 +614,25 @@ func TestStorage_WaiterGivesUp_LockIsGranted(t *testing.T) {
 		for after := 3 * time.Millisecond; after < 4*time.Second; after += after / 3 {
 			ctx, cancel := context.WithCancel(within(t))
 			time.AfterFunc(after, cancel)
-			givesUp(fmt.Sprint("cancelled after ", after), context.Canceled, ctx)
+			abandon(fmt.Sprint("canceled after ", after), context.Canceled, ctx)
 			ctx, cancel = context.WithTimeout(within(t), after)
-			givesUp(fmt.Sprint("a deadline of ", after), context.DeadlineExceeded, ctx)
+			abandon(fmt.Sprint("a deadline of ", after), context.DeadlineExceeded, ctx)
 			cancel()
 		}
 	})
 }
 
 // A Wait whose Storage is closed does not block TryAcquire.
-func TestStorage_ClosedWhileItWaits_LockIsGranted(t *testing.T) {
+func TestStorage_AcquireAfterClosedWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, _ := w.storage(contract.Config{Stale: contract.StaleMax})
-		for _, gaveUp := range []bool{true, false} {
+		for _, canceled := range []bool{true, false} {
 			l, err := s.TryAcquire(within(t), cart)
 			if err != nil {
 				t.Fatal(err)
 			}
-			client := w.client(fmt.Sprint("waits, and gives up first: ", gaveUp))
+			client := w.client(fmt.Sprint("waiter, canceled: ", canceled))
 			waits, err := contract.NewStorage(client, contract.Config{Now: now})
 			if err != nil {
 				t.Fatal(err)
@@ -644,7 +644,7 @@ func TestStorage_ClosedWhileItWaits_LockIsGranted(t *testing.T) {
 				ended <- err
 			}()
 			time.Sleep(time.Second)
-			if gaveUp {
+			if canceled {
 				cancel()
 			}
 			if err := waits.Close(within(t)); err != nil {
@@ -652,11 +652,11 @@ func TestStorage_ClosedWhileItWaits_LockIsGranted(t *testing.T) {
 			}
 			_ = client.Close()
 			want := lookupclient.ErrClosed
-			if gaveUp {
+			if canceled {
 				want = context.Canceled
 			}
 			if err := <-ended; !errors.Is(err, want) {
-				t.Errorf("it gave up first: %t, and waits no more: %v, want %v", gaveUp, err, want)
+				t.Errorf("canceled %t: Wait = %v, want %v", canceled, err, want)
 			}
 			cancel()
 			if err := s.Release(within(t), l); err != nil {
@@ -664,10 +664,10 @@ func TestStorage_ClosedWhileItWaits_LockIsGranted(t *testing.T) {
 			}
 			begin := time.Now()
 			if l, err = s.TryAcquire(within(t), cart); err != nil {
-				t.Fatalf("it gave up first: %t: %v", gaveUp, err)
+				t.Fatalf("canceled %t: TryAcquire: %v", canceled, err)
 			}
 			if took := time.Since(begin); took > 200*time.Millisecond {
-				t.Errorf("it gave up first: %t: TryAcquire took %v", gaveUp, took)
+				t.Errorf("canceled %t: TryAcquire took %v, want at most 200ms", canceled, took)
 			}
 			if err := s.Release(within(t), l); err != nil {
 				t.Fatal(err)
@@ -677,7 +677,7 @@ func TestStorage_ClosedWhileItWaits_LockIsGranted(t *testing.T) {
 }
 
 // Wait continues through an outage until its context is done.
-func TestStorage_Wait_NobodyLeadsForAWhile_GoesOn(t *testing.T) {
+func TestStorage_WaitSurvivesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, _ := w.storage(contract.Config{Stale: contract.StaleMax})
@@ -688,7 +688,7 @@ func TestStorage_Wait_NobodyLeadsForAWhile_GoesOn(t *testing.T) {
 		go func() {
 			defer close(done)
 			if _, ok, err := s.Wait(within(t), cart); ok || err != nil || time.Since(begin) < 31*time.Second {
-				t.Errorf("Wait = %t, %v after %v, want that nobody has the lock any more", ok, err, time.Since(begin))
+				t.Errorf("Wait = %t, %v after %v; want false and nil after the outage", ok, err, time.Since(begin))
 			}
 		}()
 		time.Sleep(time.Second)
@@ -700,48 +700,48 @@ func TestStorage_Wait_NobodyLeadsForAWhile_GoesOn(t *testing.T) {
 }
 
 // Breaking one of a Storage's locks removes the activation and notifies its owner.
-func TestStorage_LockIsBroken_IsLost(t *testing.T) {
+func TestStorage_LostOnBreak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		lost := make(chan placement.Identity, 10)
 		s, _ := w.storage(contract.Config{OnLost: func(id placement.Identity, _ placement.StoredActivation) { lost <- id }})
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		api := apiv1.NewLocksClient(w.client("operator").Conn())
 		if _, err := api.BreakLock(within(t), &apiv1.BreakLockRequest{Name: "berth.storage/default/member/member-1"}); err != nil {
 			t.Fatal(err)
 		}
 		if id := <-lost; id != cart {
-			t.Errorf("lost %v", id)
+			t.Errorf("OnLost got %v, want %v", id, cart)
 		}
 		if a, ok, err := s.Load(within(t), cart); err != nil || ok {
-			t.Errorf("Load = %v, %t, %v", a, ok, err)
+			t.Errorf("Load = %v, %t, %v; want nothing stored", a, ok, err)
 		}
 		store(t, s, cart, placement.StoredActivation{Member: "member-2", Ref: "pid-2"})
 	})
 }
 
 // A full Storage rejects another activation, which a different Storage can then store.
-func TestStorage_Full_Refuses(t *testing.T) {
+func TestStorage_RejectsWhenFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
 		s.Limit(1)
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 		l, err := s.TryAcquire(within(t), placement.Identity{Kind: "cart", Key: "2"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Store(within(t), l, here); !errors.Is(err, contract.ErrFull) {
-			t.Errorf("one more than the limit: %v", err)
+		if err := s.Store(within(t), l, sampleActivation); !errors.Is(err, contract.ErrFull) {
+			t.Errorf("one more than the limit: %v, want ErrFull", err)
 		}
 		other, _ := w.storage(contract.Config{})
-		if err := other.Store(within(t), l, here); err != nil {
+		if err := other.Store(within(t), l, sampleActivation); err != nil {
 			t.Error(err)
 		}
-		if err := s.Remove(within(t), cart, here); err != nil {
+		if err := s.Remove(within(t), cart, sampleActivation); err != nil {
 			t.Fatal(err)
 		}
-		store(t, s, cart, here)
+		store(t, s, cart, sampleActivation)
 	})
 }
 
@@ -754,19 +754,19 @@ func TestConfig_Validate(t *testing.T) {
 		{contract.Config{Space: "a/b"}, false}, {contract.Config{Stale: time.Minute}, false}, {contract.Config{Stale: -1}, false},
 	} {
 		if err := tt.c.Validate(); (err == nil) != tt.valid {
-			t.Errorf("%+v: %v", tt.c, err)
+			t.Errorf("%+v: Validate = %v, want valid: %t", tt.c, err, tt.valid)
 		}
 		if tt.valid {
 			continue
 		}
 		if _, err := contract.NewStorage(nil, tt.c); err == nil {
-			t.Errorf("NewStorage takes %+v", tt.c)
+			t.Errorf("NewStorage accepted the invalid %+v", tt.c)
 		}
 	}
 }
 
 // The limit also holds for concurrent Store calls.
-func TestStorage_StoredAtOnce_NoMoreThanTheLimit(t *testing.T) {
+func TestStorage_LimitUnderConcurrency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})
@@ -779,7 +779,7 @@ func TestStorage_StoredAtOnce_NoMoreThanTheLimit(t *testing.T) {
 				t.Fatal(err)
 			}
 			all.Go(func() {
-				switch err := s.Store(within(t), l, here); {
+				switch err := s.Store(within(t), l, sampleActivation); {
 				case err == nil:
 					stored.Add(1)
 				case errors.Is(err, contract.ErrFull):
@@ -791,7 +791,7 @@ func TestStorage_StoredAtOnce_NoMoreThanTheLimit(t *testing.T) {
 		}
 		all.Wait()
 		if stored.Load() != 2 || full.Load() != 4 {
-			t.Errorf("%d were stored and %d refused, want 2 and 4", stored.Load(), full.Load())
+			t.Errorf("%d were stored and %d rejected, want 2 and 4", stored.Load(), full.Load())
 		}
 	})
 }

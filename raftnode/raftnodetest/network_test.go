@@ -15,7 +15,7 @@ import (
 )
 
 // Reset leaves no connection open, not even one that was being dialed concurrently.
-func TestNetwork_Reset_LeavesNoConnection(t *testing.T) {
+func TestNetwork_ResetClosesAll(t *testing.T) {
 	for i := range 300 {
 		synctest.Test(t, func(t *testing.T) {
 			n := NewNetwork()
@@ -52,7 +52,7 @@ func TestNetwork_Reset_LeavesNoConnection(t *testing.T) {
 			for len(open) > 0 {
 				c := <-open
 				if _, err := c.Write([]byte("x")); err == nil {
-					t.Fatal("a connection to a killed process is open")
+					t.Fatal("a connection survived Reset")
 				}
 			}
 		})
@@ -61,7 +61,7 @@ func TestNetwork_Reset_LeavesNoConnection(t *testing.T) {
 
 // As in TCP, a reader gets all data and then EOF after its peer closes, whether it starts reading
 // before or after the close.
-func TestNetwork_OtherEndCloses_ReadsEOF(t *testing.T) {
+func TestNetwork_EOFAfterPeerCloses(t *testing.T) {
 	for name, breaks := range map[string]bool{"closes": false, "breaks": true} {
 		for range 50 {
 			synctest.Test(t, func(t *testing.T) {
@@ -89,12 +89,12 @@ func TestNetwork_OtherEndCloses_ReadsEOF(t *testing.T) {
 				for _, when := range []time.Duration{0, 2 * time.Second} {
 					time.Sleep(when)
 					if _, err := c.Read(make([]byte, 1)); err != io.EOF {
-						t.Fatalf("the other end %s: after %v: %v", name, when, err)
+						t.Fatalf("the peer %s: Read after %v = %v, want EOF", name, when, err)
 					}
 				}
 				_ = c.Close()
 				if _, err := c.Read(make([]byte, 1)); err != io.ErrClosedPipe {
-					t.Fatalf("closed: %v", err)
+					t.Fatalf("Read after Close = %v, want ErrClosedPipe", err)
 				}
 			})
 		}
@@ -116,7 +116,7 @@ func connected(n *Network) (near, far net.Conn, err error) {
 	return near, <-accepted, errors.Join(err, l.Close())
 }
 
-func TestConn_KeepsTheContractOfNetConn(t *testing.T) {
+func TestConn_NetConnContract(t *testing.T) {
 	nettest.TestConn(t, func() (near, far net.Conn, stop func(), err error) {
 		near, far, err = connected(NewNetwork())
 		return near, far, func() { _, _ = near.Close(), far.Close() }, err
@@ -124,7 +124,7 @@ func TestConn_KeepsTheContractOfNetConn(t *testing.T) {
 }
 
 // One chunk is in flight at a time, and the close arrives after the last one.
-func TestConn_SlowLink_CarriesPieceByPiece(t *testing.T) {
+func TestConn_SlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork()
 		near, far, err := connected(n)
@@ -135,12 +135,12 @@ func TestConn_SlowLink_CarriesPieceByPiece(t *testing.T) {
 		begin, sent := time.Now(), bytes.Repeat([]byte("abc"), chunkBytes)
 		go func() {
 			if _, err := near.Write(sent); err != nil || time.Since(begin) != 2*time.Second {
-				t.Errorf("three pieces are written after %v: %v", time.Since(begin), err)
+				t.Errorf("Write of three chunks returned after %v, %v; want 2s", time.Since(begin), err)
 			}
 			_ = near.Close()
 		}()
 		if got, err := io.ReadAll(far); err != nil || !bytes.Equal(got, sent) || time.Since(begin) != 4*time.Second {
-			t.Errorf("%d of %d bytes and their end are read after %v: %v", len(got), len(sent), time.Since(begin), err)
+			t.Errorf("read %d of %d bytes after %v, %v; want all after 4s", len(got), len(sent), time.Since(begin), err)
 		}
 	})
 }

@@ -110,9 +110,13 @@ func (s *service) watchHealth(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		if err := s.checkHealth(ctx, s.config.HealthInterval); err == nil || ctx.Err() != nil {
+		err := s.checkHealth(ctx, s.config.HealthInterval)
+		if err == nil || ctx.Err() != nil {
 			failures = 0
-		} else if failures++; failures == healthFailuresMax {
+			continue
+		}
+		failures++
+		if failures == healthFailuresMax {
 			s.fail(reasonUnhealthy, fmt.Errorf("the service failed %d health checks: %w", failures, err))
 			return
 		}

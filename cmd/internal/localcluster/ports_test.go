@@ -26,7 +26,7 @@ func startIdle(t *testing.T, dir string) (*Cluster, int) {
 
 // The other servers keep contacting a dead one. A new server with its name and port would take
 // their hello to mean that it has lost its disk, and exit.
-func TestStart_AnyPortAndAServerIsDead_KeepsItsPortsReserved(t *testing.T) {
+func TestStart_ReservesDeadServersPorts(t *testing.T) {
 	dir := t.TempDir()
 	for _, start := range []string{"first start", "restart"} {
 		c, port := startIdle(t, dir)
@@ -36,13 +36,13 @@ func TestStart_AnyPortAndAServerIsDead_KeepsItsPortsReserved(t *testing.T) {
 		c.ports.Close() // as when the starter of a detached cluster exits
 		if p, err := freeport.Reserve(port, 1); err == nil {
 			p.Close()
-			t.Errorf("%s: another cluster can get port %d", start, port)
+			t.Errorf("%s: port %d is free, want it reserved", start, port)
 		}
 		c.stop()
 	}
 }
 
-func TestStart_AnyPortAndPreviousPortIsReserved_ChoosesOthers(t *testing.T) {
+func TestStart_AvoidsReservedPorts(t *testing.T) {
 	dir := t.TempDir()
 	c, previous := startIdle(t, dir)
 	c.stop()
@@ -51,6 +51,6 @@ func TestStart_AnyPortAndPreviousPortIsReserved_ChoosesOthers(t *testing.T) {
 		defer p.Close()
 	}
 	if _, port := startIdle(t, dir); port == previous {
-		t.Errorf("the cluster took port %d from its holder", port)
+		t.Errorf("the cluster took the reserved port %d, want another", port)
 	}
 }

@@ -18,19 +18,19 @@ import (
 
 // A seed that is killed or runs out of space has not failed. It is not shrunk, and the error names
 // the missing resource.
-func TestAll_MachineLacksSomething_NoSeedFailed(t *testing.T) {
+func TestRunAll_MissingResource(t *testing.T) {
 	for name, c := range map[string]struct {
 		does string
 		want error
 		runs int // two, or more if seeds are shrunk
 	}{
-		"killed":                 {"kill -KILL $$", errCannotRun, 2},
-		"no room":                {"echo 'start s1: write LOCK: no space left on device'; exit 1", errCannotRun, 2},
-		"no memory":              {"echo 'fatal error: out of memory'; exit 2", errCannotRun, 2},
-		"no folder":              {"echo 'sim: no seed can be run here'; exit 3", errCannotRun, 2},
-		"its folder is gone":     {`test -e "$TMPDIR" && rm -r "$(dirname "$TMPDIR")"; echo FAIL; exit 1`, errCannotRun, 1},
-		"no seed in the program": {"echo 'testing: warning: no tests to run'", errCannotRun, 2},
-		"nothing, and it failed": {"echo FAIL; exit 1", errFailed, 4},
+		"killed":            {"kill -KILL $$", errCannotRun, 2},
+		"no space":          {"echo 'start s1: write LOCK: no space left on device'; exit 1", errCannotRun, 2},
+		"no memory":         {"echo 'fatal error: out of memory'; exit 2", errCannotRun, 2},
+		"no directory":      {"echo 'sim: no seed can be run here'; exit 3", errCannotRun, 2},
+		"directory removed": {`test -e "$TMPDIR" && rm -r "$(dirname "$TMPDIR")"; echo FAIL; exit 1`, errCannotRun, 1},
+		"no seed ran":       {"echo 'testing: warning: no tests to run'", errCannotRun, 2},
+		"seed failed":       {"echo FAIL; exit 1", errFailed, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("TMPDIR", t.TempDir())
@@ -40,7 +40,7 @@ func TestAll_MachineLacksSomething_NoSeedFailed(t *testing.T) {
 			}}
 			err := r.runAll(t.Context(), 1, 2, 1)
 			if !errors.Is(err, c.want) || errors.Is(err, errFailed) != (c.want == errFailed) {
-				t.Errorf("all: %v, want %v", err, c.want)
+				t.Errorf("runAll = %v, want %v", err, c.want)
 			}
 			if b, err := os.ReadFile(ran); err != nil || len(b) != c.runs {
 				t.Errorf("%d runs, want %d (%v)", len(b), c.runs, err)
@@ -50,7 +50,7 @@ func TestAll_MachineLacksSomething_NoSeedFailed(t *testing.T) {
 }
 
 // A failing seed leaves one run directory, not one for each shrinking attempt.
-func TestAll_SeedFails_LeavesAFolder(t *testing.T) {
+func TestRunAll_SavesFailingSeedOnce(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	golden, err := filepath.Abs(filepath.Join("..", "..", "history", "testdata", fmt.Sprintf("history-%d.jsonl", history.Format)))
 	if err != nil {
@@ -65,20 +65,20 @@ func TestAll_SeedFails_LeavesAFolder(t *testing.T) {
 		return os.WriteFile(output, fmt.Appendf(nil, "#!/bin/sh\nmkdir $TMPDIR/sim-1 && cp %s $TMPDIR/sim-1/seed-7.jsonl\ncp %s $TMPDIR/sim-1/%s\necho no promise is kept\nexit 1\n", golden, log, sim.LogFile(7, "s2")), 0o700)
 	}}
 	if err := r.runAll(t.Context(), 7, 1, 1); !errors.Is(err, errFailed) {
-		t.Errorf("all: %v", err)
+		t.Errorf("runAll = %v, want errFailed", err)
 	}
 	dirs, err := filepath.Glob(filepath.Join(r.store, "sim", "*-seed7"))
 	if err != nil || len(dirs) != 1 {
-		t.Fatalf("the folders %v, %v", dirs, err)
+		t.Fatalf("run directories = %v, %v; want one", dirs, err)
 	}
 	for _, name := range []string{"history.jsonl", "results.json", "report.html", "output.txt", "servers/s2/log.jsonl"} {
 		if fi, err := os.Stat(filepath.Join(dirs[0], name)); err != nil || fi.Size() == 0 {
-			t.Errorf("%s: %v, %v", name, fi, err)
+			t.Errorf("Stat(%s) = %v, %v; want a file with content", name, fi, err)
 		}
 	}
 }
 
-func TestAll_TimeIsOver_BeginsNoOther(t *testing.T) {
+func TestRunAll_StopsAtTimeBudget(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ran := filepath.Join(t.TempDir(), "ran")
 	r := &seedRunner{timeBudget: 1, build: func(_ context.Context, _, output string) error {
@@ -93,7 +93,7 @@ func TestAll_TimeIsOver_BeginsNoOther(t *testing.T) {
 }
 
 // An interrupted run stops promptly and removes the seeds' files.
-func TestAll_Interrupted_LeavesNothing(t *testing.T) {
+func TestRunAll_InterruptCleansUp(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	started := filepath.Join(t.TempDir(), "begun")
@@ -110,18 +110,18 @@ func TestAll_Interrupted_LeavesNothing(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		t.Error("no seed began")
+		t.Error("timed out waiting for a seed to start")
 	}()
 	begin := time.Now()
 	if err := r.runAll(ctx, 1, 4, 2); !errors.Is(err, context.Canceled) {
-		t.Errorf("all: %v", err)
+		t.Errorf("runAll = %v, want context.Canceled", err)
 	}
 	if took := time.Since(begin); took > 30*time.Second {
-		t.Errorf("it took %v to end", took)
+		t.Errorf("runAll took %v, want at most 30s", took)
 	}
 	for _, in := range []string{dir, scratch.InMemory()} {
 		if left, err := filepath.Glob(filepath.Join(in, fmt.Sprintf("berth-sim-%d-*", os.Getpid()))); err != nil || left != nil {
-			t.Errorf("it left %v, %v", left, err)
+			t.Errorf("leftover files = %v, %v; want none", left, err)
 		}
 	}
 }

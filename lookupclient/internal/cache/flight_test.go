@@ -20,23 +20,23 @@ type result struct {
 	shared   bool
 }
 
-// asked is a fake lookup that takes one second. Its first fail fetches return an error.
-type asked struct {
+// fakeFetcher is a fake lookup that takes one second. Its first fail fetches return an error.
+type fakeFetcher struct {
 	flights FlightGroup[result]
 	mu      sync.Mutex
-	times   int
+	fetches int
 	fail    int
 }
 
-func newAsked(fail int) *asked {
-	return &asked{fail: fail}
+func newFakeFetcher(fail int) *fakeFetcher {
+	return &fakeFetcher{fail: fail}
 }
 
-func (a *asked) lookup(ctx context.Context, id placement.Identity) (result, error) {
+func (a *fakeFetcher) lookup(ctx context.Context, id placement.Identity) (result, error) {
 	r, shared, err := a.flights.Do(ctx, id, func() (result, error) {
 		a.mu.Lock()
-		a.times++
-		n := a.times
+		a.fetches++
+		n := a.fetches
 		a.mu.Unlock()
 		select {
 		case <-time.After(time.Second):
@@ -52,72 +52,72 @@ func (a *asked) lookup(ctx context.Context, id placement.Identity) (result, erro
 	return r, err
 }
 
-func TestFlights_ManyAtOnce_AskOnce(t *testing.T) {
+func TestFlightGroup_SharesFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(0)
+		a := newFakeFetcher(0)
 		var tasks sync.WaitGroup
 		var mu sync.Mutex
-		hints := 0
+		shared := 0
 		for i := range 200 {
 			tasks.Go(func() {
 				p, err := a.lookup(t.Context(), cached(i%2, 0, 0).Identity)
 				if err != nil || p.Identity != cached(i%2, 0, 0).Identity {
-					t.Errorf("%+v, %v", p, err)
+					t.Errorf("lookup = %+v, %v; want the requested identity", p, err)
 				}
 				mu.Lock()
 				defer mu.Unlock()
 				if p.shared {
-					hints++
+					shared++
 				}
 			})
 		}
 		tasks.Wait()
-		if a.times != 2 || hints != 198 || len(a.flights.inFlight) != 0 {
-			t.Errorf("asked %d times for two identities, %d hints, %d left", a.times, hints, len(a.flights.inFlight))
+		if a.fetches != 2 || shared != 198 || len(a.flights.inFlight) != 0 {
+			t.Errorf("%d fetches, %d shared results, %d in flight; want 2, 198 and 0", a.fetches, shared, len(a.flights.inFlight))
 		}
 	})
 }
 
-func TestFlights_Error_IsSharedByThoseBeforeIt(t *testing.T) {
+func TestFlightGroup_LateCallersRefetchOnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(1)
+		a := newFakeFetcher(1)
 		id := cached(1, 0, 0).Identity
 		var tasks sync.WaitGroup
 		tasks.Go(func() {
 			if _, err := a.lookup(t.Context(), id); !errors.Is(err, errNotPlaced) {
-				t.Errorf("who asked first: %v", err)
+				t.Errorf("first caller: %v, want errNotPlaced", err)
 			}
 		})
 		for range 10 {
 			tasks.Go(func() {
 				time.Sleep(500 * time.Millisecond) // the identity is placed by now
 				if p, err := a.lookup(t.Context(), id); err != nil || p.Epoch != 2 {
-					t.Errorf("who came after it was asked for: %+v, %v", p, err)
+					t.Errorf("late caller: %+v, %v; want the second fetch's result", p, err)
 				}
 			})
 		}
 		tasks.Wait()
-		if a.times != 2 {
-			t.Errorf("asked %d times", a.times)
+		if a.fetches != 2 {
+			t.Errorf("%d fetches, want 2", a.fetches)
 		}
-		a.times, a.fail = 0, 9
+		a.fetches, a.fail = 0, 9
 		for range 10 {
 			tasks.Go(func() {
 				if _, err := a.lookup(t.Context(), id); !errors.Is(err, errNotPlaced) {
-					t.Errorf("nobody owns it: %v", err)
+					t.Errorf("unplaced identity: %v, want errNotPlaced", err)
 				}
 			})
 		}
 		tasks.Wait()
-		if a.times != 2 {
-			t.Errorf("asked %d times for what is not placed", a.times)
+		if a.fetches != 2 {
+			t.Errorf("%d fetches of an unplaced identity, want 2", a.fetches)
 		}
 	})
 }
 
-func TestFlights_WhoAskedGivesUp_AnotherAsks(t *testing.T) {
+func TestFlightGroup_RefetchesAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(0)
+		a := newFakeFetcher(0)
 		id := cached(1, 0, 0).Identity
 		short, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
@@ -125,30 +125,30 @@ func TestFlights_WhoAskedGivesUp_AnotherAsks(t *testing.T) {
 		for i := range 3 {
 			tasks.Go(func() {
 				if _, err := a.lookup(short, id); err == nil {
-					t.Error("it was answered after half of a second")
+					t.Error("lookup succeeded before its fetch, want a timeout")
 				}
 			})
 			tasks.Go(func() {
 				time.Sleep(time.Duration(i+1) * 100 * time.Millisecond)
 				if p, err := a.lookup(t.Context(), id); err != nil || p.Epoch != 2 {
-					t.Errorf("who waits longer: %+v, %v", p, err)
+					t.Errorf("caller without a deadline: %+v, %v; want the second fetch's result", p, err)
 				}
 			})
 		}
 		begin := time.Now()
 		tasks.Wait()
-		if took := time.Since(begin); a.times != 2 || took != 1500*time.Millisecond {
-			t.Errorf("asked %d times, %v", a.times, took)
+		if took := time.Since(begin); a.fetches != 2 || took != 1500*time.Millisecond {
+			t.Errorf("%d fetches in %v, want 2 in 1.5s", a.fetches, took)
 		}
 	})
 }
 
 // A hook runs inside the fetch, and may exit the goroutine or panic, which an HTTP server survives.
 // Another caller then fetches.
-func TestFlights_WhoAskedDoesNotComeBack_AnotherAsks(t *testing.T) {
+func TestFlightGroup_RefetchesAfterPanic(t *testing.T) {
 	for name, end := range map[string]func(){"panic": func() { panic("a hook") }, "Goexit": runtime.Goexit} {
 		synctest.Test(t, func(t *testing.T) {
-			a := newAsked(0)
+			a := newFakeFetcher(0)
 			id := cached(1, 0, 0).Identity
 			go func() {
 				defer func() { _ = recover() }()
@@ -163,7 +163,7 @@ func TestFlights_WhoAskedDoesNotComeBack_AnotherAsks(t *testing.T) {
 			defer cancel()
 			for range 2 {
 				if p, err := a.lookup(ctx, id); err != nil || p.Epoch == 0 {
-					t.Errorf("%s: %+v, %v", name, p, err)
+					t.Errorf("%s: %+v, %v; want a result", name, p, err)
 				}
 			}
 		})
@@ -171,20 +171,20 @@ func TestFlights_WhoAskedDoesNotComeBack_AnotherAsks(t *testing.T) {
 }
 
 // After Forget, a caller does not get the result of a fetch that was already in flight.
-func TestFlights_Forgotten_AsksAnew(t *testing.T) {
+func TestFlightGroup_Forget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(0)
+		a := newFakeFetcher(0)
 		id := cached(1, 0, 0).Identity
 		var tasks sync.WaitGroup
 		tasks.Go(func() { _, _ = a.lookup(t.Context(), id) })
 		synctest.Wait()
 		a.flights.Forget(id)
 		if p, err := a.lookup(t.Context(), id); err != nil || p.Epoch != 2 || p.shared {
-			t.Errorf("%+v, %v", p, err)
+			t.Errorf("lookup after Forget = %+v, %v; want the result of its own fetch", p, err)
 		}
 		tasks.Wait()
 		if len(a.flights.inFlight) != 0 {
-			t.Errorf("%d left", len(a.flights.inFlight))
+			t.Errorf("%d fetches in flight, want 0", len(a.flights.inFlight))
 		}
 	})
 }

@@ -1,0 +1,54 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
+)
+
+// onDemandCount is the number of on-demand identities. Their kind settles as soon as
+// it is placed, and members place them by activating them, while a client keeps removing and moving
+// them. These operations are not recorded; the history has only the owners' holds and writes.
+const onDemandCount = 2
+
+// OnDemandIdentities returns the identities of kind that members activate on demand.
+func OnDemandIdentities(kind string) []placement.Identity {
+	var list []placement.Identity
+	for i := range onDemandCount {
+		list = append(list, placement.Identity{Kind: kind, Key: fmt.Sprintf("summoned-%d", i)})
+	}
+	return list
+}
+
+func drawOnDemand(r *rand.Rand, kind string) placement.Identity {
+	return OnDemandIdentities(kind)[r.IntN(onDemandCount)]
+}
+
+// ActivateOnDemand tries to activate a random on-demand identity on m. It ignores errors; the
+// owners' holds and writes show whether activations succeed.
+func ActivateOnDemand(ctx context.Context, r *rand.Rand, m *lookupclient.Member, kind string) {
+	ctx, cancel := context.WithTimeout(ctx, onDemandTimeout(r))
+	defer cancel()
+	//lint:ignore SA1019 released programs call it, so the fault tests cover it.
+	_, _ = m.Activate(ctx, drawOnDemand(r, kind))
+}
+
+// DisplaceOnDemand tries to take a random on-demand identity from its owner, by removing it or by
+// moving it to one of members.
+func DisplaceOnDemand(ctx context.Context, r *rand.Rand, c *lookupclient.Client, kind string, members []string) {
+	ctx, cancel := context.WithTimeout(ctx, onDemandTimeout(r))
+	defer cancel()
+	if id := drawOnDemand(r, kind); r.IntN(3) == 0 {
+		_, _ = c.Move(ctx, lookupclient.MoveRequest{Identity: id, To: placement.MemberID(members[r.IntN(len(members))])})
+	} else {
+		_ = c.Remove(ctx, id, 0, nil)
+	}
+}
+
+func onDemandTimeout(r *rand.Rand) time.Duration {
+	return time.Second + time.Duration(r.Int64N(int64(2*time.Second)))
+}
