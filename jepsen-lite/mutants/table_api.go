@@ -9,7 +9,7 @@ func apiMutants() []Mutant {
 		},
 		{
 			Name: "pipeline-serves-pending", About: "a pipeline serves a lookup under the read lease although the owner has not confirmed (H3)", Checkers: append([]string{"owner"}, staleRead...),
-			patches: []patch{{"raftnode/internal/api/pipeline.go", "found[i].Entry.Phase != placement.Settled {", "found[i].Owner == nil {"}},
+			patches: []patch{{"raftnode/internal/pipeline/receiver.go", "found[i].Entry.Phase != placement.Settled {", "found[i].Owner == nil {"}},
 		},
 		{
 			Name: "revealed-early", About: "a member's release is acknowledged before all servers see it (S7)", Checkers: staleRead,

@@ -56,9 +56,29 @@ func clientMutants() []Mutant {
 			},
 		},
 		{
-			Name: "pipeline-wrong-item", About: "a client gives a result on a pipeline to an older call in flight", Checkers: append([]string{"lock"}, wrongResult...),
-			patches: []patch{{"lookupclient/internal/pipeline/stream.go", "	c := s.inFlight[id]\n	delete(s.inFlight, id)\n",
-				"	for older, c := range s.inFlight {\n		if own := s.inFlight[id]; own != nil && older < id {\n			s.inFlight[older], s.inFlight[id] = own, c\n			break\n		}\n	}\n	c := s.inFlight[id]\n	delete(s.inFlight, id)\n"}},
+			Name: "pipeline-wrong-item", About: "a client gives a result on a pipeline to the next call of the group", Checkers: append([]string{"lock"}, wrongResult...),
+			patches: []patch{{"lookupclient/internal/pipeline/stream.go", "		deliveries = append(deliveries, delivery{",
+				"		if next := position + 1; next < len(g.calls) && g.calls[next] != nil {\n			g.calls[position], g.calls[next] = g.calls[next], g.calls[position]\n		}\n		deliveries = append(deliveries, delivery{"}},
+		},
+		{
+			Name: "group-retry-is-another-request", About: "a client retries a call of a group under a request ID that the server did not derive for it", Checkers: wrongResult,
+			Package: "lookupclient", Test: "TestGroup_BrokenStream_AppliesOnce",
+			patches: []patch{{"internal/callgroup/builder.go", "requestID(b.base, len(b.Message.NameLengths))", "requestID(b.base, Span+len(b.Message.NameLengths))"}},
+		},
+		{
+			Name: "group-shares-request-id", About: "all calls of a group have one request ID", Checkers: wrongResult,
+			Package: "lookupclient", Test: "TestGroup_BrokenStream_AppliesOnce",
+			patches: []patch{{"internal/callgroup/group.go", "base[6]^byte((position+1)>>8), base[7]^byte(position+1)", "base[6], base[7]^1"}},
+		},
+		{
+			Name: "group-replaces-request-id", About: "a write that has a request ID gets another one on a pipeline", Checkers: wrongResult,
+			Package: "internal/callgroup", Test: "TestRequestIDs",
+			patches: []patch{{"internal/callgroup/builder.go", "requestID(parseULID(r.GetRetry().RequestId), 0)", "ulid.Make()"}},
+		},
+		{
+			Name: "group-declines-sent-calls", About: "after a pipeline breaks, a client takes calls that it has sent for not started", Checkers: wrongResult,
+			Package: "lookupclient/internal/pipeline", Test: "TestGroup_PartialResults",
+			patches: []patch{{"lookupclient/internal/pipeline/stream.go", "	if err != io.EOF {", "	if err != io.EOF && false {"}},
 		},
 		{
 			Name: "pipeline-applies-twice", About: "after a pipeline breaks, a client sends its calls again as new requests", Checkers: append([]string{"lock"}, wrongResult...),
