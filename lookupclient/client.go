@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -148,13 +149,10 @@ func (c *Client) Lookup(ctx context.Context, id placement.Identity) (Placement, 
 }
 
 func (c *Client) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
-	fetch := func(ctx context.Context) (Placement, error) {
-		return c.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
+	if c.cache == nil {
+		return c.lookupRemote(ctx, id, nil)
 	}
-	if c.cache != nil {
-		return c.cache.getOrFetch(ctx, id, 0, &c.cache.lookups, fetch)
-	}
-	return fetch(ctx)
+	return c.cache.getOrFetch(ctx, id, 0, &c.cache.lookups, func(ctx context.Context) (Placement, error) { return c.lookupRemote(ctx, id, nil) })
 }
 
 // Forget invalidates the cached placement of id if its epoch is at most the given one. An epoch of
@@ -168,13 +166,30 @@ func (c *Client) Forget(id placement.Identity, epoch placement.Epoch) {
 	}
 }
 
-// lookupRemote sends a lookup to a server, and caches the result.
-func (c *Client) lookupRemote(ctx context.Context, req *apiv1.LookupRequest) (Placement, error) {
-	resp := &apiv1.LookupResponse{}
-	if err := c.conn.invokeOwned(ctx, apiv1.Placements_Lookup_FullMethodName, req, resp); err != nil {
+// lookupCall is the memory of one lookup. It is reused, because allocating and collecting it would be
+// a large part of the cost of a pipelined lookup.
+type lookupCall struct {
+	call
+	req       apiv1.LookupRequest
+	resp      apiv1.LookupResponse
+	placement apiv1.Placement
+}
+
+var lookupCalls = sync.Pool{New: func() any { return new(lookupCall) }}
+
+// lookupRemote sends a lookup to a server, and caches the result. r may be nil.
+func (c *Client) lookupRemote(ctx context.Context, id placement.Identity, r *Read) (Placement, error) {
+	x := lookupCalls.Get().(*lookupCall)
+	x.call = call{method: apiv1.Placements_Lookup_FullMethodName, args: &x.req, reply: &x.resp, scratch: &x.placement}
+	if x.req = (apiv1.LookupRequest{Kind: id.Kind, Key: id.Key}); r != nil {
+		r.apply(&x.req)
+	}
+	if err := c.conn.invoke(ctx, &x.call); err != nil {
 		return Placement{}, err
 	}
-	return c.addToCache(placementOf(resp.Placement, resp.Read)), nil
+	p := placementOf(x.resp.Placement, x.resp.Read)
+	lookupCalls.Put(x)
+	return c.addToCache(p), nil
 }
 
 // addToCache adds p to the cache, if there is one, and returns p.
@@ -368,19 +383,23 @@ type Read struct {
 	MinIndex uint64
 }
 
-// LookupAt returns the settled placement of id, read with the given options. It bypasses the cache.
-// Besides the errors of [Client.Lookup], it returns [ErrUnavailable] if no server's state is recent
-// enough, and [ErrInvalid] if r is invalid.
-func (c *Client) LookupAt(ctx context.Context, id placement.Identity, r Read) (Placement, error) {
-	req := &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key, MinIndex: r.MinIndex, Level: -1}
+// apply sets the options of a request.
+func (r *Read) apply(req *apiv1.LookupRequest) {
+	req.MinIndex, req.Level = r.MinIndex, -1
 	if int(r.Level) < len(levels) {
 		req.Level = levels[r.Level]
 	}
 	if r.MaxStaleness != 0 {
 		req.MaxStaleness = durationpb.New(r.MaxStaleness)
 	}
+}
+
+// LookupAt returns the settled placement of id, read with the given options. It bypasses the cache.
+// Besides the errors of [Client.Lookup], it returns [ErrUnavailable] if no server's state is recent
+// enough, and [ErrInvalid] if r is invalid.
+func (c *Client) LookupAt(ctx context.Context, id placement.Identity, r Read) (Placement, error) {
 	begin := time.Now()
-	p, err := c.lookupRemote(ctx, req)
+	p, err := c.lookupRemote(ctx, id, &r)
 	if h := c.conn.config.Hooks.Lookup; h != nil {
 		h(p, err, time.Since(begin))
 	}

@@ -53,7 +53,7 @@ func (c *Client) Move(ctx context.Context, r MoveRequest) (Placement, error) {
 			return Placement{}, fmt.Errorf("move of %v is still in progress, waiting for %s: %w", r.Identity, waitsFor, context.Cause(ctx))
 		}
 		if !first && errors.Is(err, ErrFenced) {
-			if p, found := c.lookupRemote(ctx, &apiv1.LookupRequest{Kind: r.Identity.Kind, Key: r.Identity.Key}); found == nil {
+			if p, found := c.lookupRemote(ctx, r.Identity, nil); found == nil {
 				return p, nil // it got a new owner between two calls
 			}
 		}

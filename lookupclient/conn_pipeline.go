@@ -53,7 +53,7 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc 
 	if c.mayHedge(method, args) {
 		wait = min(wait, c.config.HedgeAfter)
 	}
-	first.call = c.pipelines.Start(ctx, address, args, pipeline.Options{Timeout: timeout, SlowAt: now.Add(wait)})
+	first.call = c.pipelines.Start(ctx, address, args, pipeline.Options{Timeout: timeout, SlowAt: now.Add(wait), Scratch: rpc.scratch})
 	return first
 }
 

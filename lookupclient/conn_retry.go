@@ -60,8 +60,9 @@ type call struct {
 	method      string
 	args, reply any
 	opts        []grpc.CallOption
-	first       firstAttempt // zero for retries and hedges
-	last        bool         // the attempt will not be retried
+	scratch     *apiv1.Placement // if not nil, a pipeline may use it for the reply
+	first       firstAttempt     // zero for retries and hedges
+	last        bool             // the attempt will not be retried
 }
 
 // Invoke makes a unary call, with retries. If a write has no request ID, Invoke sends a copy with a
@@ -75,11 +76,14 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts 
 
 // invokeOwned is like Invoke, but modifies the Retry field of args.
 func (c *Conn) invokeOwned(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	rpc := &call{method: method, args: args, reply: reply, opts: opts}
+	return c.invoke(ctx, &call{method: method, args: args, reply: reply, opts: opts})
+}
+
+func (c *Conn) invoke(ctx context.Context, rpc *call) error {
 	if c.tracing == nil {
 		return c.call(ctx, rpc)
 	}
-	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, rpc) })
+	return c.tracing.call(ctx, rpc.method, rpc.args, rpc.reply, func(ctx context.Context) error { return c.call(ctx, rpc) })
 }
 
 // defaultTimeout returns the timeout of a request whose context has no deadline.

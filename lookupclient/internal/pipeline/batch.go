@@ -18,6 +18,7 @@ type batch struct {
 	calls     int // in all groups
 	nameBytes int
 	cancel    []uint64
+	due       bool // it has waited long enough for more calls
 }
 
 // group is the calls of one batch that have the same method and options.

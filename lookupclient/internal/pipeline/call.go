@@ -42,6 +42,7 @@ type Call struct {
 	stream  *stream
 	id      uint64
 	request any
+	scratch *apiv1.Placement // may be nil
 	ctx     context.Context
 	alone   bool
 	polled  bool // the stream watches ctx during Poll
@@ -79,6 +80,8 @@ type Options struct {
 	Timeout time.Duration
 	// SlowAt is when [Call.Poll] stops waiting.
 	SlowAt time.Time
+	// Scratch, if set, may be overwritten and become the placement of the response.
+	Scratch *apiv1.Placement
 }
 
 // Start sends a request, for which [Carries] must hold, to a server. It does not block. It returns
@@ -93,7 +96,7 @@ func (p *Pool) Start(ctx context.Context, address string, request any, o Options
 	if c == nil {
 		c = &Call{pool: p, events: make(chan bool, 2)}
 	}
-	c.stream, c.request, c.ctx, c.slowAt = s, request, ctx, o.SlowAt
+	c.stream, c.request, c.ctx, c.slowAt, c.scratch = s, request, ctx, o.SlowAt, o.Scratch
 	if !s.enqueue(c, o.Timeout) {
 		return nil
 	}
@@ -117,7 +120,9 @@ func (c *Call) finish(o outcome) {
 // the call has succeeded, and if so, fills in response. Otherwise the caller must call [Call.Wait].
 func (c *Call) Poll(response any) bool {
 	if c.polled {
-		c.finished = <-c.events
+		if c.finished = <-c.events; c.finished && c.err == nil {
+			c.stream.resumed()
+		}
 	} else {
 		select {
 		case c.finished = <-c.events:
@@ -129,7 +134,7 @@ func (c *Call) Poll(response any) bool {
 
 // Release lets the pool reuse a call for which Poll has returned true.
 func (c *Call) Release() {
-	c.request, c.ctx, c.finished, c.outcome = nil, nil, false, outcome{}
+	c.request, c.scratch, c.ctx, c.finished, c.outcome = nil, nil, nil, false, outcome{}
 	c.pool.idle.Put(c)
 }
 
@@ -234,10 +239,15 @@ func (c *Call) copySettled(response any) bool {
 	s := c.batch.Settled
 	expand := func(kind, key string) *apiv1.Placement {
 		t := s.Templates[s.TemplateIndexes[c.index]]
-		return &apiv1.Placement{
+		p := c.scratch
+		if p == nil {
+			p = new(apiv1.Placement)
+		}
+		*p = apiv1.Placement{
 			Kind: kind, Key: key, Epoch: s.Epochs[c.index], Phase: t.Phase, Member: t.Member, Address: t.Address,
 			Draining: t.Draining, Incarnation: t.Incarnation, Reason: t.Reason, Attempt: t.Attempt, Since: t.Since,
 		}
+		return p
 	}
 	switch to := response.(type) {
 	case *apiv1.LookupResponse:

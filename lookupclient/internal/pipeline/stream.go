@@ -29,6 +29,9 @@ const (
 	// of a lookup's cost.
 	crowd        = 128
 	pollInterval = 5 * time.Millisecond
+	// gatherMax is the size up to which a batch on a crowded stream waits for the callers that have just
+	// got their results. A larger batch would keep the client and the server from working concurrently.
+	gatherMax = 256
 )
 
 // stream is one stream to a server.
@@ -37,6 +40,7 @@ type stream struct {
 	config  *Config
 	ready   atomic.Bool
 	wake    chan struct{} // for the sender
+	waking  atomic.Int32  // polled calls that have their results, and whose callers have not run since
 
 	// These are set before ready.
 	transport     Transport
@@ -100,7 +104,10 @@ func (s *stream) enqueue(c *Call, timeout time.Duration) bool {
 	}
 	s.sweepByLocked(c.slowAt)
 	if !c.alone {
-		s.addLocked(s.openBatchLocked(), c, timeout)
+		b := s.openBatchLocked()
+		if s.addLocked(b, c, timeout); b.calls == gatherMax {
+			s.wakeSender()
+		}
 		s.mu.Unlock()
 		return true
 	}
@@ -142,6 +149,10 @@ func (s *stream) sweep() {
 	defer s.mu.Unlock()
 	now, next := time.Now(), time.Time{}
 	s.sweepAt, s.polling, s.peak = time.Time{}, false, s.calls
+	if len(s.queue) > 0 {
+		s.queue[0].due = true
+		s.wakeSender()
+	}
 	for _, g := range s.groups {
 		for _, c := range g.calls {
 			switch {
@@ -188,6 +199,13 @@ func (s *stream) openBatchLocked() *batch {
 	return b
 }
 
+// resumed records that the caller of a polled call has got its result.
+func (s *stream) resumed() {
+	if s.waking.Add(-1) == 0 {
+		s.wakeSender()
+	}
+}
+
 func (s *stream) wakeSender() {
 	select {
 	case s.wake <- struct{}{}:
@@ -229,10 +247,14 @@ func (s *stream) sendLoop(stop <-chan struct{}) (idle bool) {
 // takeBatch returns the batch to send, or nil.
 //
 // One message from the server wakes many callers, and the first to make its next call wakes the
-// sender. The sender yields to the others for as long as that adds calls to the batch.
+// sender. The sender yields to the others for as long as that adds calls to the batch. That is
+// not enough for a crowd, so there it waits until they have all run, or until the next sweep.
 func (s *stream) takeBatch() *batch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(s.queue) == 1 && s.waking.Load() > 0 && s.queue[0].calls < gatherMax && !s.queue[0].due {
+		return nil
+	}
 	for size, yields := 0, 0; len(s.queue) == 1 && s.queue[0].calls > size && yields < yieldsMax; yields++ {
 		size = s.queue[0].calls
 		s.mu.Unlock()
@@ -295,6 +317,8 @@ func (s *stream) takeAll(deliveries []delivery, m *apiv1.ResultBatch) []delivery
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var g *group // of the previous result, and so probably of the next
+	waking := int32(0)
+	defer func() { s.waking.Add(waking) }()
 	take := func(id uint64, list resultList, index int) {
 		groupID, position := callgroup.Split(id)
 		if g == nil || g.id != groupID {
@@ -302,6 +326,9 @@ func (s *stream) takeAll(deliveries []delivery, m *apiv1.ResultBatch) []delivery
 		}
 		if g == nil || position >= len(g.calls) || g.calls[position] == nil {
 			return
+		}
+		if c := g.calls[position]; c.polled && !c.slowAt.IsZero() { // its caller waits in Poll
+			waking++
 		}
 		deliveries = append(deliveries, delivery{g.calls[position], list, index})
 		g.calls[position], g.left, s.calls = nil, g.left-1, s.calls-1
