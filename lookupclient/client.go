@@ -181,7 +181,8 @@ var lookupCalls = sync.Pool{New: func() any { return new(lookupCall) }}
 func (c *Client) lookupRemote(ctx context.Context, id placement.Identity, r *Read) (Placement, error) {
 	x := lookupCalls.Get().(*lookupCall)
 	x.call = call{method: apiv1.Placements_Lookup_FullMethodName, args: &x.req, reply: &x.resp, scratch: &x.placement}
-	if x.req = (apiv1.LookupRequest{Kind: id.Kind, Key: id.Key}); r != nil {
+	x.req = apiv1.LookupRequest{Kind: id.Kind, Key: id.Key}
+	if r != nil {
 		r.apply(&x.req)
 	}
 	if err := c.conn.invoke(ctx, &x.call); err != nil {
@@ -429,7 +430,8 @@ func (c *Client) placeResults(ids []placement.Identity, resp *apiv1.BatchPlaceRe
 		case i-n < len(others):
 			x := others[i-n]
 			r.Placement, r.Created, r.Err = placementOf(x.Placement, resp.Read), x.Created, itemError(id, x.Error)
-			if r.Placement.Index = x.Index; apiv1.LateIndex(x.Error.GetMetadata()) != 0 {
+			r.Placement.Index = x.Index
+			if apiv1.LateIndex(x.Error.GetMetadata()) != 0 {
 				late = append(late, i)
 			}
 		default:

@@ -104,7 +104,8 @@ func (c *Conn) call(ctx context.Context, rpc *call) (err error) {
 	now := begin
 	var retry *apiv1.Retry
 	if req, ok := rpc.args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {
-		if retry = apiv1.RetryOf(req); looksUpFirst(req) {
+		retry = apiv1.RetryOf(req)
+		if looksUpFirst(req) {
 			// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
 			retry.KnownIndex = c.knownIndex()
 		} else {

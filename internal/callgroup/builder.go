@@ -75,7 +75,8 @@ func NewBuilder(id uint64, request any, untraced bool, n int) Builder {
 	}
 	b := Builder{Message: m}
 	if r, ok := request.(apiv1.Retried); ok {
-		if b.own = r.GetRetry().RequestId != ""; b.own {
+		b.own = r.GetRetry().RequestId != ""
+		if b.own {
 			b.base = requestID(parseULID(r.GetRetry().RequestId), 0) // the derivation is its own inverse
 		} else {
 			b.base = ulid.Make()

@@ -115,7 +115,8 @@ func TestRequestIDs(t *testing.T) {
 
 	own := ulid.Make().String()
 	repeated := &apiv1.AcquireLockRequest{Name: "l", Session: 1, Retry: &apiv1.Retry{RequestId: own, Again: true}}
-	if roundTrip(t, repeated); repeated.Retry.RequestId != own {
+	roundTrip(t, repeated)
+	if repeated.Retry.RequestId != own {
 		t.Errorf("got request ID %s, want the request's own, %s", repeated.Retry.RequestId, own)
 	}
 

@@ -120,7 +120,8 @@ func (c *Call) finish(o outcome) {
 // the call has succeeded, and if so, fills in response. Otherwise the caller must call [Call.Wait].
 func (c *Call) Poll(response any) bool {
 	if c.polled {
-		if c.finished = <-c.events; c.finished && c.err == nil {
+		c.finished = <-c.events
+		if c.finished && c.err == nil {
 			c.stream.resumed()
 		}
 	} else {

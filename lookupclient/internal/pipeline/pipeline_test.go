@@ -187,6 +187,30 @@ func TestGroup_Cancel(t *testing.T) {
 	}
 }
 
+// On a crowded stream, a batch waits for the callers that have just got their results, but not for
+// long if one of them does not run.
+func TestGroup_Gather(t *testing.T) {
+	for _, allRun := range []bool{true, false} {
+		withServer(t, true, func(t *testing.T, f *fakeServer) {
+			calls, _ := f.startGroup(t.Context(), crowd+2)
+			woken := calls[crowd:]
+			f.results <- settled(woken[0].id, woken[1].id)
+			begin, wantCalls, wantAfter := time.Now(), 1, pollInterval
+			woken[0].Poll(&apiv1.PlaceResponse{})
+			f.start(t.Context(), place("a"))
+			synctest.Wait()
+			if allRun {
+				f.start(t.Context(), place("b"))
+				woken[1].Poll(&apiv1.PlaceResponse{})
+				wantCalls, wantAfter = 2, 0
+			}
+			if got := len((<-f.sent).Groups[0].NameLengths); got != wantCalls || time.Since(begin) != wantAfter {
+				t.Errorf("got %d calls after %v, want %d after %v", got, time.Since(begin), wantCalls, wantAfter)
+			}
+		})
+	}
+}
+
 func TestGroup_Split(t *testing.T) {
 	withServer(t, true, func(t *testing.T, f *fakeServer) {
 		_, first := f.startGroup(t.Context(), apiv1.BatchMax+1)

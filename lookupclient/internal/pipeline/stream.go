@@ -98,14 +98,16 @@ func (s *stream) enqueue(c *Call, timeout time.Duration) bool {
 	c.alone = s.calls == 0 && len(s.queue) == 0 && !s.sending && s.peak < crowd
 	s.calls, s.used = s.calls+1, true
 	s.peak = max(s.peak, s.calls)
-	if c.polled = s.peak >= crowd; c.polled && !s.polling {
+	c.polled = s.peak >= crowd
+	if c.polled && !s.polling {
 		s.polling = true
 		s.sweepByLocked(time.Now().Add(pollInterval))
 	}
 	s.sweepByLocked(c.slowAt)
 	if !c.alone {
 		b := s.openBatchLocked()
-		if s.addLocked(b, c, timeout); b.calls == gatherMax {
+		s.addLocked(b, c, timeout)
+		if b.calls == gatherMax {
 			s.wakeSender()
 		}
 		s.mu.Unlock()
@@ -161,7 +163,8 @@ func (s *stream) sweep() {
 				c.slowAt = time.Time{}
 				c.events <- false
 			default:
-				if s.polling = s.polling || c.polled; next.IsZero() || c.slowAt.Before(next) {
+				s.polling = s.polling || c.polled
+				if next.IsZero() || c.slowAt.Before(next) {
 					next = c.slowAt
 				}
 			}
@@ -218,7 +221,8 @@ func (s *stream) send(b *batch) {
 	_ = s.transport.Send(b.message(s.acceptsGroups)) // after an error, receiveLoop fails
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.sending = false; len(s.queue) > 0 {
+	s.sending = false
+	if len(s.queue) > 0 {
 		s.wakeSender()
 	}
 }

@@ -43,7 +43,8 @@ func (b *lockBatch) run(ctx context.Context) {
 // err is not nil.
 func (b *lockBatch) add(c *pipeline.Call, command fsm.Command, err error) bool {
 	var encoded []byte
-	if command.Caller = b.caller; err == nil {
+	command.Caller = b.caller
+	if err == nil {
 		if encoded, err = fsm.Encode(command); err != nil {
 			err = apimsg.Invalid("%v", err)
 		}

@@ -114,11 +114,8 @@ func (p *placeOp) propose(ctx context.Context) error {
 	if err := p.checkProposal(); err != nil {
 		return err
 	}
-	done := make(chan *group.Outcome, 1)
-	if err := proposePlacements(ctx, p.Leader, []*fsm.Command{&p.command}, func(_ int, o *group.Outcome) { done <- o }); err != nil {
-		return p.failed(err)
-	}
-	o := <-done
+	var o placeOutcome
+	proposePlacements(ctx, p.Leader, []fsm.Command{p.command}, func(outcomes []placeOutcome) { o = outcomes[0] })
 	return p.handleResult(o.Result, o.Err)
 }
 

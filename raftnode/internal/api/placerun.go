@@ -2,7 +2,8 @@ package api
 
 import (
 	"context"
-	"sync"
+	"errors"
+	"slices"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -16,22 +17,35 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// proposePlacements is the only way in which the API proposes a Place command. It either returns an
-// error that rejects all commands, or calls done once for each. It may do that in any order, on any
-// goroutine and after it has returned, but soon after ctx ends at the latest. done does not block.
-func proposePlacements(ctx context.Context, t serving.Leader, commands []*fsm.Command, done func(i int, o *group.Outcome)) error {
+// placeOutcome is the outcome of the command at an index.
+type placeOutcome struct {
+	Index int
+	group.Outcome
+}
+
+// proposePlacements is the only way in which the API proposes Place commands. It passes each one's
+// outcome to deliver before it returns, in any order and in any number of nonempty parts. deliver
+// does not block, and owns the slice.
+func proposePlacements(ctx context.Context, t serving.Leader, commands []fsm.Command, deliver func([]placeOutcome)) {
 	encoded := make([][]byte, len(commands))
-	for i, c := range commands {
-		var err error
-		if encoded[i], err = fsm.Encode(*c); err != nil {
-			return apimsg.Invalid("%v", err)
+	var outcomes []group.Outcome
+	var err error
+	for i := 0; i < len(commands) && err == nil; i++ {
+		encoded[i], err = fsm.Encode(commands[i])
+	}
+	if err != nil {
+		err = apimsg.Invalid("%v", err)
+	} else {
+		outcomes, err = t.Group.ProposeAll(ctx, encoded)
+	}
+	results := make([]placeOutcome, len(commands))
+	for i := range results {
+		results[i].Index, results[i].Err = i, err
+		if err == nil {
+			results[i].Outcome = outcomes[i]
 		}
 	}
-	outcomes, err := t.Group.ProposeAll(ctx, encoded)
-	for i := range outcomes {
-		done(i, &outcomes[i])
-	}
-	return err
+	deliver(results)
 }
 
 // placeSink receives the outcomes of a [placeRun], by the index of the operation. The run calls one
@@ -61,7 +75,8 @@ type placeRun struct {
 	whole bool
 
 	ticket   *admission.Ticket
-	outcomes outcomeQueue
+	proposed []int // the operation of each command
+	outcomes chan []placeOutcome
 	awaited  int              // commands without an outcome
 	watches  *leader.WatchSet // nil until an operation is pending
 	pending  []bool           // by operation: it waits for its owner to confirm
@@ -128,7 +143,8 @@ func (r *placeRun) admit(ctx context.Context, unfinished int) (open []int, err e
 			open = append(open, i)
 		}
 	}
-	if r.countReported(); len(open) == 0 {
+	r.countReported()
+	if len(open) == 0 {
 		return nil, nil
 	}
 	if err := r.ticket.ChooseOwners(unfinished, commands...); err != nil {
@@ -137,7 +153,8 @@ func (r *placeRun) admit(ctx context.Context, unfinished int) (open []int, err e
 	return open, r.ticket.Enter(ctx)
 }
 
-// propose proposes the commands of the open operations. Its results are like those of admit.
+// propose proposes the commands of the open operations, and handles the first outcomes. Its results
+// are like those of admit.
 func (r *placeRun) propose(ctx context.Context, open []int) ([]int, error) {
 	if len(open) == 0 {
 		return nil, nil
@@ -147,7 +164,7 @@ func (r *placeRun) propose(ctx context.Context, open []int) ([]int, error) {
 		return open, r.ops[0].failed(err)
 	}
 	quota := admission.QuotaOf(r.Leader)
-	proposed, commands := open[:0], make([]*fsm.Command, 0, len(open))
+	proposed, commands := open[:0], make([]fsm.Command, 0, len(open))
 	for _, i := range open {
 		p := &r.ops[i]
 		err := quota.Check(p.id, p.command.Again)
@@ -161,18 +178,33 @@ func (r *placeRun) propose(ctx context.Context, open []int) ([]int, error) {
 			continue
 		}
 		p.command.Caller = caller
-		proposed, commands = append(proposed, i), append(commands, &p.command)
+		proposed, commands = append(proposed, i), append(commands, p.command)
 	}
-	if r.countReported(); len(proposed) == 0 {
+	r.countReported()
+	if len(proposed) == 0 {
 		return nil, nil
 	}
-	r.outcomes = outcomeQueue{ready: make(chan struct{}, 1), list: make([]opOutcome, 0, len(proposed))}
-	done := func(n int, o *group.Outcome) { r.outcomes.put(opOutcome{proposed[n], o}) }
-	if err := proposePlacements(ctx, r.Leader, commands, done); err != nil {
-		return proposed, r.ops[0].failed(err)
+	r.proposed, r.awaited, r.outcomes = proposed, len(proposed), make(chan []placeOutcome, len(proposed))
+	deliver := func(outcomes []placeOutcome) { r.outcomes <- outcomes }
+	if len(commands) == 1 {
+		proposePlacements(ctx, r.Leader, commands, deliver)
+	} else {
+		go proposePlacements(ctx, r.Leader, commands, deliver) // so that the first outcomes need not wait for the last
 	}
-	r.awaited = len(proposed)
+	first := <-r.outcomes
+	if len(first) == len(proposed) && !slices.ContainsFunc(first, mayBeApplied) {
+		return proposed, r.ops[0].failed(first[0].Err)
+	}
+	r.handleOutcomes(ctx, first)
 	return nil, nil
+}
+
+func mayBeApplied(o placeOutcome) bool {
+	if o.Err == nil {
+		return true
+	}
+	_, unknown := errors.AsType[*group.UnknownError](o.Err)
+	return unknown
 }
 
 // settle handles outcomes and confirmations until every operation is reported.
@@ -184,8 +216,8 @@ func (r *placeRun) settle(ctx context.Context) {
 			changed = r.watches.C
 		}
 		select {
-		case <-r.outcomes.ready:
-			r.handleOutcomes(ctx)
+		case outcomes := <-r.outcomes:
+			r.handleOutcomes(ctx, outcomes)
 			continue
 		case <-changed:
 			r.watch(r.observe(r.watches.Changed()))
@@ -208,9 +240,9 @@ func (r *placeRun) settle(ctx context.Context) {
 	serving.EndSpan(r.span, nil)
 }
 
-func (r *placeRun) handleOutcomes(ctx context.Context) {
-	outcomes := r.outcomes.take()
-	if r.awaited -= len(outcomes); r.awaited == 0 && len(outcomes) > 0 {
+func (r *placeRun) handleOutcomes(ctx context.Context, outcomes []placeOutcome) {
+	r.awaited -= len(outcomes)
+	if r.awaited == 0 {
 		r.ticket.Committed(ctx)
 		_, r.span = r.server.StartSpan(ctx, "settle")
 	}
@@ -218,16 +250,17 @@ func (r *placeRun) handleOutcomes(ctx context.Context) {
 		r.pending = make([]bool, len(r.ops))
 	}
 	var unconfirmed, others []int
-	for _, o := range outcomes {
-		if err := r.ops[o.op].handleResult(o.Result, o.Err); err != nil {
-			r.fail(o.op, err)
+	for n := range outcomes {
+		o, i := &outcomes[n], r.proposed[outcomes[n].Index]
+		if err := r.ops[i].handleResult(o.Result, o.Err); err != nil {
+			r.fail(i, err)
 			continue
 		}
-		r.pending[o.op], r.watched = true, r.watched+1
+		r.pending[i], r.watched = true, r.watched+1
 		if o.Result.Entry.Phase == placement.Pending {
-			unconfirmed = append(unconfirmed, o.op)
+			unconfirmed = append(unconfirmed, i)
 		} else {
-			others = append(others, o.op)
+			others = append(others, i)
 		}
 	}
 	r.watch(append(unconfirmed, r.observe(others)...))
@@ -272,36 +305,4 @@ func (r *placeRun) observe(indexes []int) (pending []int) {
 // leave records that a pending operation is about to be reported.
 func (r *placeRun) leave(i int) {
 	r.pending[i], r.watched, r.reported = false, r.watched-1, r.reported+1
-}
-
-// opOutcome is the outcome of an operation's command.
-type opOutcome struct {
-	op int
-	*group.Outcome
-}
-
-// outcomeQueue passes outcomes to the goroutine of a run.
-type outcomeQueue struct {
-	ready chan struct{} // receives a value if take may have something to return
-
-	mu   sync.Mutex
-	list []opOutcome
-}
-
-func (q *outcomeQueue) put(o opOutcome) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.list = append(q.list, o); len(q.list) == 1 {
-		select {
-		case q.ready <- struct{}{}:
-		default:
-		}
-	}
-}
-
-func (q *outcomeQueue) take() (list []opOutcome) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	list, q.list = q.list, q.list[len(q.list):]
-	return list
 }

@@ -41,7 +41,8 @@ func (c *Call) init(a arrival, arrived time.Time) {
 func (c *Call) Canceled() bool { return c.canceled.Load() }
 
 func (c *Call) cancelLocked() {
-	if c.canceled.Store(true); c.cancel != nil {
+	c.canceled.Store(true)
+	if c.cancel != nil {
 		c.cancel()
 	}
 }
@@ -99,7 +100,8 @@ func (s *stream) detach(c *Call, resume Attempt) {
 
 // callContext returns a context like that of a unary call.
 func (s *stream) callContext(c *Call) (ctx context.Context, cancel context.CancelFunc) {
-	if ctx = s.ctx; c.span != nil {
+	ctx = s.ctx
+	if c.span != nil {
 		ctx = trace.ContextWithSpan(ctx, c.span)
 	}
 	if c.timeout == 0 {
@@ -109,7 +111,8 @@ func (s *stream) callContext(c *Call) (ctx context.Context, cancel context.Cance
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.cancel = cancel; c.Canceled() {
+	c.cancel = cancel
+	if c.Canceled() {
 		cancel()
 	}
 	return ctx, cancel

@@ -152,7 +152,8 @@ func (r *receiver) serveLeased() {
 			r.rest = append(r.rest, a)
 			continue
 		}
-		if settled.Add(a.group.ID(a.position), r.found[i].Entry, r.found[i].Owner, false); a.group.Common.Lookup == nil {
+		settled.Add(a.group.ID(a.position), r.found[i].Entry, r.found[i].Owner, false)
+		if a.group.Common.Lookup == nil {
 			places++
 		}
 		r.Server.Backend.CountLookup(serving.ByLease)

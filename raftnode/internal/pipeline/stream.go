@@ -52,7 +52,8 @@ type messageCharge struct {
 }
 
 func (m *messageCharge) releaseLocked() {
-	if m.holders--; m.holders == 0 {
+	m.holders--
+	if m.holders == 0 {
 		m.Release()
 	}
 }
@@ -86,7 +87,8 @@ func (s *stream) start(arrivals []arrival, arrived time.Time, cost int) error {
 	}
 	calls := make([]Call, len(arrivals))
 	for i, a := range arrivals {
-		if calls[i].init(a, arrived); a.group.Compact() {
+		calls[i].init(a, arrived)
+		if a.group.Compact() {
 			cost += expandedCallBytes
 		}
 	}
@@ -139,7 +141,8 @@ func (s *stream) startLocked(g *startedGroup, batches []*Batch) []*Batch {
 	for i := range g.calls {
 		c := &g.calls[i]
 		c.group = g
-		if s.startSpan(c); c.batchable() {
+		s.startSpan(c)
+		if c.batchable() {
 			batches = addToBatch(batches, s, c)
 		} else {
 			s.detach(c, nil)
@@ -178,7 +181,8 @@ func (s *stream) respond(m *apiv1.ResultBatch, err error, calls ...*Call) {
 	s.mu.Lock()
 	s.inFlight -= len(calls)
 	for _, c := range calls {
-		if c.group.left--; c.group.left == 0 {
+		c.group.left--
+		if c.group.left == 0 {
 			delete(s.groups, c.group.id)
 			c.group.charge.releaseLocked()
 		}
