@@ -1,6 +1,7 @@
 // Package callgroup writes and reads [apiv1.CallGroup], the compact form of calls on a pipeline. A
 // group is only an abbreviation: [Group.Call] returns the ordinary calls that it stands for, each
-// with its own ID, timeout and request ID.
+// with its own ID, timeout and request ID. A client collects calls in a [Builder], and a server
+// checks the result with [Open]. Both derive request IDs here, so they always agree on them.
 package callgroup
 
 import (

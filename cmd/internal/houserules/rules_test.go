@@ -111,7 +111,7 @@ var mayImport = map[string][]string{
 	},
 	"raftnode/internal/api": {
 		"fsm", "internal/role", "internal/rpcinfo", "internal/safetext", "internal/typed", "lookupclient/apiv1", "placement", "raftnode/internal/access",
-		"raftnode/internal/admission", "raftnode/internal/apimsg", "raftnode/internal/events", "raftnode/internal/forward", "raftnode/internal/group", "raftnode/internal/intake", "raftnode/internal/leader/locktimer", "raftnode/internal/levels",
+		"raftnode/internal/admission", "raftnode/internal/apimsg", "raftnode/internal/events", "raftnode/internal/forward", "raftnode/internal/group", "raftnode/internal/intake", "raftnode/internal/leader", "raftnode/internal/leader/locktimer", "raftnode/internal/levels",
 		"raftnode/internal/membership", "raftnode/internal/memberstream", "raftnode/internal/peerv1", "raftnode/internal/pipeline", "raftnode/internal/rebalance", "raftnode/internal/serving", "raftnode/internal/watch", "raftnode/lease",
 		"snapshot",
 	},

@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"sync"
 	"time"
 
 	"github.com/berth/berth/internal/callgroup"
@@ -17,13 +18,13 @@ import (
 // highestRole is the highest role that a call on a pipeline needs.
 const highestRole = role.Client
 
-// receiver reads a stream. It treats an ordinary call as a group of one, and makes a message for a
-// call of a group only if the call needs more than a lookup under the read lease.
+// receiver handles one message of a stream. It treats an ordinary call as a group of one, and expands
+// a call of a group only if it needs more than a lookup under the read lease.
 type receiver struct {
 	*stream
-	arrived time.Time // of the current message
+	arrived time.Time
 
-	// These hold the current message. In each list, the calls of a group are adjacent and in order.
+	// In each list, the calls of a group are adjacent and in order.
 	received []callgroup.Group
 	reads    []arrival            // calls that the read lease may cover
 	found    []snapshot.Placement // for each of reads
@@ -38,36 +39,49 @@ type arrival struct {
 	lookedUp bool // its identity is not settled under the read lease
 }
 
-func (r *receiver) run() error {
+// receivers holds lists for reuse. A stream that waits for its next message retains none.
+var receivers = sync.Pool{New: func() any { return new(receiver) }}
+
+// receive handles messages until the stream ends.
+func (s *stream) receive() error {
 	for {
 		m := &apiv1.CallBatch{}
-		cost, err := intake.Receive(r.transport, m)
+		cost, err := intake.Receive(s.transport, m)
 		if err != nil {
 			return err
 		}
-		r.arrived = time.Now()
-		if err := r.open(m); err != nil {
+		r := receivers.Get().(*receiver)
+		r.stream, r.arrived = s, time.Now()
+		if err := r.handle(m, cost); err != nil {
 			return err
 		}
-		for i := range r.received {
-			r.sort(&r.received[i])
-		}
-		if len(r.refused) > 0 {
-			r.send(&apiv1.ResultBatch{Results: r.refused})
-		}
-		r.serveLeased()
-		if err := r.start(r.rest, r.arrived, cost); err != nil {
-			return err
-		}
-		r.cancel(m.Cancel)
-		r.received, r.reads, r.found, r.rest, r.refused = reuse(r.received), reuse(r.reads), reuse(r.found), reuse(r.rest), nil
+		*r = receiver{received: emptied(r.received), reads: emptied(r.reads), found: emptied(r.found), rest: emptied(r.rest)}
+		receivers.Put(r)
 	}
 }
 
-// reuse empties a list, so that an idle stream retains no message.
-func reuse[T any](list []T) []T {
+func emptied[T any](list []T) []T {
 	clear(list)
 	return list[:0]
+}
+
+// handle handles a message, whose decoded form takes cost bytes.
+func (r *receiver) handle(m *apiv1.CallBatch, cost int) error {
+	if err := r.open(m); err != nil {
+		return err
+	}
+	for i := range r.received {
+		r.sort(&r.received[i])
+	}
+	if len(r.refused) > 0 {
+		r.send(&apiv1.ResultBatch{Results: r.refused})
+	}
+	r.serveLeased()
+	if err := r.start(r.rest, r.arrived, cost); err != nil {
+		return err
+	}
+	r.cancel(m.Cancel)
+	return nil
 }
 
 // open checks the form of a whole message before any of its calls is started.

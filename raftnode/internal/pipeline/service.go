@@ -76,7 +76,7 @@ func (v *service) Exchange(t transport) error {
 	s := &stream{service: v, transport: t, ctx: ctx, groups: map[uint64]*startedGroup{}}
 	s.send(&apiv1.ResultBatch{AcceptsGroups: true})
 	received := make(chan error, 1)
-	go func() { received <- (&receiver{stream: s}).run() }() // ends with the stream
+	go func() { received <- s.receive() }() // ends with the stream
 	var err error
 	select {
 	case err = <-received:

@@ -76,7 +76,7 @@ func (s *stream) send(m *apiv1.ResultBatch) {
 	s.sendMu.Lock()
 	defer s.sendMu.Unlock()
 	if !s.finished {
-		_ = s.transport.Send(m) // after an error the stream is broken, and the receiver fails
+		_ = s.transport.Send(m) // after an error the stream is broken, and receive fails
 	}
 }
 
