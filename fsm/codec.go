@@ -111,7 +111,7 @@ func Encode(c Command) ([]byte, error) {
 	} else {
 		b = appendUint(b, 3, c.Since)
 	}
-	b = appendFixed(appendText(b, 4, c.Caller), 31, uint64(c.Prefer))
+	b = appendFixed(c.Offer.append(appendText(b, 4, c.Caller)), 31, uint64(c.Prefer))
 	b = protowire.AppendTag(b, c.Body.op(), protowire.BytesType)
 	// Write the body in place after one byte for its length, and move it if the length needs more.
 	start := len(b)
@@ -125,7 +125,7 @@ func Encode(c Command) ([]byte, error) {
 }
 
 // typicalCommandBytes holds a placement command whose key is a UUID, so Encode allocates once.
-const typicalCommandBytes = 96
+const typicalCommandBytes = 112
 
 // AppendEntry appends to b a log entry that holds the encoded commands, in order. There may be at
 // most [placement.BatchCommandsMax] of them.

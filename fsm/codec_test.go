@@ -20,6 +20,9 @@ import (
 // message converts c to the generated type.
 func message(c Command) *commandpb.Command {
 	m := &commandpb.Command{FirstSince: c.Since, Prefer: uint64(c.Prefer)}
+	if o := c.Offer; o != (Offer{}) {
+		m.Offer = &commandpb.Offer{Owner: uint64(o.Owner), Epoch: uint64(o.Epoch), Reason: uint32(o.Reason), Confirmed: o.Confirmed}
+	}
 	if c.Again {
 		m.RetrySince, m.FirstSince = c.Since, 0
 	}
@@ -177,6 +180,7 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	commands = append(commands, oneOfEachLease()...)
 	commands = append(commands, oneOfEachRebalancer()...)
 	commands = append(commands, Command{Body: &AwaitMembers{"cart"}}, Command{Body: &Place{Identity: cart1}, Prefer: 9})
+	commands = append(commands, Command{Body: &Place{Identity: cart1}, Prefer: 9, Offer: Offer{9, 1 << 40, placement.ReasonLocal, true}})
 	for range 500 {
 		c, _ := randomCommand(rng, []placement.Incarnation{1 << 40, 9}, last)
 		commands = append(commands, c)

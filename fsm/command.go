@@ -45,6 +45,9 @@ type Command struct {
 	// eligible and not unhealthy. It is not part of the body, so it may differ between the attempts of
 	// one request. It must be zero until the cluster has reached [FinalizedLevel].
 	Prefer placement.Incarnation
+	// Offer is the placement that a [Place] makes if it still holds. Like Prefer, it is not part of the
+	// body, and must be zero until the cluster has reached [FinalizedLevel].
+	Offer Offer
 }
 
 // Body is the operation of a command: [Join], [Leave], [Expire], [Drain], [Place], [Confirm],

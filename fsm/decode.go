@@ -89,6 +89,7 @@ type command struct {
 	body    []byte
 	caller  []byte
 	prefer  placement.Incarnation
+	offer   Offer
 }
 
 // request decodes a request ID.
@@ -118,6 +119,10 @@ func decodeCommand(b []byte) (c command, err error) {
 			c.since = f.value
 		case f.is(4, protowire.BytesType):
 			c.caller = f.bytes
+		case f.is(OfferField, protowire.BytesType):
+			if c.offer, err = decodeOffer(f.bytes); err != nil {
+				return c, err
+			}
 		case f.is(31, protowire.Fixed64Type):
 			c.prefer = placement.Incarnation(f.value)
 		case f.number >= opJoin && f.kind == protowire.BytesType:

@@ -35,6 +35,7 @@ var features = []Feature{
 	{FinalizedLevel, CordonFeature},
 	{FinalizedLevel, "retrying a crashed identity on another member"},
 	{FinalizedLevel, "choosing a member that is not saturated"},
+	{FinalizedLevel, "confirming a placement in one commit"},
 	{FinalizedLevel, "recording that a kind waits for members after an outage"},
 	{FinalizedLevel, "ignoring a remove with an outdated epoch during a move"},
 }

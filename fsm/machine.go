@@ -257,7 +257,7 @@ func (m *Machine) dispatch(c *command) (Result, error) {
 	}
 	switch c.op {
 	case opPlace:
-		return m.applyPlace(c.body, c.prefer)
+		return m.applyPlace(c.body, c.prefer, &c.offer)
 	case opConfirm:
 		return m.applyConfirm(c.body)
 	case opFail:

@@ -5,10 +5,13 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-func (m *Machine) applyPlace(b []byte, prefer placement.Incarnation) (Result, error) {
+func (m *Machine) applyPlace(b []byte, prefer placement.Incarnation, offer *Offer) (Result, error) {
 	c, err := decodePlace(b)
 	if err != nil || c.Validate() != nil {
 		return Result{Verdict: placement.Invalid}, err
+	}
+	if r, ok := m.placeOffered(&c, offer); ok {
+		return r, nil
 	}
 	if c.Keep || c.IfKept {
 		return m.placeKept(&c, prefer), nil

@@ -204,6 +204,8 @@ type Command struct {
 	// The authenticated caller that sent the command, at most 256 bytes. Empty without TLS and for
 	// the leader's own commands. Feature level 2.
 	Caller string `protobuf:"bytes,4,opt,name=caller,proto3" json:"caller,omitempty"`
+	// For a Place: the placement that it makes, if that still holds. Feature level 4.
+	Offer *Offer `protobuf:"bytes,5,opt,name=offer,proto3" json:"offer,omitempty"`
 	// For a Place: the incarnation that becomes the owner, if it is eligible. Feature level 4.
 	Prefer uint64 `protobuf:"fixed64,31,opt,name=prefer,proto3" json:"prefer,omitempty"`
 	// Types that are valid to be assigned to Body:
@@ -297,6 +299,13 @@ func (x *Command) GetCaller() string {
 		return x.Caller
 	}
 	return ""
+}
+
+func (x *Command) GetOffer() *Offer {
+	if x != nil {
+		return x.Offer
+	}
+	return nil
 }
 
 func (x *Command) GetPrefer() uint64 {
@@ -737,6 +746,78 @@ func (*Command_LowerLeases) isCommand_Body() {}
 
 func (*Command_AwaitMembers) isCommand_Body() {}
 
+// Offer is an owner and an epoch that the leader sent to that owner before it proposed the Place.
+type Offer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Owner uint64                 `protobuf:"fixed64,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	// An unused position of an earlier entry.
+	Epoch uint64 `protobuf:"fixed64,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// How the owner was chosen: a placement.Reason.
+	Reason uint32 `protobuf:"varint,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The owner has confirmed, so the placement is settled.
+	Confirmed     bool `protobuf:"varint,4,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Offer) Reset() {
+	*x = Offer{}
+	mi := &file_fsm_commandpb_command_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Offer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Offer) ProtoMessage() {}
+
+func (x *Offer) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_commandpb_command_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Offer.ProtoReflect.Descriptor instead.
+func (*Offer) Descriptor() ([]byte, []int) {
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Offer) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
+func (x *Offer) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Offer) GetReason() uint32 {
+	if x != nil {
+		return x.Reason
+	}
+	return 0
+}
+
+func (x *Offer) GetConfirmed() bool {
+	if x != nil {
+		return x.Confirmed
+	}
+	return false
+}
+
 // Join creates a new incarnation of a member.
 type Join struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -752,7 +833,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[3]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +845,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[3]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +858,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{3}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Join) GetMember() string {
@@ -832,7 +913,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[4]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +925,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[4]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +938,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{4}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Label) GetName() string {
@@ -884,7 +965,7 @@ type AwaitMembers struct {
 
 func (x *AwaitMembers) Reset() {
 	*x = AwaitMembers{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[5]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +977,7 @@ func (x *AwaitMembers) String() string {
 func (*AwaitMembers) ProtoMessage() {}
 
 func (x *AwaitMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[5]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +990,7 @@ func (x *AwaitMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitMembers.ProtoReflect.Descriptor instead.
 func (*AwaitMembers) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{5}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AwaitMembers) GetKind() string {
@@ -929,7 +1010,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[6]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1022,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[6]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1035,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{6}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Leave) GetIncarnation() uint64 {
@@ -974,7 +1055,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[7]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1067,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[7]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1080,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{7}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Expire) GetIncarnation() uint64 {
@@ -1022,7 +1103,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[8]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1115,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[8]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1128,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{8}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Drain) GetIncarnation() uint64 {
@@ -1083,7 +1164,7 @@ type Cordon struct {
 
 func (x *Cordon) Reset() {
 	*x = Cordon{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[9]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1176,7 @@ func (x *Cordon) String() string {
 func (*Cordon) ProtoMessage() {}
 
 func (x *Cordon) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[9]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1189,7 @@ func (x *Cordon) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordon.ProtoReflect.Descriptor instead.
 func (*Cordon) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{9}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Cordon) GetIncarnation() uint64 {
@@ -1138,7 +1219,7 @@ type SetHealth struct {
 
 func (x *SetHealth) Reset() {
 	*x = SetHealth{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[10]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1231,7 @@ func (x *SetHealth) String() string {
 func (*SetHealth) ProtoMessage() {}
 
 func (x *SetHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[10]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1244,7 @@ func (x *SetHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHealth.ProtoReflect.Descriptor instead.
 func (*SetHealth) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{10}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SetHealth) GetIncarnation() uint64 {
@@ -1208,7 +1289,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[11]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1301,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[11]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1314,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{11}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Place) GetKind() string {
@@ -1305,7 +1386,7 @@ type Confirm struct {
 
 func (x *Confirm) Reset() {
 	*x = Confirm{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[12]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1398,7 @@ func (x *Confirm) String() string {
 func (*Confirm) ProtoMessage() {}
 
 func (x *Confirm) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[12]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1411,7 @@ func (x *Confirm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirm.ProtoReflect.Descriptor instead.
 func (*Confirm) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{12}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Confirm) GetKind() string {
@@ -1376,7 +1457,7 @@ type Fail struct {
 
 func (x *Fail) Reset() {
 	*x = Fail{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[13]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1388,7 +1469,7 @@ func (x *Fail) String() string {
 func (*Fail) ProtoMessage() {}
 
 func (x *Fail) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[13]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1401,7 +1482,7 @@ func (x *Fail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fail.ProtoReflect.Descriptor instead.
 func (*Fail) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{13}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Fail) GetKind() string {
@@ -1455,7 +1536,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[14]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +1548,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[14]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1480,7 +1561,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{14}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Release) GetKind() string {
@@ -1540,7 +1621,7 @@ type Evict struct {
 
 func (x *Evict) Reset() {
 	*x = Evict{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[15]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1633,7 @@ func (x *Evict) String() string {
 func (*Evict) ProtoMessage() {}
 
 func (x *Evict) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[15]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1646,7 @@ func (x *Evict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evict.ProtoReflect.Descriptor instead.
 func (*Evict) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{15}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Evict) GetKind() string {
@@ -1612,7 +1693,7 @@ type RegisterServer struct {
 
 func (x *RegisterServer) Reset() {
 	*x = RegisterServer{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[16]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1705,7 @@ func (x *RegisterServer) String() string {
 func (*RegisterServer) ProtoMessage() {}
 
 func (x *RegisterServer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[16]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1718,7 @@ func (x *RegisterServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterServer.ProtoReflect.Descriptor instead.
 func (*RegisterServer) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{16}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RegisterServer) GetName() string {
@@ -1699,7 +1780,7 @@ type RemoveServer struct {
 
 func (x *RemoveServer) Reset() {
 	*x = RemoveServer{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1792,7 @@ func (x *RemoveServer) String() string {
 func (*RemoveServer) ProtoMessage() {}
 
 func (x *RemoveServer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1805,7 @@ func (x *RemoveServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServer.ProtoReflect.Descriptor instead.
 func (*RemoveServer) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{17}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveServer) GetName() string {
@@ -1763,7 +1844,7 @@ type SetKind struct {
 
 func (x *SetKind) Reset() {
 	*x = SetKind{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +1856,7 @@ func (x *SetKind) String() string {
 func (*SetKind) ProtoMessage() {}
 
 func (x *SetKind) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1788,7 +1869,7 @@ func (x *SetKind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKind.ProtoReflect.Descriptor instead.
 func (*SetKind) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{18}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetKind) GetKind() string {
@@ -1902,7 +1983,7 @@ type Block struct {
 
 func (x *Block) Reset() {
 	*x = Block{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1914,7 +1995,7 @@ func (x *Block) String() string {
 func (*Block) ProtoMessage() {}
 
 func (x *Block) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1927,7 +2008,7 @@ func (x *Block) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Block.ProtoReflect.Descriptor instead.
 func (*Block) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{19}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Block) GetMember() string {
@@ -1991,7 +2072,7 @@ type Unblock struct {
 
 func (x *Unblock) Reset() {
 	*x = Unblock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2084,7 @@ func (x *Unblock) String() string {
 func (*Unblock) ProtoMessage() {}
 
 func (x *Unblock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2097,7 @@ func (x *Unblock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblock.ProtoReflect.Descriptor instead.
 func (*Unblock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{20}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Unblock) GetMember() string {
@@ -2050,7 +2131,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2143,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2156,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{21}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -2099,7 +2180,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2111,7 +2192,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2124,7 +2205,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{22}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Move) GetKind() string {
@@ -2175,7 +2256,7 @@ type SetRebalancer struct {
 
 func (x *SetRebalancer) Reset() {
 	*x = SetRebalancer{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2187,7 +2268,7 @@ func (x *SetRebalancer) String() string {
 func (*SetRebalancer) ProtoMessage() {}
 
 func (x *SetRebalancer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2200,7 +2281,7 @@ func (x *SetRebalancer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancer.ProtoReflect.Descriptor instead.
 func (*SetRebalancer) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{23}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetRebalancer) GetPause() bool {
@@ -2264,7 +2345,7 @@ type LowerLeases struct {
 
 func (x *LowerLeases) Reset() {
 	*x = LowerLeases{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2276,7 +2357,7 @@ func (x *LowerLeases) String() string {
 func (*LowerLeases) ProtoMessage() {}
 
 func (x *LowerLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2289,7 +2370,7 @@ func (x *LowerLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LowerLeases.ProtoReflect.Descriptor instead.
 func (*LowerLeases) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{24}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LowerLeases) GetReadLeaseNs() uint64 {
@@ -2318,7 +2399,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2411,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2424,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{25}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OpenSession) GetTtlNs() uint64 {
@@ -2377,7 +2458,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2470,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2483,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{26}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -2422,7 +2503,7 @@ type ExpireSession struct {
 
 func (x *ExpireSession) Reset() {
 	*x = ExpireSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2515,7 @@ func (x *ExpireSession) String() string {
 func (*ExpireSession) ProtoMessage() {}
 
 func (x *ExpireSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2528,7 @@ func (x *ExpireSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSession.ProtoReflect.Descriptor instead.
 func (*ExpireSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{27}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExpireSession) GetSession() uint64 {
@@ -2479,7 +2560,7 @@ type AcquireLock struct {
 
 func (x *AcquireLock) Reset() {
 	*x = AcquireLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2491,7 +2572,7 @@ func (x *AcquireLock) String() string {
 func (*AcquireLock) ProtoMessage() {}
 
 func (x *AcquireLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2504,7 +2585,7 @@ func (x *AcquireLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLock.ProtoReflect.Descriptor instead.
 func (*AcquireLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{28}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AcquireLock) GetName() string {
@@ -2572,7 +2653,7 @@ type ReleaseLock struct {
 
 func (x *ReleaseLock) Reset() {
 	*x = ReleaseLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2584,7 +2665,7 @@ func (x *ReleaseLock) String() string {
 func (*ReleaseLock) ProtoMessage() {}
 
 func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2597,7 +2678,7 @@ func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLock.ProtoReflect.Descriptor instead.
 func (*ReleaseLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{29}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReleaseLock) GetName() string {
@@ -2646,7 +2727,7 @@ type BreakLock struct {
 
 func (x *BreakLock) Reset() {
 	*x = BreakLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[30]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +2739,7 @@ func (x *BreakLock) String() string {
 func (*BreakLock) ProtoMessage() {}
 
 func (x *BreakLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[30]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +2752,7 @@ func (x *BreakLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLock.ProtoReflect.Descriptor instead.
 func (*BreakLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{30}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BreakLock) GetName() string {
@@ -2699,7 +2780,7 @@ type EndLockDelay struct {
 
 func (x *EndLockDelay) Reset() {
 	*x = EndLockDelay{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[31]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2711,7 +2792,7 @@ func (x *EndLockDelay) String() string {
 func (*EndLockDelay) ProtoMessage() {}
 
 func (x *EndLockDelay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[31]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2724,7 +2805,7 @@ func (x *EndLockDelay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndLockDelay.ProtoReflect.Descriptor instead.
 func (*EndLockDelay) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{31}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *EndLockDelay) GetName() string {
@@ -2758,7 +2839,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rmember_ttl_ns\x18\x03 \x01(\x04R\vmemberTtlNs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xc1\x0e\n" +
+	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xf0\x0e\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1f\n" +
@@ -2766,7 +2847,8 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"retrySince\x12\x1f\n" +
 	"\vfirst_since\x18\x03 \x01(\x04R\n" +
 	"firstSince\x12\x16\n" +
-	"\x06caller\x18\x04 \x01(\tR\x06caller\x12\x16\n" +
+	"\x06caller\x18\x04 \x01(\tR\x06caller\x12-\n" +
+	"\x05offer\x18\x05 \x01(\v2\x17.berth.command.v1.OfferR\x05offer\x12\x16\n" +
 	"\x06prefer\x18\x1f \x01(\x06R\x06prefer\x12,\n" +
 	"\x04join\x18\b \x01(\v2\x16.berth.command.v1.JoinH\x00R\x04join\x12/\n" +
 	"\x05leave\x18\t \x01(\v2\x17.berth.command.v1.LeaveH\x00R\x05leave\x122\n" +
@@ -2799,7 +2881,12 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\x04move\x18$ \x01(\v2\x16.berth.command.v1.MoveH\x00R\x04move\x12B\n" +
 	"\flower_leases\x18% \x01(\v2\x1d.berth.command.v1.LowerLeasesH\x00R\vlowerLeases\x12E\n" +
 	"\rawait_members\x18\x1e \x01(\v2\x1e.berth.command.v1.AwaitMembersH\x00R\fawaitMembersB\x06\n" +
-	"\x04body\"\xb3\x01\n" +
+	"\x04body\"i\n" +
+	"\x05Offer\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\x06R\x05owner\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\rR\x06reason\x12\x1c\n" +
+	"\tconfirmed\x18\x04 \x01(\bR\tconfirmed\"\xb3\x01\n" +
 	"\x04Join\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -2963,79 +3050,81 @@ func file_fsm_commandpb_command_proto_rawDescGZIP() []byte {
 	return file_fsm_commandpb_command_proto_rawDescData
 }
 
-var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_fsm_commandpb_command_proto_goTypes = []any{
 	(*Entry)(nil),           // 0: berth.command.v1.Entry
 	(*Start)(nil),           // 1: berth.command.v1.Start
 	(*Command)(nil),         // 2: berth.command.v1.Command
-	(*Join)(nil),            // 3: berth.command.v1.Join
-	(*Label)(nil),           // 4: berth.command.v1.Label
-	(*AwaitMembers)(nil),    // 5: berth.command.v1.AwaitMembers
-	(*Leave)(nil),           // 6: berth.command.v1.Leave
-	(*Expire)(nil),          // 7: berth.command.v1.Expire
-	(*Drain)(nil),           // 8: berth.command.v1.Drain
-	(*Cordon)(nil),          // 9: berth.command.v1.Cordon
-	(*SetHealth)(nil),       // 10: berth.command.v1.SetHealth
-	(*Place)(nil),           // 11: berth.command.v1.Place
-	(*Confirm)(nil),         // 12: berth.command.v1.Confirm
-	(*Fail)(nil),            // 13: berth.command.v1.Fail
-	(*Release)(nil),         // 14: berth.command.v1.Release
-	(*Evict)(nil),           // 15: berth.command.v1.Evict
-	(*RegisterServer)(nil),  // 16: berth.command.v1.RegisterServer
-	(*RemoveServer)(nil),    // 17: berth.command.v1.RemoveServer
-	(*SetKind)(nil),         // 18: berth.command.v1.SetKind
-	(*Block)(nil),           // 19: berth.command.v1.Block
-	(*Unblock)(nil),         // 20: berth.command.v1.Unblock
-	(*SetFeatureLevel)(nil), // 21: berth.command.v1.SetFeatureLevel
-	(*Move)(nil),            // 22: berth.command.v1.Move
-	(*SetRebalancer)(nil),   // 23: berth.command.v1.SetRebalancer
-	(*LowerLeases)(nil),     // 24: berth.command.v1.LowerLeases
-	(*OpenSession)(nil),     // 25: berth.command.v1.OpenSession
-	(*CloseSession)(nil),    // 26: berth.command.v1.CloseSession
-	(*ExpireSession)(nil),   // 27: berth.command.v1.ExpireSession
-	(*AcquireLock)(nil),     // 28: berth.command.v1.AcquireLock
-	(*ReleaseLock)(nil),     // 29: berth.command.v1.ReleaseLock
-	(*BreakLock)(nil),       // 30: berth.command.v1.BreakLock
-	(*EndLockDelay)(nil),    // 31: berth.command.v1.EndLockDelay
+	(*Offer)(nil),           // 3: berth.command.v1.Offer
+	(*Join)(nil),            // 4: berth.command.v1.Join
+	(*Label)(nil),           // 5: berth.command.v1.Label
+	(*AwaitMembers)(nil),    // 6: berth.command.v1.AwaitMembers
+	(*Leave)(nil),           // 7: berth.command.v1.Leave
+	(*Expire)(nil),          // 8: berth.command.v1.Expire
+	(*Drain)(nil),           // 9: berth.command.v1.Drain
+	(*Cordon)(nil),          // 10: berth.command.v1.Cordon
+	(*SetHealth)(nil),       // 11: berth.command.v1.SetHealth
+	(*Place)(nil),           // 12: berth.command.v1.Place
+	(*Confirm)(nil),         // 13: berth.command.v1.Confirm
+	(*Fail)(nil),            // 14: berth.command.v1.Fail
+	(*Release)(nil),         // 15: berth.command.v1.Release
+	(*Evict)(nil),           // 16: berth.command.v1.Evict
+	(*RegisterServer)(nil),  // 17: berth.command.v1.RegisterServer
+	(*RemoveServer)(nil),    // 18: berth.command.v1.RemoveServer
+	(*SetKind)(nil),         // 19: berth.command.v1.SetKind
+	(*Block)(nil),           // 20: berth.command.v1.Block
+	(*Unblock)(nil),         // 21: berth.command.v1.Unblock
+	(*SetFeatureLevel)(nil), // 22: berth.command.v1.SetFeatureLevel
+	(*Move)(nil),            // 23: berth.command.v1.Move
+	(*SetRebalancer)(nil),   // 24: berth.command.v1.SetRebalancer
+	(*LowerLeases)(nil),     // 25: berth.command.v1.LowerLeases
+	(*OpenSession)(nil),     // 26: berth.command.v1.OpenSession
+	(*CloseSession)(nil),    // 27: berth.command.v1.CloseSession
+	(*ExpireSession)(nil),   // 28: berth.command.v1.ExpireSession
+	(*AcquireLock)(nil),     // 29: berth.command.v1.AcquireLock
+	(*ReleaseLock)(nil),     // 30: berth.command.v1.ReleaseLock
+	(*BreakLock)(nil),       // 31: berth.command.v1.BreakLock
+	(*EndLockDelay)(nil),    // 32: berth.command.v1.EndLockDelay
 }
 var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	2,  // 0: berth.command.v1.Entry.commands:type_name -> berth.command.v1.Command
 	1,  // 1: berth.command.v1.Entry.start:type_name -> berth.command.v1.Start
-	3,  // 2: berth.command.v1.Command.join:type_name -> berth.command.v1.Join
-	6,  // 3: berth.command.v1.Command.leave:type_name -> berth.command.v1.Leave
-	7,  // 4: berth.command.v1.Command.expire:type_name -> berth.command.v1.Expire
-	8,  // 5: berth.command.v1.Command.drain:type_name -> berth.command.v1.Drain
-	9,  // 6: berth.command.v1.Command.cordon:type_name -> berth.command.v1.Cordon
-	11, // 7: berth.command.v1.Command.place:type_name -> berth.command.v1.Place
-	12, // 8: berth.command.v1.Command.confirm:type_name -> berth.command.v1.Confirm
-	13, // 9: berth.command.v1.Command.fail:type_name -> berth.command.v1.Fail
-	14, // 10: berth.command.v1.Command.release:type_name -> berth.command.v1.Release
-	15, // 11: berth.command.v1.Command.evict:type_name -> berth.command.v1.Evict
-	16, // 12: berth.command.v1.Command.register_server:type_name -> berth.command.v1.RegisterServer
-	17, // 13: berth.command.v1.Command.remove_server:type_name -> berth.command.v1.RemoveServer
-	18, // 14: berth.command.v1.Command.set_kind:type_name -> berth.command.v1.SetKind
-	23, // 15: berth.command.v1.Command.set_rebalancer:type_name -> berth.command.v1.SetRebalancer
-	25, // 16: berth.command.v1.Command.open_session:type_name -> berth.command.v1.OpenSession
-	26, // 17: berth.command.v1.Command.close_session:type_name -> berth.command.v1.CloseSession
-	27, // 18: berth.command.v1.Command.expire_session:type_name -> berth.command.v1.ExpireSession
-	28, // 19: berth.command.v1.Command.acquire_lock:type_name -> berth.command.v1.AcquireLock
-	29, // 20: berth.command.v1.Command.release_lock:type_name -> berth.command.v1.ReleaseLock
-	30, // 21: berth.command.v1.Command.break_lock:type_name -> berth.command.v1.BreakLock
-	31, // 22: berth.command.v1.Command.end_lock_delay:type_name -> berth.command.v1.EndLockDelay
-	19, // 23: berth.command.v1.Command.block:type_name -> berth.command.v1.Block
-	20, // 24: berth.command.v1.Command.unblock:type_name -> berth.command.v1.Unblock
-	10, // 25: berth.command.v1.Command.set_health:type_name -> berth.command.v1.SetHealth
-	21, // 26: berth.command.v1.Command.set_feature_level:type_name -> berth.command.v1.SetFeatureLevel
-	22, // 27: berth.command.v1.Command.move:type_name -> berth.command.v1.Move
-	24, // 28: berth.command.v1.Command.lower_leases:type_name -> berth.command.v1.LowerLeases
-	5,  // 29: berth.command.v1.Command.await_members:type_name -> berth.command.v1.AwaitMembers
-	4,  // 30: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
-	4,  // 31: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	3,  // 2: berth.command.v1.Command.offer:type_name -> berth.command.v1.Offer
+	4,  // 3: berth.command.v1.Command.join:type_name -> berth.command.v1.Join
+	7,  // 4: berth.command.v1.Command.leave:type_name -> berth.command.v1.Leave
+	8,  // 5: berth.command.v1.Command.expire:type_name -> berth.command.v1.Expire
+	9,  // 6: berth.command.v1.Command.drain:type_name -> berth.command.v1.Drain
+	10, // 7: berth.command.v1.Command.cordon:type_name -> berth.command.v1.Cordon
+	12, // 8: berth.command.v1.Command.place:type_name -> berth.command.v1.Place
+	13, // 9: berth.command.v1.Command.confirm:type_name -> berth.command.v1.Confirm
+	14, // 10: berth.command.v1.Command.fail:type_name -> berth.command.v1.Fail
+	15, // 11: berth.command.v1.Command.release:type_name -> berth.command.v1.Release
+	16, // 12: berth.command.v1.Command.evict:type_name -> berth.command.v1.Evict
+	17, // 13: berth.command.v1.Command.register_server:type_name -> berth.command.v1.RegisterServer
+	18, // 14: berth.command.v1.Command.remove_server:type_name -> berth.command.v1.RemoveServer
+	19, // 15: berth.command.v1.Command.set_kind:type_name -> berth.command.v1.SetKind
+	24, // 16: berth.command.v1.Command.set_rebalancer:type_name -> berth.command.v1.SetRebalancer
+	26, // 17: berth.command.v1.Command.open_session:type_name -> berth.command.v1.OpenSession
+	27, // 18: berth.command.v1.Command.close_session:type_name -> berth.command.v1.CloseSession
+	28, // 19: berth.command.v1.Command.expire_session:type_name -> berth.command.v1.ExpireSession
+	29, // 20: berth.command.v1.Command.acquire_lock:type_name -> berth.command.v1.AcquireLock
+	30, // 21: berth.command.v1.Command.release_lock:type_name -> berth.command.v1.ReleaseLock
+	31, // 22: berth.command.v1.Command.break_lock:type_name -> berth.command.v1.BreakLock
+	32, // 23: berth.command.v1.Command.end_lock_delay:type_name -> berth.command.v1.EndLockDelay
+	20, // 24: berth.command.v1.Command.block:type_name -> berth.command.v1.Block
+	21, // 25: berth.command.v1.Command.unblock:type_name -> berth.command.v1.Unblock
+	11, // 26: berth.command.v1.Command.set_health:type_name -> berth.command.v1.SetHealth
+	22, // 27: berth.command.v1.Command.set_feature_level:type_name -> berth.command.v1.SetFeatureLevel
+	23, // 28: berth.command.v1.Command.move:type_name -> berth.command.v1.Move
+	25, // 29: berth.command.v1.Command.lower_leases:type_name -> berth.command.v1.LowerLeases
+	6,  // 30: berth.command.v1.Command.await_members:type_name -> berth.command.v1.AwaitMembers
+	5,  // 31: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
+	5,  // 32: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_fsm_commandpb_command_proto_init() }
@@ -3079,7 +3168,7 @@ func file_fsm_commandpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_commandpb_command_proto_rawDesc), len(file_fsm_commandpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
