@@ -39,10 +39,6 @@ type cacheWatcher struct {
 	}
 }
 
-func newCacheWatcher(c *Client, entries *cache.Cache) *cacheWatcher {
-	return &cacheWatcher{client: c, cache: entries, start: time.Now(), bootStart: BootClock()}
-}
-
 // now returns the time since the watcher was created. It includes time during which the machine was
 // suspended, because no events were received then.
 func (w *cacheWatcher) now() time.Duration { return max(time.Since(w.start), BootClock()-w.bootStart) }
@@ -79,8 +75,8 @@ func (w *cacheWatcher) reset() {
 }
 
 func isCompacted(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Reason == apiv1.ReasonIndexCompacted
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Reason == apiv1.ReasonIndexCompacted
 }
 
 // errWatchIdle indicates that the server sent nothing, not even a progress mark.
@@ -106,7 +102,8 @@ func (w *cacheWatcher) watch(ctx context.Context) error {
 		if u.Reset != 0 {
 			err = errWatchReset
 		}
-		if end = err; err != nil {
+		end = err
+		if err != nil {
 			return false
 		}
 		idle.Reset(watchIdleTimeout)

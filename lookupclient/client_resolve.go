@@ -10,7 +10,9 @@ import (
 	"github.com/oklog/ulid/v2"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
 
@@ -109,7 +111,10 @@ func lacksMembers(err error) bool {
 	if !ok || !e.Is(ErrNoMember) {
 		return false
 	}
-	for key, why := range e.Metadata {
+	if code, ok := e.Metadata[rpcinfo.ExclusionKey]; ok {
+		return code == rpcinfo.ExclusionAbsent
+	}
+	for key, why := range e.Metadata { // servers up to 0.2.0 send no code
 		for _, prefix := range lastingExclusions {
 			if strings.HasPrefix(key, "member.") && strings.HasPrefix(why, prefix) {
 				return false
@@ -122,9 +127,16 @@ func lacksMembers(err error) bool {
 // resolve implements Resolve. It ignores a cached placement unless its epoch is larger than after.
 // own is the epoch of the last placement that the caller created, and resolve updates it.
 func (c *Client) resolve(ctx context.Context, id placement.Identity, after placement.Epoch, own *placement.Epoch) (p Placement, err error) {
-	begin, created := time.Now(), false
+	hooks := &c.conn.config.Hooks
+	observed := c.metrics != nil || hooks.Lookup != nil || hooks.Place != nil
+	var begin time.Time
+	if observed { // reading the clock costs as much as a cache hit
+		begin = time.Now()
+	}
+	created := false
 	fetch := func(ctx context.Context) (p Placement, err error) {
-		if p, created, err = c.lookUpOrPlace(ctx, id, *own); created {
+		p, created, err = c.lookUpOrPlace(ctx, id, *own)
+		if created {
 			*own = p.Epoch
 		}
 		return p, err
@@ -134,8 +146,10 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 	} else {
 		p, err = fetch(ctx)
 	}
+	if !observed {
+		return p, err
+	}
 	c.metrics.resolved(ctx, begin, p.Cached, created, err)
-	hooks := &c.conn.config.Hooks
 	wasAbsent := created || errors.Is(err, ErrNoMember) || errors.Is(err, ErrBlocked) || errors.Is(err, ErrLimit)
 	if hooks.Lookup != nil && wasAbsent {
 		hooks.Lookup(Placement{}, &Error{Reason: apiv1.ReasonNotPlaced, Message: id.String() + " is not placed"}, time.Since(begin))
@@ -150,7 +164,7 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 
 // lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled.
 func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own placement.Epoch) (p Placement, created bool, err error) {
-	notePlacing(ctx, id)
+	workpool.NotePlacing(ctx, id)
 	ctx = withoutMetadata(ctx)
 	for {
 		// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
@@ -163,7 +177,7 @@ func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own p
 		}
 		// The caller needs an owner now, whatever became of an earlier placement or attempt.
 		var e *Error
-		forgotten := errors.As(err, &e) && e.Metadata["forgotten"] != ""
+		forgotten := errors.As(err, &e) && e.Metadata[rpcinfo.ForgottenKey] != ""
 		if !forgotten && !errors.Is(err, ErrFenced) || ctx.Err() != nil {
 			return Placement{}, false, err
 		}

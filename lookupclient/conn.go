@@ -2,7 +2,6 @@ package lookupclient
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -25,29 +24,28 @@ import (
 // [*Error]. Each write gets a request ID, so it is applied at most once however often it is
 // retried.
 type Conn struct {
+	config       Config        // with its defaults; never changes
 	placeTimeout time.Duration // replaces config.Timeout for calls that may place an identity
+	keys         *mtls.Keys    // nil without TLS
+	tracing      *tracing      // nil without Config.TracerProvider
+	warnings     *warnings
 
-	config  Config
-	keys    *mtls.Keys // nil without TLS
-	cc      *grpc.ClientConn
-	dials   dialResults
-	tracing *tracing
-
-	endpoints   *balancer.EndpointSet
-	conns       *balancer.ConnTracker
-	stats       *balancer.ServerStats
+	cc          *grpc.ClientConn      // balances over all servers
+	dials       dialResults           // explains why no server is reachable
+	endpoints   *balancer.EndpointSet // the configured and discovered addresses
+	conns       *balancer.ConnTracker // the network connections of cc
+	stats       *balancer.ServerStats // each server's health and latency, and which one leads
+	prober      *balancer.Prober      // checks slow and unhealthy servers
+	leaders     *leaderWatcher        // makes slow calls leave a deposed leader
+	pipelines   *pipeline.Pool        // the streams that carry first attempts
 	hedgeBudget hedgeBudget
 	batchWindow *semaphore.Weighted // identities in BatchPlace calls
-	pipelines   *pipeline.Pool
-	prober      *balancer.Prober
-	leaders     *leaderWatcher
-	warnings    *warnings
 
 	// reachPlaces is set if the latest identity that Reach resolved was new. The next is
 	// then probably new too, so its call goes to the leader instead of a near server.
 	reachPlaces atomic.Bool
 
-	closed atomic.Bool
+	closed atomic.Bool     // Close was called
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 
@@ -84,23 +82,14 @@ func newConn(c Config) (*Conn, error) {
 // a dynamic window with pings, which double the packets of a lone call.
 const streamWindow, connWindow = 1 << 20, 4 << 20
 
-// retainServers discards the state of all servers that are not in keep.
-func (c *Conn) retainServers(keep []string) {
-	c.dials.retain(keep)
-	c.conns.Retain(keep)
-	c.stats.Retain(keep)
-}
-
 // classify converts err to an *Error. If no server was reachable, nothing was sent, and the message
 // describes each address.
 func (c *Conn) classify(ctx context.Context, err error, isWrite bool) *Error {
 	unreachable := status.Code(err) == codes.Unavailable && c.cc.GetState() != connectivity.Ready && !balancer.MaybeSent(err)
-	var e *Error
 	if r, _, _ := apiv1.ReasonOf(err); err == errForeignCluster || r == "" && (unreachable || ctx.Err() != nil && c.cc.GetState() != connectivity.Ready && !balancer.MaybeSent(err)) {
 		return &Error{Reason: apiv1.ReasonUnreachable, Message: "no server could be reached: " + c.dials.describe(c.endpoints.All()), err: err}
 	}
-	errors.As(toError(err, isWrite && balancer.MaybeSent(err)), &e)
-	return e
+	return toError(err, isWrite && balancer.MaybeSent(err))
 }
 
 func (c *Conn) knownIndex() uint64 {
@@ -145,16 +134,14 @@ func (c *Conn) freshIndex(ctx context.Context, now time.Time) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply := &apiv1.BatchLookupResponse{}
-	if _, err := c.attempt(ctx, firstAttempt{}, false, apiv1.Placements_BatchLookup_FullMethodName, &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE}, reply, nil); err == nil {
+	if _, err := c.attempt(ctx, &call{method: apiv1.Placements_BatchLookup_FullMethodName, args: &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE}, reply: reply}); err == nil {
 		c.observeIndex(reply)
 	}
 	return c.knownIndex()
 }
 
-var errOtherCluster = errors.New("the server belongs to another cluster")
-
 // errForeignCluster is the retryable error that skipForeignCluster returns for a skipped address.
-var errForeignCluster = status.Error(codes.Unavailable, errOtherCluster.Error())
+var errForeignCluster = status.Error(codes.Unavailable, balancer.ErrOtherCluster.Error())
 
 // Close closes the connection. Writes in flight that may have been sent fail with [ErrOutcomeUnknown]. All
 // other calls in flight, and later calls, fail with [ErrClosed]. Close is idempotent and always

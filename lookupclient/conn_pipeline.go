@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
 	"github.com/berth/berth/lookupclient/internal/pipeline"
@@ -30,7 +30,8 @@ type firstAttempt struct {
 }
 
 // startPipelined starts a call on a pipeline, if that is possible.
-func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, method string, args, reply any, opts []grpc.CallOption) firstAttempt {
+func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc *call) firstAttempt {
+	method, args, reply, opts := rpc.method, rpc.args, rpc.reply, rpc.opts
 	if !pipeline.Carries(method, args, reply) || !onlyStaticOptions(opts) || ctx.Err() != nil || !now.Before(deadline) {
 		return firstAttempt{}
 	}
@@ -57,7 +58,8 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, meth
 }
 
 // succeedsQuickly waits briefly for a pipelined call. If the call succeeds, it fills in reply.
-func (c *Conn) succeedsQuickly(ctx context.Context, first firstAttempt, method string, args, reply any) bool {
+func (c *Conn) succeedsQuickly(ctx context.Context, rpc *call) bool {
+	first, method, args, reply := rpc.first, rpc.method, rpc.args, rpc.reply
 	if !first.call.Poll(ctx, reply) {
 		return false
 	}
@@ -68,7 +70,7 @@ func (c *Conn) succeedsQuickly(ctx context.Context, first firstAttempt, method s
 	if first.call.Alone() && measuresLatency(reply) {
 		c.stats.ObserveLookup(server, max(1, time.Since(first.started)))
 	}
-	if !isLookup(method) && !servedByLeader(read) {
+	if !rpcinfo.Of(method).Hedged && !servedByLeader(read) {
 		c.stats.SetLeader(server, false)
 	}
 	first.call.Release()
@@ -122,18 +124,13 @@ func (c *Conn) observeResults(address string, batch *apiv1.ResultBatch) {
 		c.observeIndex(batch)
 	} else {
 		for _, r := range batch.Results {
-			c.observeOwnIndex(r.Lookup, r.Place, r.AcquireLock, r.ReleaseLock)
+			for _, response := range [...]readResponse{r.Lookup, r.Place, r.AcquireLock, r.ReleaseLock} {
+				if response.GetRead() != nil {
+					c.observeIndex(response)
+				}
+			}
 		}
 	}
 	c.endpoints.MaybeRefresh()
 	c.prober.ProbeUnhealthy()
-}
-
-// observeOwnIndex records the log index of each response that has one.
-func (c *Conn) observeOwnIndex(responses ...readResponse) {
-	for _, r := range responses {
-		if r.GetRead() != nil {
-			c.observeIndex(r)
-		}
-	}
 }

@@ -8,7 +8,8 @@ import (
 )
 
 // This file tells the leader which activations have left the member's queues, so that it times them
-// from their start. The loop does that on its tick, so a quick activation costs no message.
+// from their start. The loop does that on its tick, so a quick activation costs no message. On a new
+// stream, it also has the leader verify all activations.
 
 // startList holds the activations of one kind that have started since the last tick. It is safe for
 // concurrent use.
@@ -35,23 +36,75 @@ func (s *startList) take() (list []*Activation) {
 func (l *memberLoop) reportStarts(k *hostedKind) {
 	var held []*apiv1.Held
 	for _, a := range k.starts.take() {
-		if a.started = true; l.stream != nil && l.isCurrent(a) && a.state == stateStarting {
+		a.started = true
+		if l.stream != nil && l.table.isCurrent(a) && a.state == stateStarting {
 			held = append(held, heldOf(a))
 		}
 	}
 	for part := range slices.Chunk(held, reportMax) {
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
 	}
 }
 
 // reportOverflow reports that an activation has left the queue out of order. Only a leader of 0.2.0
 // needs that, because it infers the other starts.
 func (l *memberLoop) reportOverflow(a *Activation) {
-	if a.overflow = true; l.stream != nil && l.isCurrent(a) {
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
+	a.overflow = true
+	if l.stream != nil && l.table.isCurrent(a) {
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
 	}
 }
 
 func heldOf(a *Activation) *apiv1.Held {
 	return &apiv1.Held{Kind: a.Identity.Kind, Key: a.Identity.Key, Epoch: uint64(a.Epoch)}
+}
+
+// verifyOwnership runs at the start of each stream. It asks the leader to check the member's
+// activations against the cluster's state. The leader responds with Stop for each one that it does
+// not know.
+//
+// Starting activations are checked immediately, because a stop order may have been lost with the
+// previous stream, or never sent. Active ones can be missing only if servers restarted from older
+// copies of their disks. They are checked in chunks, because there may be many, and all members
+// reconnect together after a leader change.
+func (l *memberLoop) verifyOwnership() {
+	var starting, active []*Activation
+	for _, a := range l.table.activations {
+		switch a.state {
+		case stateStarting:
+			starting = append(starting, a)
+			if a.started {
+				a.kind.starts.add(a)
+			}
+			if a.overflow {
+				l.reportOverflow(a)
+			}
+		case stateActive:
+			active = append(active, a)
+		}
+	}
+	l.sendOwnershipQuery(starting)
+	l.unverified = slices.Collect(slices.Chunk(active, verifyChunkMin+len(active)/verifyChunks))
+	l.stream.Due("acting", l.m.config.Now()) // delay the first chunk too
+}
+
+const (
+	// verifyChunks is the number of chunks in which active activations are verified. One is sent
+	// per leaderdial.ResendInterval, so the whole check takes a minute.
+	verifyChunks = 30
+	// verifyChunkMin is the minimum size of a chunk.
+	verifyChunkMin = 20
+)
+
+// sendOwnershipQuery asks the leader to check the activations in list that are still current.
+func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
+	for part := range slices.Chunk(list, reportMax) {
+		var held []*apiv1.Held
+		for _, a := range part {
+			if l.table.isCurrent(a) {
+				held = append(held, heldOf(a))
+			}
+		}
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
+	}
 }

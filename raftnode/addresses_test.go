@@ -10,54 +10,12 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
-	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
-
-// The leader sees the member as the caller of a relayed stream, and not the follower.
-func TestRelay_CallerAndRoles(t *testing.T) {
-	withRoles(t, 3, nil, func(t *testing.T, r *roleCluster) {
-		time.Sleep(5 * time.Second) // all servers register
-		only := r.Others(r.Leader(nil))[0].Host + ":7420"
-		relayed := func(name string, p mtls.Profile) *lookupclient.Client {
-			c, err := lookupclient.Open(lookupclient.Config{Servers: []string{only}, TLS: r.issue(name, p), Dial: func(ctx context.Context, address string) (net.Conn, error) {
-				if address != only {
-					return nil, errors.New("connection refused")
-				}
-				return r.Network.Host(name).Dial(ctx, address)
-			}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			r.cleanups = append(r.cleanups, func() { _ = c.Close() })
-			return c
-		}
-		ann := relayed("ann", mtls.Profile{Role: role.Member, Kinds: []string{"cart"}})
-		if err := r.join(ann, "m1", "cart"); err != nil {
-			t.Fatal(err)
-		}
-		list, err := apiv1.NewMembersClient(ann.Conn()).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
-		if err != nil || len(list.Members) != 1 || list.Members[0].Caller != "ann" {
-			t.Errorf("members: %v, %v", list, err)
-		}
-		for want, err := range map[string]error{
-			`belongs to "ann", not to "bob"`: r.join(relayed("bob", mtls.Profile{Role: role.Member}), "m1", "cart"),
-			"needs role member":              r.join(relayed("eve", mtls.Profile{Role: role.Client}), "m2", "cart"),
-			"is limited to the kinds":        r.join(ann, "m3", "room"),
-		} {
-			if !errors.Is(err, lookupclient.ErrPermissionDenied) || !strings.Contains(err.Error(), want) {
-				t.Errorf("got %v, want %q", err, want)
-			}
-		}
-		if n := r.logged(`refused: caller=bob .*method=Session`); n != 1 {
-			t.Errorf("bob's refusal was logged %d times", n)
-		}
-	})
-}
 
 // sharedName is the DNS of a cluster whose server sN has the IP address 10.0.0.N.
 type sharedName struct {
@@ -99,9 +57,9 @@ func (n namedNetwork) Dial(ctx context.Context, address string) (net.Conn, error
 func withSharedName(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, dns *sharedName, open func(address string) *lookupclient.Client)) {
 	dns := &sharedName{ips: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}}
 	var issue func(name string, hosts ...string) mtls.Files
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if issue == nil {
-			issue = issuer(t, time.Hour)
+			issue = nodetest.NewIssuer(t, time.Hour)
 		}
 		c.TLS, c.Join, c.Expect = issue(c.Name, c.Name, "berth"), []string{"berth:7421"}, 3
 		c.Seams.Network, c.Seams.LookupHost = namedNetwork{c.Seams.Network, dns}, dns.lookup
@@ -151,7 +109,7 @@ func TestSharedName_Client(t *testing.T) {
 	withSharedName(t, func(t *testing.T, c *raftnodetest.Cluster, dns *sharedName, open func(string) *lookupclient.Client) {
 		id := placement.Identity{Kind: "cart", Key: "1"}
 		if _, err := open("alias:7420").Lookup(t.Context(), id); !errors.Is(err, lookupclient.ErrUnavailable) || !strings.Contains(err.Error(), "not alias") {
-			t.Errorf("a name that the certificates lack: %v", err)
+			t.Errorf("a name that the certificates lack: got %v, want ErrUnavailable that names alias", err)
 		}
 		c.Network.Isolate("s1", true, "s2", "s3", "shop")
 		time.Sleep(3 * time.Second)
@@ -159,13 +117,13 @@ func TestSharedName_Client(t *testing.T) {
 		client, begin := open("berth:7420"), time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: virtualNow, Kinds: map[string]lookupclient.Kind{"cart": {}}})
+		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: nodetest.MemberNow, Kinds: map[string]lookupclient.Kind{"cart": {}}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer m.Close()
 		if _, _, err := client.Place(ctx, id); err != nil || time.Since(begin) > time.Second {
-			t.Fatalf("the first address hangs: %v after %v", err, time.Since(begin))
+			t.Fatalf("Place while the first address hangs: got %v after %v, want success within 1s", err, time.Since(begin))
 		}
 		m.Close()
 
@@ -177,7 +135,7 @@ func TestSharedName_Client(t *testing.T) {
 		dns.set("10.0.0.1", "10.0.0.3")
 		c.Servers[1].Kill()
 		if p, err := client.LookupAt(t.Context(), id, lookupclient.Read{Level: lookupclient.Stale}); err != nil || p.ServedBy != "s3" {
-			t.Errorf("after the addresses changed: %+v, %v", p, err)
+			t.Errorf("after the addresses changed: got %+v, %v, want a response from s3", p, err)
 		}
 	})
 }

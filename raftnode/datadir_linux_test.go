@@ -16,7 +16,7 @@ import (
 
 // A server whose disk stalls during startup logs what it is waiting for. A named pipe without a
 // writer simulates the stall.
-func TestOpen_DiskHangs_SaysSo(t *testing.T) {
+func TestOpen_LogsStalledDisk(t *testing.T) {
 	dir := t.TempDir()
 	pipe := filepath.Join(dir, "server.json")
 	if err := unix.Mkfifo(pipe, 0o600); err != nil {
@@ -34,13 +34,13 @@ func TestOpen_DiskHangs_SaysSo(t *testing.T) {
 	defer hangs.Stop()
 	b := make([]byte, 4096)
 	if n, err := said.Read(b); err != nil || !strings.Contains(string(b[:n]), "still opening the data directory") {
-		t.Errorf("it says %q, %v", b[:n], err)
+		t.Errorf("got log %q, %v, want a line about the data directory", b[:n], err)
 	}
 	go func() { _, _ = io.Copy(io.Discard, said) }()
 	if err := os.WriteFile(pipe, []byte("no identity"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-over; err == nil {
-		t.Error("it started")
+		t.Error("Open succeeded with a corrupt server.json")
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -37,8 +38,9 @@ func wantQuickStop(t *testing.T, s *raftnodetest.Server) {
 	t.Helper()
 	synctest.Wait()
 	begin := time.Now()
-	if s.Stop(); time.Since(begin) > 500*time.Millisecond {
-		t.Errorf("the server took %v to stop", time.Since(begin))
+	s.Stop()
+	if time.Since(begin) > 500*time.Millisecond {
+		t.Errorf("the server took %v to stop, want at most 500ms", time.Since(begin))
 	}
 }
 
@@ -64,15 +66,15 @@ func TestDrain_IdleConnection(t *testing.T) {
 			defer idleConn(t, c, tt.address, "").Close()
 			wantQuickStop(t, s)
 		}
-		t.Run(tt.name, func(t *testing.T) { bubble(t, 1, nil, run) })
+		t.Run(tt.name, func(t *testing.T) { nodetest.WithCluster(t, 1, nil, run) })
 		if tt.text == "" {
 			t.Run(tt.name+", TLS", func(t *testing.T) {
-				secured(t, func(t *testing.T, c *raftnodetest.Cluster, _ func(string, ...string) mtls.Files) { run(t, c) })
+				nodetest.WithTLS(t, func(t *testing.T, c *raftnodetest.Cluster, _ func(string, ...string) mtls.Files) { run(t, c) })
 			})
 		}
 	}
 	t.Run("gRPC, health watch", func(t *testing.T) {
-		bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 			s := c.Leader(nil)
 			watch, err := healthpb.NewHealthClient(c.Dial("idle", s)).Watch(t.Context(), &healthpb.HealthCheckRequest{})
 			if err == nil {
@@ -88,7 +90,7 @@ func TestDrain_IdleConnection(t *testing.T) {
 
 // Calls in flight on both ports get their responses, and neither port waits for the other.
 func TestDrain_CallsFinish(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		conn := c.Dial("client", s)
 		locks := apiv1.NewLocksClient(conn)
@@ -111,12 +113,12 @@ func TestDrain_CallsFinish(t *testing.T) {
 			t.Error("the gRPC client got no GOAWAY")
 		}
 		if reason, _, _ := apiv1.ReasonOf(<-waited); reason == "" {
-			t.Error("the gRPC call was cut off")
+			t.Error("the gRPC call was interrupted, want a response with a reason")
 		}
 		time.Sleep(time.Second)
 		_, _ = io.WriteString(slow, `{"holder":"me"}`)
 		if resp, err := http.ReadResponse(bufio.NewReader(slow), nil); err != nil || resp.StatusCode != http.StatusOK {
-			t.Errorf("the HTTP request: %v, %v", resp, err)
+			t.Errorf("the HTTP request: got %v, %v, want status 200", resp, err)
 		}
 		<-stopped
 	})

@@ -13,18 +13,19 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// held blocks Raft's entries to one server, from any sender. Heartbeats pass.
-type held struct {
+// appendBlocker blocks Raft's entries to one server, from any sender. Heartbeats pass.
+type appendBlocker struct {
 	mu   sync.Mutex
 	to   string        // empty for none
 	free chan struct{} // closed to release the entries
 }
 
 // change installs the interceptor on a server.
-func (h *held) change(config *raftnode.Config) {
+func (h *appendBlocker) change(config *raftnode.Config) {
 	config.Seams.Intercept = func(to, message string, answered bool) error {
 		h.mu.Lock()
 		wait := h.free
@@ -39,13 +40,13 @@ func (h *held) change(config *raftnode.Config) {
 	}
 }
 
-func (h *held) hold(to string) {
+func (h *appendBlocker) hold(to string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.to, h.free = to, make(chan struct{})
 }
 
-func (h *held) release() {
+func (h *appendBlocker) release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.to != "" {
@@ -56,23 +57,23 @@ func (h *held) release() {
 
 // A lagging follower does not serve a lookup from its stale state. It waits for all writes
 // acknowledged before the lookup.
-func TestReads_FollowerIsBehind_AnswersWhenItHasCaughtUp(t *testing.T) {
-	h := &held{}
-	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+func TestReads_LaggingFollowerWaits(t *testing.T) {
+	h := &appendBlocker{}
+	nodetest.WithMember(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		defer h.release()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		old, _, err := client.Place(ctx, file("a"))
+		old, _, err := client.Place(ctx, nodetest.File("a"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		l := c.Leader(nil)
 		behind := c.Others(l)[0]
 		h.hold(behind.Name)
 		atLeader := apiv1.NewPlacementsClient(c.Dial("client", l))
 		if r, err := atLeader.Remove(ctx, &apiv1.RemoveRequest{Kind: "file", Key: "a"}); err != nil || !r.Done {
-			t.Fatalf("remove: %v, %v", r, err)
+			t.Fatalf("remove: got %v, %v, want done", r, err)
 		}
 		want := map[string]uint64{}
 		for _, key := range []string{"a", "b"} {
@@ -82,8 +83,8 @@ func TestReads_FollowerIsBehind_AnswersWhenItHasCaughtUp(t *testing.T) {
 			}
 			want[key] = r.Placement.Epoch
 		}
-		if e, _ := behind.Node.Group().View().Lookup(file("a")); e.Epoch != old.Epoch {
-			t.Fatalf("the follower has the epoch %d, and is not behind", e.Epoch)
+		if e, _ := behind.Node.Group().View().Lookup(nodetest.File("a")); e.Epoch != old.Epoch {
+			t.Fatalf("the follower has epoch %d, want the old one", e.Epoch)
 		}
 		atFollower := apiv1.NewPlacementsClient(c.Dial("client", behind))
 		var answers sync.WaitGroup
@@ -95,7 +96,7 @@ func TestReads_FollowerIsBehind_AnswersWhenItHasCaughtUp(t *testing.T) {
 					t.Errorf("lookup of %s: %v, %v; want the epoch %d, the old one is %d", key, r, err, epoch, old.Epoch)
 				}
 				if took := time.Since(begin); took < time.Second {
-					t.Errorf("the follower answered about %s after %v, and had nothing until a second had passed", key, took)
+					t.Errorf("the follower served %s after %v, before it got the entries at 1s", key, took)
 				}
 			})
 		}
@@ -106,14 +107,14 @@ func TestReads_FollowerIsBehind_AnswersWhenItHasCaughtUp(t *testing.T) {
 }
 
 // No call on any server reports a placement as settled before its owner has confirmed it.
-func TestReads_Pending_IsNotSettled(t *testing.T) {
+func TestReads_PendingIsUnsettled(t *testing.T) {
 	slow := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
-	site(t, 3, slow, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, slow, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		ready := make(chan struct{})
 		m, err := client.Join(ctx, lookupclient.MemberConfig{
-			Name: "slow", Address: "slow:1", Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
+			Name: "slow", Address: "slow:1", Now: nodetest.MemberNow,
 			Kinds: map[string]lookupclient.Kind{"cart": {Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 				select {
 				case <-ready:
@@ -147,47 +148,49 @@ func TestReads_Pending_IsNotSettled(t *testing.T) {
 		const batch = `{"identities":[{"kind":"cart","key":"1"}]}`
 		for _, s := range c.Servers {
 			if e, _ := s.Node.Group().View().Lookup(id); e.Phase != placement.Pending {
-				t.Fatalf("%s has %+v, and nothing that is pending", s.Name, e)
+				t.Fatalf("%s has %+v, want a pending placement", s.Name, e)
 			}
 			api := apiv1.NewPlacementsClient(c.Dial("client", s))
 			got, err := api.Lookup(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
-			if told("lookup by "+s.Name, err); got != nil {
-				t.Errorf("lookup by %s: %v", s.Name, got)
+			told("lookup by "+s.Name, err)
+			if got != nil {
+				t.Errorf("lookup by %s: got %v, want no response", s.Name, got)
 			}
 			// A later caller gets the age of the placement, not the age of its own call.
 			short, end := context.WithTimeout(ctx, time.Second)
 			made, err := api.Place(short, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key})
 			end()
-			if told("place by "+s.Name, err); made != nil {
-				t.Errorf("place by %s: %v", s.Name, made)
+			told("place by "+s.Name, err)
+			if made != nil {
+				t.Errorf("place by %s: got %v, want no response", s.Name, made)
 			}
 			all, err := api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}})
 			if err != nil || all.Results[0].Placement != nil || all.Results[0].Error.GetReason() != string(apiv1.ReasonUnsettled) {
-				t.Errorf("lookup of a batch by %s: %v, %v", s.Name, all, err)
+				t.Errorf("lookup of a batch by %s: got %v, %v, want UNSETTLED", s.Name, all, err)
 			} else if e := all.Results[0].Error; e.Metadata["member"] != "slow" || e.Metadata["since"] == "" || e.RetryAfter.AsDuration() <= 0 {
-				t.Errorf("lookup of a batch by %s: %v", s.Name, e)
+				t.Errorf("lookup of a batch by %s: got %v, want the member slow, the time of the placement and a retry delay", s.Name, e)
 			}
-			w := memoryWeb(t, c, s)
-			w.get("/v1/placements/cart/1").failed(http.StatusServiceUnavailable, apiv1.ReasonUnsettled)
-			a := w.call("POST", "/v1/placements:batchLookup", batch)
-			if r := at(a.ok(), "results", "0"); at(r, "placement") != nil || at(r, "error", "reason") != string(apiv1.ReasonUnsettled) {
-				t.Errorf("lookup of a batch by %s over HTTP: %s", s.Name, a.body)
+			w := nodetest.HTTP(t, c, s)
+			w.Get("/v1/placements/cart/1").WantError(http.StatusServiceUnavailable, apiv1.ReasonUnsettled)
+			a := w.Do("POST", "/v1/placements:batchLookup", batch)
+			if r := nodetest.Field(a.OK(), "results", "0"); nodetest.Field(r, "placement") != nil || nodetest.Field(r, "error", "reason") != string(apiv1.ReasonUnsettled) {
+				t.Errorf("lookup of a batch by %s over HTTP: got %s, want UNSETTLED", s.Name, a.Body)
 			}
 		}
 		short, end := context.WithTimeout(ctx, 2*time.Second)
 		defer end()
 		p, refused := client.Lookup(short, id)
 		if !errors.Is(refused, lookupclient.ErrUnsettled) {
-			t.Fatalf("lookup by the client: %+v, %v", p, refused)
+			t.Fatalf("lookup by the client: got %+v, %v, want ErrUnsettled", p, refused)
 		}
 		all, err := client.LookupAll(ctx, []placement.Identity{id})
 		if err != nil || !errors.Is(all[0].Err, lookupclient.ErrUnsettled) {
-			t.Fatalf("lookup of a batch by the client: %+v, %v", all, err)
+			t.Fatalf("lookup of a batch by the client: got %+v, %v, want ErrUnsettled", all, err)
 		}
 		for _, err := range []error{refused, all[0].Err} {
 			var e *lookupclient.Error
 			if !errors.As(err, &e) || e.Member() != "slow" || e.Since().Sub(begun).Abs() > 100*time.Millisecond || e.RetryAfter <= 0 {
-				t.Errorf("the client's error is %+v", e)
+				t.Errorf("the client's error is %+v, want the member slow, the time of the placement and a retry delay", e)
 			}
 		}
 		close(ready)
@@ -195,7 +198,7 @@ func TestReads_Pending_IsNotSettled(t *testing.T) {
 			t.Errorf("place: %v", err)
 		}
 		if p, err := client.Lookup(ctx, id); err != nil || p.Member != "slow" {
-			t.Errorf("after it confirmed: %+v, %v", p, err)
+			t.Errorf("after it confirmed: got %+v, %v, want the owner slow", p, err)
 		}
 	})
 }
@@ -203,11 +206,11 @@ func TestReads_Pending_IsNotSettled(t *testing.T) {
 // A server with a read lease serves a settled-only lookup immediately, without contacting any peer.
 // It reports nothing about an identity that is not settled locally, which may be settled by now.
 // Without a lease it contacts the leader, and can then report that an identity is not placed.
-func TestReads_SettledOnly_LeaseHolderAsksNobody(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+func TestReads_SettledOnlyIsLocalUnderLease(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
+		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: nodetest.MemberNow,
 			Kinds: map[string]lookupclient.Kind{"cart": {}}})
 		if err != nil {
 			t.Fatal(err)
@@ -223,7 +226,7 @@ func TestReads_SettledOnly_LeaseHolderAsksNobody(t *testing.T) {
 			begin := time.Now()
 			resp, err := api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: "cart", Key: "1"}, {Kind: "cart", Key: "2"}}, SettledOnly: true})
 			if took := time.Since(begin); err != nil || took > 10*time.Millisecond {
-				t.Fatalf("%v, %v, after %v", resp, err, took)
+				t.Fatalf("BatchLookup: got %v, %v after %v, want success within 10ms", resp, err, took)
 			}
 			if a, b := resp.Results[0].Placement, resp.Results[1]; a.GetMember() != "m" || b.Placement != nil || b.Error.GetReason() != string(absent) || resp.Read.Level != level {
 				t.Errorf("want %v and %s: %v", level, absent, resp)
@@ -237,46 +240,18 @@ func TestReads_SettledOnly_LeaseHolderAsksNobody(t *testing.T) {
 	})
 }
 
-// A partitioned server detects the missing quorum and reports it before the caller's deadline, even
-// though its probes time out instead of failing.
-func TestReads_CutOff_SaysThatAMajorityIsMissingInTime(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		s := c.Others(c.Leader(nil))[0]
-		s.Isolate(true)
-		time.Sleep(10 * time.Second)
-		for _, timeout := range []time.Duration{500 * time.Millisecond, time.Second, 3 * time.Second, 10 * time.Second} {
-			for _, call := range []func(context.Context) error{
-				func(ctx context.Context) error {
-					_, err := apiv1.NewPlacementsClient(c.Dial("client", s)).Lookup(ctx, &apiv1.LookupRequest{Kind: "cart", Key: "1"})
-					return err
-				},
-				func(ctx context.Context) error {
-					_, err := apiv1.NewMembersClient(c.Dial("client", s)).ListMembers(ctx, &apiv1.ListMembersRequest{})
-					return err
-				},
-			} {
-				ctx, cancel := context.WithTimeout(t.Context(), timeout)
-				if r, _, _ := apiv1.ReasonOf(call(ctx)); r != apiv1.ReasonNoQuorum {
-					t.Errorf("within %v the reason is %q, want NO_QUORUM", timeout, r)
-				}
-				cancel()
-			}
-		}
-	})
-}
-
 // A read at a log index that does not exist fails quickly, regardless of the caller's deadline and
 // with or without a leader. A read at an index that is still being replicated waits for it.
-func TestReads_IndexThatNeverComes_IsRefusedSoon(t *testing.T) {
-	h := &held{}
-	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+func TestReads_FutureIndexFailsFast(t *testing.T) {
+	h := &appendBlocker{}
+	nodetest.WithMember(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		defer h.release()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if _, _, err := client.Place(ctx, file("a")); err != nil {
+		if _, _, err := client.Place(ctx, nodetest.File("a")); err != nil {
 			t.Fatal(err)
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		l := c.Leader(nil)
 		behind := c.Others(l)[0]
 		ask := func(s *raftnodetest.Server, level apiv1.Level_Name, index uint64) (time.Duration, error) {
@@ -286,8 +261,8 @@ func TestReads_IndexThatNeverComes_IsRefusedSoon(t *testing.T) {
 		}
 		for _, s := range []*raftnodetest.Server{l, behind} {
 			for _, level := range []apiv1.Level_Name{apiv1.Level_LEASED, apiv1.Level_LEADER, apiv1.Level_STALE} {
-				if took, err := ask(s, level, 1<<60); reasonOf(err) != apiv1.ReasonTooStale || took > time.Second {
-					t.Errorf("%s, %v: %v after %v", s.Name, level, err, took)
+				if took, err := ask(s, level, 1<<60); nodetest.Reason(err) != apiv1.ReasonTooStale || took > time.Second {
+					t.Errorf("%s, %v: got %v after %v, want TOO_STALE within 1s", s.Name, level, err, took)
 				}
 			}
 		}
@@ -298,20 +273,20 @@ func TestReads_IndexThatNeverComes_IsRefusedSoon(t *testing.T) {
 			t.Fatal(err)
 		}
 		if has := behind.Node.Group().View().Index; has >= seen.Read.Index {
-			t.Fatalf("%s has index %d, and is not behind %d", behind.Name, has, seen.Read.Index)
+			t.Fatalf("%s has index %d, want less than %d", behind.Name, has, seen.Read.Index)
 		}
 		go func() {
 			time.Sleep(100 * time.Millisecond)
 			h.release()
 		}()
 		if took, err := ask(behind, apiv1.Level_STALE, seen.Read.Index); err != nil || took < 100*time.Millisecond {
-			t.Errorf("an index that is late: %v after %v", err, took)
+			t.Errorf("delayed index: got %v after %v, want success after at least 100ms", err, took)
 		}
 		// The same without a leader.
 		behind.Isolate(true)
 		time.Sleep(10 * time.Second)
-		if took, err := ask(behind, apiv1.Level_STALE, 1<<60); reasonOf(err) != apiv1.ReasonTooStale || took > time.Second {
-			t.Errorf("cut off: %v after %v", err, took)
+		if took, err := ask(behind, apiv1.Level_STALE, 1<<60); nodetest.Reason(err) != apiv1.ReasonTooStale || took > time.Second {
+			t.Errorf("in a partition: got %v after %v, want TOO_STALE within 1s", err, took)
 		}
 	})
 }

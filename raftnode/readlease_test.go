@@ -20,28 +20,30 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/internal/port"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// looks looks up a file on one server.
-func looks(ctx context.Context, api apiv1.PlacementsClient, key string) (*apiv1.LookupResponse, error) {
+// lookupFile looks up a file on one server.
+func lookupFile(ctx context.Context, api apiv1.PlacementsClient, key string) (*apiv1.LookupResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
 	return api.Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: key})
 }
 
-// leased waits until a server serves a lookup under its read lease, and returns the response.
-func leased(t *testing.T, api apiv1.PlacementsClient, key string) *apiv1.LookupResponse {
+// awaitLeasedLookup waits until a server serves a lookup under its read lease, and returns the
+// response.
+func awaitLeasedLookup(t *testing.T, api apiv1.PlacementsClient, key string) *apiv1.LookupResponse {
 	t.Helper()
 	for range 100 {
-		if r, err := looks(t.Context(), api, key); err == nil && r.Read.Level == apiv1.Level_LEASED {
+		if r, err := lookupFile(t.Context(), api, key); err == nil && r.Read.Level == apiv1.Level_LEASED {
 			return r
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	t.Fatal("no lookup is answered under a lease")
+	t.Fatal("no lookup was served under a lease in 5s")
 	return nil
 }
 
@@ -60,49 +62,49 @@ func removeFile(t *testing.T, api apiv1.PlacementsClient, key string) (took time
 	begin := time.Now()
 	r, err := api.Remove(t.Context(), &apiv1.RemoveRequest{Kind: "file", Key: key, Wait: durationpb.New(9 * time.Second)})
 	if err != nil || !r.Done {
-		t.Fatalf("remove: %v, %v", r, err)
+		t.Fatalf("remove: got %v, %v, want done", r, err)
 	}
 	return time.Since(begin)
 }
 
 // A partitioned server keeps serving lookups locally until its read lease expires, and no longer.
-func TestReadLease_FollowerIsCutOff_AnswersUntilItEnds(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		epoch := placeFile(t, api, "a")
-		r := leased(t, api, "a")
+		r := awaitLeasedLookup(t, api, "a")
 		if r.Read.ServedBy != f.Name || r.Read.Role != apiv1.Role_FOLLOWER || r.Read.GrantedBy != l.Name || r.Read.GrantedTerm != r.Read.Term ||
 			r.Read.Floor == 0 || r.Read.Floor > r.Read.Index || r.Read.LeaseLeft.AsDuration() <= 0 || r.Placement.Epoch != epoch {
-			t.Errorf("the answer is %v", r)
+			t.Errorf("got %v, want epoch %d under a lease from %s", r, epoch, l.Name)
 		}
 		f.Isolate(true)
 		cut := time.Now()
 		last := time.Time{}
 		for time.Since(cut) < 5*time.Second {
-			r, err := looks(t.Context(), api, "a")
+			r, err := lookupFile(t.Context(), api, "a")
 			switch {
 			case err == nil && r.Read.Level != apiv1.Level_LEASED:
-				t.Fatalf("cut off, %s answers by %v", f.Name, r.Read)
+				t.Fatalf("partitioned %s served %v, want a leased read", f.Name, r.Read)
 			case err == nil:
 				last = time.Now()
 				if left := r.Read.LeaseLeft.AsDuration(); left <= 0 || left > raftnode.ReadLeaseDefault {
-					t.Fatalf("%v of the lease are left", left)
+					t.Fatalf("got %v left of the lease, want up to the default lease", left)
 				}
 			case last.IsZero():
-				t.Fatalf("cut off, with a lease: %v", err)
+				t.Fatalf("first lookup in the partition: %v", err)
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
 		if held := last.Sub(cut); held < raftnode.ReadLeaseDefault/2 || held > raftnode.ReadLeaseDefault {
-			t.Errorf("it answered for %v, and a lease lasts %v", held, raftnode.ReadLeaseDefault)
+			t.Errorf("the follower served lookups for %v, want between half and all of %v", held, raftnode.ReadLeaseDefault)
 		}
 		// Only settled placements are served under a lease.
 		f.Isolate(false)
-		leased(t, api, "a")
-		if r, err := looks(t.Context(), api, "other"); reasonOf(err) != apiv1.ReasonNotPlaced {
-			t.Errorf("an identity that is nowhere: %v, %v", r, err)
+		awaitLeasedLookup(t, api, "a")
+		if r, err := lookupFile(t.Context(), api, "other"); nodetest.Reason(err) != apiv1.ReasonNotPlaced {
+			t.Errorf("absent identity: got %v, %v, want NOT_PLACED", r, err)
 		}
 	})
 }
@@ -110,8 +112,8 @@ func TestReadLease_FollowerIsCutOff_AnswersUntilItEnds(t *testing.T) {
 // A read lease is measured from before the request that confirms it was sent, both on a follower
 // (H1) and on the leader (S8). With slow links, each lease is therefore one round trip shorter when
 // it arrives.
-func TestReadLease_SlowLinks_IsCountedFromTheRequest(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_MeasuredFromRequest(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		const late = 100 * time.Millisecond
 		l := c.Leader(nil)
 		for _, f := range c.Others(l) {
@@ -122,33 +124,28 @@ func TestReadLease_SlowLinks_IsCountedFromTheRequest(t *testing.T) {
 		time.Sleep(2 * raftnode.ReadLeaseDefault) // leases from before the delay have expired
 		for _, s := range c.Others() {
 			api := apiv1.NewPlacementsClient(c.Dial("client", s))
-			leased(t, api, "a")
+			awaitLeasedLookup(t, api, "a")
 			answers, longest := 0, time.Duration(0)
 			for range 500 {
-				if r, err := looks(t.Context(), api, "a"); err == nil && r.Read.Level == apiv1.Level_LEASED {
+				if r, err := lookupFile(t.Context(), api, "a"); err == nil && r.Read.Level == apiv1.Level_LEASED {
 					answers, longest = answers+1, max(longest, r.Read.LeaseLeft.AsDuration())
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
 			if most := raftnode.ReadLeaseDefault - 2*late; answers < 250 || longest > most || longest < most/2 {
-				t.Errorf("%s: %d of 500 lookups are answered under a lease, of which %v are left at most, want up to %v", s.Name, answers, longest, most)
+				t.Errorf("%s: %d of 500 lookups were served under a lease with at most %v left, want at least 250 and up to %v", s.Name, answers, longest, most)
 			}
 		}
 		if c.Leader(nil) != l {
-			t.Error("there is another leader")
+			t.Error("the leader has changed")
 		}
 	})
 }
 
-func reasonOf(err error) apiv1.Reason {
-	r, _, _ := apiv1.ReasonOf(err)
-	return r
-}
-
 // Distant servers get read leases even during writes. A holder must have published what was due
 // when its request arrived, not what is due a round trip later, after the leadership check.
-func TestReadLease_FarAway_OthersWrite_IsGranted(t *testing.T) {
-	site(t, 3, func(c *raftnode.Config) { c.Timing = "wan" }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_GrantedOverWANDuringWrites(t *testing.T) {
+	nodetest.WithMember(t, 3, func(c *raftnode.Config) { c.Timing = "wan" }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		for _, a := range c.Servers {
 			for _, b := range c.Servers {
@@ -173,7 +170,7 @@ func TestReadLease_FarAway_OthersWrite_IsGranted(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		leased := 0
 		for range 50 {
-			if r, err := looks(t.Context(), api, "a"); err == nil && r.Read.Level == apiv1.Level_LEASED {
+			if r, err := lookupFile(t.Context(), api, "a"); err == nil && r.Read.Level == apiv1.Level_LEASED {
 				leased++
 			}
 			time.Sleep(50 * time.Millisecond)
@@ -181,19 +178,19 @@ func TestReadLease_FarAway_OthersWrite_IsGranted(t *testing.T) {
 		cancel()
 		tasks.Wait()
 		if leased < 40 {
-			t.Errorf("%d of 50 lookups were answered under a lease", leased)
+			t.Errorf("%d of 50 lookups were served under a lease, want at least 40", leased)
 		}
 	})
 }
 
 // A drain completes only when no server can return the member as the owner of what it released.
-func TestReadLease_Drained_IsCompleteWhenNobodyAnswersOtherwise(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_DrainWaitsForHolders(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, api, "a")
-		leased(t, api, "a")
+		awaitLeasedLookup(t, api, "a")
 		f.Isolate(true)
 		members := apiv1.NewMembersClient(c.Dial("client", l))
 		if _, err := members.DrainMember(t.Context(), &apiv1.DrainMemberRequest{Name: "m1"}); err != nil {
@@ -209,26 +206,27 @@ func TestReadLease_Drained_IsCompleteWhenNobodyAnswersOtherwise(t *testing.T) {
 			if m := list.Members[0]; m.Settled+m.Pending > 0 {
 				continue
 			}
-			if released = cmp.Or(released, list.Read.Index); list.CompleteIndex < released {
+			released = cmp.Or(released, list.Read.Index)
+			if list.CompleteIndex < released {
 				waited++
 				continue
 			}
-			if r, err := looks(t.Context(), api, "a"); err == nil {
-				t.Errorf("%s answers %v, by %v", f.Name, r.Placement, r.Read)
+			if r, err := lookupFile(t.Context(), api, "a"); err == nil {
+				t.Errorf("%s returns %v (%v) after the drain completed, want an error", f.Name, r.Placement, r.Read)
 			}
 			if waited == 0 {
-				t.Error("no server could have returned the old owner")
+				t.Error("the drain did not wait for the partitioned lease holder")
 			}
 			return
 		}
-		t.Fatal("it is not complete")
+		t.Fatal("the drain has not completed after 10s")
 	})
 }
 
 // A removal waits for every lease holder: one round trip if all respond, and until its lease
 // expires for a partitioned one. The holders that it waits for are visible.
-func TestReadLease_Removal_WaitsForHolders(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // previous leaders' leases have expired
 		f := c.Others(l)[0]
@@ -236,20 +234,20 @@ func TestReadLease_Removal_WaitsForHolders(t *testing.T) {
 		for _, s := range c.Others(l) {
 			api := apiv1.NewPlacementsClient(c.Dial("client", s))
 			placeFile(t, api, "a")
-			leased(t, api, "a")
+			awaitLeasedLookup(t, api, "a")
 		}
 		// messages take no time here, so no removal may wait for a heartbeat (every 10 to 20 ms)
 		for i := range 10 {
 			if i > 0 {
 				placeFile(t, atLeader, "a")
-				leased(t, atFollower, "a")
+				awaitLeasedLookup(t, atFollower, "a")
 			}
 			if took := removeFile(t, atLeader, "a"); took > 5*time.Millisecond {
-				t.Errorf("with every holder there a removal takes %v", took)
+				t.Errorf("with all holders reachable, a removal took %v, want at most 5ms", took)
 			}
 		}
 		old := placeFile(t, atLeader, "a")
-		leased(t, atFollower, "a")
+		awaitLeasedLookup(t, atFollower, "a")
 		f.Isolate(true)
 		cut := time.Now()
 		removed := make(chan error, 1)
@@ -261,33 +259,33 @@ func TestReadLease_Removal_WaitsForHolders(t *testing.T) {
 			removed <- err
 		}()
 		time.Sleep(time.Second)
-		r, err := looks(t.Context(), atFollower, "a")
+		r, err := lookupFile(t.Context(), atFollower, "a")
 		if err != nil || r.Placement.Epoch != old || r.Read.Level != apiv1.Level_LEASED {
-			t.Errorf("the holder that is cut off: %v, %v", r, err)
+			t.Errorf("partitioned holder: got %v, %v, want the old epoch under its lease", r, err)
 		}
-		if r, err := looks(t.Context(), atLeader, "a"); reasonOf(err) != apiv1.ReasonUnsettled {
-			t.Errorf("the removal shows before it is complete: %v, %v", r, err)
+		if r, err := lookupFile(t.Context(), atLeader, "a"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
+			t.Errorf("lookup on the leader during the removal: got %v, %v, want UNSETTLED", r, err)
 		}
 		list, err := atLeader.List(t.Context(), &apiv1.ListRequest{Unsettled: true})
 		if err != nil || len(list.Placements) != 1 || list.Hold.GetServer() != f.Name || list.Hold.GetLeft().AsDuration() <= 0 || list.Hold.GetWaited().AsDuration() < 900*time.Millisecond {
-			t.Errorf("what waits is not shown: %v, %v", list, err)
+			t.Errorf("List: got %v, %v, want one unsettled placement that waits for %s", list, err, f.Name)
 		}
 		if err := <-removed; err != nil {
 			t.Error(err)
 		}
 		if took := time.Since(cut); took < time.Second || time.Since(cut) > lease.Stretch(raftnode.ReadLeaseDefault)+200*time.Millisecond {
-			t.Errorf("the removal took %v", took)
+			t.Errorf("the removal took %v, want between 1s and one lease", took)
 		}
-		if r, err := looks(t.Context(), atFollower, "a"); err == nil {
-			t.Errorf("after the removal was complete the holder answered %v", r)
+		if r, err := lookupFile(t.Context(), atFollower, "a"); err == nil {
+			t.Errorf("the holder returns %v after the removal completed, want an error", r)
 		}
 	})
 }
 
 // While removals wait for a partitioned holder, the members that released those placements keep
 // their leases and get new placements.
-func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -295,7 +293,7 @@ func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
 		for i := range removals {
 			placeFile(t, atLeader, fmt.Sprint(i))
 		}
-		leased(t, atFollower, "0")
+		awaitLeasedLookup(t, atFollower, "0")
 		f.Isolate(true)
 		cut := time.Now()
 		for i := range removals { // one at a time, so that each is a separate message from the member
@@ -307,10 +305,10 @@ func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
 		begin := time.Now()
 		placeFile(t, atLeader, "new")
 		if took := time.Since(begin); took > 100*time.Millisecond {
-			t.Errorf("a placement takes %v while removals wait", took)
+			t.Errorf("a placement took %v while removals waited, want at most 100ms", took)
 		}
-		if r, err := looks(t.Context(), atLeader, "0"); reasonOf(err) != apiv1.ReasonUnsettled {
-			t.Errorf("no removal waits: %v, %v", r, err)
+		if r, err := lookupFile(t.Context(), atLeader, "0"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
+			t.Errorf("lookup on the leader during the removal: got %v, %v, want UNSETTLED", r, err)
 		}
 		// The member is notified as soon as the removals complete, and can own the identities
 		// again.
@@ -318,23 +316,23 @@ func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
 			placeFile(t, atLeader, fmt.Sprint(i))
 		}
 		if took := time.Since(cut); took > lease.Stretch(raftnode.ReadLeaseDefault)+200*time.Millisecond {
-			t.Errorf("all are placed again after %v", took)
+			t.Errorf("all are placed again after %v, want about one lease", took)
 		}
 	})
 }
 
 // A server that keeps lagging gets no renewal, so it delays removals only until its current lease
 // expires.
-func TestReadLease_HolderIsBehind_IsNotRenewed(t *testing.T) {
-	h := &held{}
-	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_LaggingHolderIsNotRenewed(t *testing.T) {
+	h := &appendBlocker{}
+	nodetest.WithMember(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		defer h.release()
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, atFollower, "a")
-		leased(t, atFollower, "a")
+		awaitLeasedLookup(t, atFollower, "a")
 		h.hold(f.Name)
 		stop := make(chan struct{})
 		var reads sync.WaitGroup
@@ -344,193 +342,187 @@ func TestReadLease_HolderIsBehind_IsNotRenewed(t *testing.T) {
 				case <-stop:
 					return
 				case <-time.After(20 * time.Millisecond):
-					_, _ = looks(context.Background(), atFollower, "a")
+					_, _ = lookupFile(context.Background(), atFollower, "a")
 				}
 			}
 		})
 		took := removeFile(t, atLeader, "a")
 		if limit := lease.Grace + lease.Stretch(raftnode.ReadLeaseDefault) + 500*time.Millisecond; took < time.Second || took > limit {
-			t.Errorf("the removal took %v, at most %v is allowed", took, limit)
+			t.Errorf("the removal took %v, want between 1s and %v", took, limit)
 		}
-		if next := removeFileAgain(t, atLeader); next > 300*time.Millisecond {
-			t.Errorf("the next removal took %v, and the lagging server has no lease", next)
+		placeFile(t, atLeader, "b")
+		if next := removeFile(t, atLeader, "b"); next > 300*time.Millisecond {
+			t.Errorf("the next removal took %v, want at most 300ms because the lagging server has no lease", next)
 		}
 		close(stop)
 		reads.Wait()
 	})
 }
 
-func removeFileAgain(t *testing.T, api apiv1.PlacementsClient) time.Duration {
-	placeFile(t, api, "b")
-	return removeFile(t, api, "b")
-}
-
 // Leases from the previous leader stay valid during the election, so lookups are not interrupted.
-func TestReadLease_LeaderIsKilled_LookUpsGoOn(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_SurvivesFailover(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, api, "a")
-		leased(t, api, "a")
+		awaitLeasedLookup(t, api, "a")
 		time.Sleep(5 * time.Second) // let the lease go through some renewals
-		leased(t, api, "a")
+		awaitLeasedLookup(t, api, "a")
 		l.Kill()
 		begin, slowest := time.Now(), time.Duration(0)
 		for time.Since(begin) < 6*time.Second {
 			at := time.Now()
-			if r, err := looks(t.Context(), api, "a"); err != nil {
+			if r, err := lookupFile(t.Context(), api, "a"); err != nil {
 				t.Fatalf("%v after the leader was killed: %v, %v", time.Since(begin), r, err)
 			}
 			slowest = max(slowest, time.Since(at))
 			time.Sleep(5 * time.Millisecond)
 		}
 		if slowest > 50*time.Millisecond {
-			t.Errorf("a lookup took %v", slowest)
+			t.Errorf("a lookup took %v, want at most 50ms", slowest)
 		}
 		// The new leader does not know which leases were granted, so its removals wait for any that
 		// may have been.
 		next := c.Leader(l)
-		atNext := apiv1.NewPlacementsClient(c.Dial("client", next))
 		next.Kill()
 		l.Start()
 		third := c.Leader(next)
-		s := statusOf(t, c, third)
+		s := nodetest.Status(t, c, third)
 		if s.Hold.GetFormer().AsDuration() <= 0 {
-			t.Errorf("a tenure that has just begun says of what it waits for: %v", s.Hold)
+			t.Errorf("the new leader reports %v, want a wait for its predecessor's leases", s.Hold)
 		}
-		_ = atNext
 	})
 }
 
 // A restarted server is a new holder: what it had published before the restart does not count (H5).
-func TestReadLease_ServerStartsAgain_IsAnotherHolder(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_RestartedServerIsNewHolder(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		placeFile(t, apiv1.NewPlacementsClient(c.Dial("client", l)), "a")
 		holders := func() int { return l.Node.Group().Tenure().Hold(l.Node.Group().View()).Holders }
-		leased(t, apiv1.NewPlacementsClient(c.Dial("client", f)), "a")
+		awaitLeasedLookup(t, apiv1.NewPlacementsClient(c.Dial("client", f)), "a")
 		before := holders()
 		f.Kill()
 		f.Start()
-		leased(t, apiv1.NewPlacementsClient(c.Dial("client", f)), "a")
+		awaitLeasedLookup(t, apiv1.NewPlacementsClient(c.Dial("client", f)), "a")
 		if after := holders(); before != 1 || after != 2 {
-			t.Errorf("%d had a read lease, and %d after one of them started again, whose former lease may last still", before, after)
+			t.Errorf("got %d lease holders before the restart and %d after it, want 1 and 2", before, after)
 		}
 	})
 }
 
 // Without read leases, each lookup contacts the leader, and removals wait for no server.
-func TestReadLease_Off_EachLookUpAsksTheLeader(t *testing.T) {
+func TestReadLease_Disabled(t *testing.T) {
 	off := func(c *raftnode.Config) { c.NoReadLeases = true }
-	site(t, 3, off, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, off, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, api, "a")
 		for range 20 {
-			if r, err := looks(t.Context(), api, "a"); err != nil || r.Read.Level != apiv1.Level_LEADER {
-				t.Fatalf("without leases: %v, %v", r, err)
+			if r, err := lookupFile(t.Context(), api, "a"); err != nil || r.Read.Level != apiv1.Level_LEADER {
+				t.Fatalf("without leases: got %v, %v, want the level LEADER", r, err)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
 		if took := removeFile(t, apiv1.NewPlacementsClient(c.Dial("client", l)), "a"); took > 100*time.Millisecond {
-			t.Errorf("a removal took %v", took)
+			t.Errorf("a removal took %v, want at most 100ms", took)
 		}
 		f.Isolate(true)
-		if r, err := looks(t.Context(), api, "a"); err == nil {
-			t.Errorf("cut off it answered %v", r)
+		if r, err := lookupFile(t.Context(), api, "a"); err == nil {
+			t.Errorf("the partitioned follower returns %v, want an error", r)
 		}
 	})
 }
 
-// slowAnswers is a network that delays the responses to a server's peer calls, but not Raft's
+// slowPeerNetwork is a network that delays the responses to a server's peer calls, but not Raft's
 // messages.
-type slowAnswers struct {
+type slowPeerNetwork struct {
 	port.Network
-	late time.Duration
+	delay time.Duration
 }
 
-func (n slowAnswers) Dial(ctx context.Context, address string) (net.Conn, error) {
+func (n slowPeerNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
 	c, err := n.Network.Dial(ctx, address)
-	return &slowAnswersConn{Conn: c, late: n.late}, err
+	return &slowPeerConn{Conn: c, delay: n.delay}, err
 }
 
-type slowAnswersConn struct {
+type slowPeerConn struct {
 	net.Conn
-	late time.Duration
-	kind atomic.Uint32 // of the connection, known after its handshake
+	delay time.Duration
+	kind  atomic.Uint32 // of the connection, known after its handshake
 }
 
-func (c *slowAnswersConn) Write(b []byte) (int, error) {
+func (c *slowPeerConn) Write(b []byte) (int, error) {
 	if c.kind.Load() == 0 {
 		c.kind.Store(uint32(b[5]))
 	}
 	return c.Conn.Write(b)
 }
 
-func (c *slowAnswersConn) Read(b []byte) (int, error) {
+func (c *slowPeerConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if port.Kind(c.kind.Load()) == port.KindPeer {
-		time.Sleep(c.late)
+		time.Sleep(c.delay)
 	}
 	return n, err
 }
 
 // If a server publishes a removal while its first read lease is in flight, the removal waits only
 // for that lease to arrive, not for the next renewal.
-func TestReadLease_RemovalWhileTheFirstIsOnItsWay_IsAcknowledged(t *testing.T) {
+func TestReadLease_RemovalDuringFirstGrant(t *testing.T) {
 	const late = 20 * time.Millisecond
-	site(t, 3, func(c *raftnode.Config) { c.Seams.Network = slowAnswers{c.Seams.Network, late} }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, func(c *raftnode.Config) { c.Seams.Network = slowPeerNetwork{c.Seams.Network, late} }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // previous leaders' leases have expired
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, atLeader, "a")
-		go func() { _, _ = looks(context.Background(), atFollower, "a") }()
+		go func() { _, _ = lookupFile(context.Background(), atFollower, "a") }()
 		for l.Node.Group().Tenure().Hold(l.Node.Group().View()).Holders == 0 {
 			time.Sleep(time.Millisecond)
 		}
 		if f.Node.Group().ReadLease() != nil {
-			t.Fatal("the lease is there already")
+			t.Fatal("the lease arrived before the test could remove the placement")
 		}
 		if took := removeFile(t, atLeader, "a"); took > 5*late {
-			t.Errorf("the removal took %v", took)
+			t.Errorf("the removal took %v, want at most %v", took, 5*late)
 		}
 	})
 }
 
 // A read lease expires later for the leader than for its holder. A removal between those times does
 // not wait for a holder that has published it.
-func TestReadLease_RemovalWhenItHasJustEnded_IsAcknowledged(t *testing.T) {
+func TestReadLease_RemovalJustAfterExpiry(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, atLeader, "a")
-		leased(t, atFollower, "a")
+		awaitLeasedLookup(t, atFollower, "a")
 		for f.Node.Group().LeaseLeft() > 0 { // no more reads
 			time.Sleep(10 * time.Millisecond)
 		}
 		if took := removeFile(t, atLeader, "a"); took > 5*time.Millisecond {
-			t.Errorf("the removal took %v", took)
+			t.Errorf("the removal took %v, want at most 5ms", took)
 		}
 	})
 }
 
 // Read leases do not grow the log of an idle cluster.
-func TestReadLease_NobodyReads_NothingIsWritten(t *testing.T) {
+func TestReadLease_IdleClusterWritesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		api := apiv1.NewPlacementsClient(c.Dial("client", c.Others(l)[0]))
-		_, _ = looks(t.Context(), api, "a")
+		_, _ = lookupFile(t.Context(), api, "a")
 		time.Sleep(3 * time.Minute)
 		before := l.Node.Group().View().Index
 		idle := time.Duration(longtest.Rounds(10, 1)) * time.Minute
@@ -543,8 +535,8 @@ func TestReadLease_NobodyReads_NothingIsWritten(t *testing.T) {
 
 // A stale read reports its maximum age. It fails if the state is older, or at a lower index, than
 // the caller allows.
-func TestReadLevels_Stale_SaysItsAgeAndKeepsItsBounds(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReads_StaleAgeAndBounds(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -558,49 +550,49 @@ func TestReadLevels_Stale_SaysItsAgeAndKeepsItsBounds(t *testing.T) {
 			}
 			return api.Lookup(ctx, req)
 		}
-		leased(t, api, "a")
+		awaitLeasedLookup(t, api, "a")
 		// The server gets a leadership confirmation if it needs one to bound the age.
 		r, err := stale(100*time.Millisecond, 0)
 		if err != nil || r.Read.Level != apiv1.Level_STALE || r.Read.Age == nil || r.Read.Age.AsDuration() > 100*time.Millisecond {
-			t.Errorf("a stale lookup: %v, %v", r, err)
+			t.Errorf("a stale lookup: got %v, %v, want the level STALE and an age of at most 100ms", r, err)
 		}
 		f.Isolate(true)
 		time.Sleep(7 * time.Second)
 		r, err = stale(0, 0)
 		if age := r.GetRead().GetAge().AsDuration(); err != nil || age < 7*time.Second || age > 8*time.Second {
-			t.Errorf("cut off for seven seconds: %v, %v", r, err)
+			t.Errorf("after a partition of 7s: got %v, %v, want an age of 7s to 8s", r, err)
 		}
-		if r, err := stale(5*time.Second, 0); reasonOf(err) != apiv1.ReasonTooStale {
-			t.Errorf("a state of seven seconds, five allowed: %v, %v", r, err)
+		if r, err := stale(5*time.Second, 0); nodetest.Reason(err) != apiv1.ReasonTooStale {
+			t.Errorf("age 7s with a limit of 5s: got %v, %v, want TOO_STALE", r, err)
 		}
 		if r, err := stale(time.Minute, 0); err != nil {
-			t.Errorf("a state of seven seconds, a minute allowed: %v, %v", r, err)
+			t.Errorf("age 7s with a limit of 1m: got %v, %v, want success", r, err)
 		}
 		// The other servers make progress.
 		other := apiv1.NewPlacementsClient(c.Dial("client", l))
 		placeFile(t, other, "b")
-		seen, err := looks(t.Context(), other, "b")
+		seen, err := lookupFile(t.Context(), other, "b")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, err := stale(0, seen.Read.Index); reasonOf(err) != apiv1.ReasonTooStale {
-			t.Errorf("at index %d, which it has not: %v, %v", seen.Read.Index, r, err)
+		if r, err := stale(0, seen.Read.Index); nodetest.Reason(err) != apiv1.ReasonTooStale {
+			t.Errorf("at the missing index %d: got %v, %v, want TOO_STALE", seen.Read.Index, r, err)
 		}
 		f.Isolate(false)
 		time.Sleep(2 * time.Second)
 		if r, err := stale(0, seen.Read.Index); err != nil || r.Read.Index < seen.Read.Index {
-			t.Errorf("at index %d, healed: %v, %v", seen.Read.Index, r, err)
+			t.Errorf("at index %d, healed: got %v, %v, want at least that index", seen.Read.Index, r, err)
 		}
 		for _, bad := range []*apiv1.LookupRequest{
 			{Kind: "file", Key: "a", Level: 7}, {Kind: "file", Key: "a", MaxStaleness: durationpb.New(time.Second)},
 			{Kind: "file", Key: "a", Level: apiv1.Level_STALE, MaxStaleness: durationpb.New(-time.Second)},
 		} {
-			if r, err := api.Lookup(t.Context(), bad); reasonOf(err) != apiv1.ReasonInvalidArgument {
-				t.Errorf("%v: %v, %v", bad, r, err)
+			if r, err := api.Lookup(t.Context(), bad); nodetest.Reason(err) != apiv1.ReasonInvalidArgument {
+				t.Errorf("%v: got %v, %v, want INVALID_ARGUMENT", bad, r, err)
 			}
 		}
 		if r, err := api.Lookup(t.Context(), &apiv1.LookupRequest{Kind: "file", Key: "a", Level: apiv1.Level_LEADER, MinIndex: seen.Read.Index}); err != nil || r.Read.Level != apiv1.Level_LEADER {
-			t.Errorf("by the leader: %v, %v", r, err)
+			t.Errorf("by the leader: got %v, %v, want the level LEADER", r, err)
 		}
 	})
 }
@@ -608,15 +600,15 @@ func TestReadLevels_Stale_SaysItsAgeAndKeepsItsBounds(t *testing.T) {
 // Lookups on any server are linearizable under partitions, kills and lag. A lookup never returns an
 // owner whose removal was acknowledged before it began, or one older than an earlier lookup
 // returned.
-func TestReadLease_Turmoil_LookUpsAreLinearizable(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		(&turmoil{t: t, c: c, random: rand.New(rand.NewPCG(0, 1))}).run(client)
+func TestReadLease_LinearizableUnderFaults(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+		(&faultRun{t: t, c: c, random: rand.New(rand.NewPCG(0, 1))}).run(client)
 	})
 }
 
-// turmoil is one run of the test. Its identity gets a new epoch after each removal, so the oldest
+// faultRun is one run of the test. Its identity gets a new epoch after each removal, so the oldest
 // epoch that a lookup may return only grows.
-type turmoil struct {
+type faultRun struct {
 	t      *testing.T
 	c      *raftnodetest.Cluster
 	random *rand.Rand
@@ -628,7 +620,7 @@ type turmoil struct {
 	removed int
 }
 
-func (u *turmoil) run(client *lookupclient.Client) {
+func (u *faultRun) run(client *lookupclient.Client) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var tasks sync.WaitGroup
 	for _, s := range u.c.Servers {
@@ -636,7 +628,7 @@ func (u *turmoil) run(client *lookupclient.Client) {
 	}
 	tasks.Go(func() { u.write(ctx, client) })
 	for range longtest.Rounds(12, 4) {
-		u.strike()
+		u.injectFault()
 	}
 	cancel()
 	tasks.Wait()
@@ -645,8 +637,8 @@ func (u *turmoil) run(client *lookupclient.Client) {
 	}
 }
 
-// strike injects one fault for a while.
-func (u *turmoil) strike() {
+// injectFault injects one fault for a while.
+func (u *faultRun) injectFault() {
 	s := u.c.Servers[u.random.IntN(3)]
 	o := u.c.Servers[(u.random.IntN(2)+1)%3]
 	wait := func(most int) { time.Sleep(time.Duration(u.random.IntN(most)) * time.Millisecond) }
@@ -671,14 +663,14 @@ func (u *turmoil) strike() {
 	wait(3000)
 }
 
-func (u *turmoil) write(ctx context.Context, client *lookupclient.Client) {
+func (u *faultRun) write(ctx context.Context, client *lookupclient.Client) {
 	for ctx.Err() == nil {
 		step, cancel := context.WithTimeout(ctx, 10*time.Second)
-		p, _, err := client.Place(step, file("x"))
+		p, _, err := client.Place(step, nodetest.File("x"))
 		if err == nil {
-			u.note(uint64(p.Epoch), 0, 0, 0)
+			u.checkEpoch(uint64(p.Epoch), 0, 0, 0)
 			time.Sleep(time.Duration(rand.IntN(200)) * time.Millisecond) // a removal may take no time
-			if err = client.Remove(step, file("x"), p.Epoch, nil); err == nil {
+			if err = client.Remove(step, nodetest.File("x"), p.Epoch, nil); err == nil {
 				u.mu.Lock()
 				u.gone = max(u.gone, uint64(p.Epoch))
 				u.removed++
@@ -690,13 +682,13 @@ func (u *turmoil) write(ctx context.Context, client *lookupclient.Client) {
 	}
 }
 
-// note checks and records an epoch that a call returned. seen and gone are the values from when the
-// call began.
-func (u *turmoil) note(epoch, seen, gone uint64, by apiv1.Level_Name) {
+// checkEpoch checks and records an epoch that a call returned. seen and gone are the values from
+// when the call began.
+func (u *faultRun) checkEpoch(epoch, seen, gone uint64, by apiv1.Level_Name) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if epoch < seen || epoch <= gone {
-		u.t.Errorf("a lookup by %v shows the epoch %d; before it began %d was shown and %d was removed", by, epoch, seen, gone)
+		u.t.Errorf("a %v lookup returned epoch %d, but before it began %d was returned and %d was removed", by, epoch, seen, gone)
 	}
 	u.seen = max(u.seen, epoch)
 	if by == apiv1.Level_LEASED {
@@ -704,25 +696,25 @@ func (u *turmoil) note(epoch, seen, gone uint64, by apiv1.Level_Name) {
 	}
 }
 
-func (u *turmoil) read(ctx context.Context, s *raftnodetest.Server) {
+func (u *faultRun) read(ctx context.Context, s *raftnodetest.Server) {
 	conn := u.c.Dial("client-"+s.Name, s)
 	api := apiv1.NewPlacementsClient(conn)
 	for ctx.Err() == nil {
 		u.mu.Lock()
 		seen, gone := u.seen, u.gone
 		u.mu.Unlock()
-		if r, err := looks(ctx, api, "x"); err == nil {
-			u.note(r.Placement.Epoch, seen, gone, r.Read.Level)
+		if r, err := lookupFile(ctx, api, "x"); err == nil {
+			u.checkEpoch(r.Placement.Epoch, seen, gone, r.Read.Level)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-// ownsRoom returns a member that owns room/1.
-func ownsRoom(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server, client *lookupclient.Client) *lookupclient.Member {
+// joinRoomOwner returns a member that owns room/1.
+func joinRoomOwner(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server, client *lookupclient.Client) *lookupclient.Member {
 	t.Helper()
 	m, err := client.Join(t.Context(), lookupclient.MemberConfig{
-		Name: "m2", Address: "m2:1", Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
+		Name: "m2", Address: "m2:1", Now: nodetest.MemberNow,
 		Kinds: map[string]lookupclient.Kind{"room": {}},
 	})
 	if err == nil {
@@ -734,9 +726,9 @@ func ownsRoom(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server
 	return m
 }
 
-// cutOffWithALease partitions a follower that serves room/1 under its read lease. The returned
+// partitionLeaseHolder partitions a follower that serves room/1 under its read lease. The returned
 // function looks up room/1 there.
-func cutOffWithALease(t *testing.T, c *raftnodetest.Cluster, follower *raftnodetest.Server) (room func() (*apiv1.LookupResponse, error)) {
+func partitionLeaseHolder(t *testing.T, c *raftnodetest.Cluster, follower *raftnodetest.Server) (room func() (*apiv1.LookupResponse, error)) {
 	t.Helper()
 	api := apiv1.NewPlacementsClient(c.Dial("client", follower))
 	room = func() (*apiv1.LookupResponse, error) {
@@ -756,14 +748,14 @@ func cutOffWithALease(t *testing.T, c *raftnodetest.Cluster, follower *raftnodet
 
 // Once any caller, including the owner, learns that a placement has ended, no server may still
 // return it.
-func TestReadLease_ReleasedByItsOwner_NobodyIsToldBeforeAllSeeIt(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+func TestReadLease_LeaveWaitsForHolders(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
 		f := c.Others(l)[0]
-		m := ownsRoom(t, c, l, client)
+		m := joinRoomOwner(t, c, l, client)
 		defer m.Close()
-		room := cutOffWithALease(t, c, f)
+		room := partitionLeaseHolder(t, c, f)
 		left := make(chan error, 1)
 		go func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -778,14 +770,14 @@ func TestReadLease_ReleasedByItsOwner_NobodyIsToldBeforeAllSeeIt(t *testing.T) {
 					t.Errorf("leave: %v", err)
 				}
 				if r, err := room(); err == nil {
-					t.Errorf("it has left, and %s answers %v", f.Name, r)
+					t.Errorf("%s returns %v after the leave, want an error", f.Name, r)
 				}
 				members, err := apiv1.NewMembersClient(c.Dial("client", l)).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
 				if err != nil || slices.ContainsFunc(members.Members, func(m *apiv1.Member) bool { return m.Name == "m2" && m.State != apiv1.Member_LEFT }) {
-					t.Errorf("the members are %v, %v", members, err)
+					t.Errorf("the members are %v, %v, want m2 to have left", members, err)
 				}
 				if shown == 0 {
-					t.Error("the follower had no lease, so nothing was shown")
+					t.Error("the follower had no lease, so the test proves nothing")
 				}
 				return
 			case <-time.After(20 * time.Millisecond):
@@ -799,8 +791,8 @@ func TestReadLease_ReleasedByItsOwner_NobodyIsToldBeforeAllSeeIt(t *testing.T) {
 
 // The response to a release says that the identity is free, so it waits for a partitioned server
 // that still returns the old owner.
-func TestReadLease_Released_IsAnsweredWhenAllSeeIt(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+func TestReadLease_ReleaseWaitsForHolders(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
 		f := c.Others(l)[0]
@@ -844,29 +836,29 @@ func TestReadLease_Released_IsAnsweredWhenAllSeeIt(t *testing.T) {
 		}
 		send(&apiv1.FromMember{Message: &apiv1.FromMember_Confirm{Confirm: &apiv1.Confirm{Held: held}}})
 		outcome("confirm")
-		room := cutOffWithALease(t, c, f)
+		room := partitionLeaseHolder(t, c, f)
 		if _, err := room(); err != nil {
-			t.Fatalf("the follower has no lease, so nothing is shown: %v", err)
+			t.Fatalf("the follower has no lease, so the test proves nothing: %v", err)
 		}
 		send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Held: held}}})
 		outcome("release")
 		if r, err := room(); err == nil {
-			t.Errorf("it is released, and %s answers %v", f.Name, r)
+			t.Errorf("%s returns %v after the release, want an error", f.Name, r)
 		}
 	})
 }
 
 // Placements that a member never activated end when it leaves. Once the leave is acknowledged, no
 // server may still return them.
-func TestReadLease_MemberLeavesWithWhatItNeverBegan_IsToldWhenAllSeeIt(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+func TestReadLease_LeaveWithoutActivationWaits(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		propose(t, c, &fsm.SetKind{Kind: "room", Settings: placement.KindSettings{Settle: placement.SettleOnPlace}})
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
 		f := c.Others(l)[0]
-		m := ownsRoom(t, c, l, client)
+		m := joinRoomOwner(t, c, l, client)
 		defer m.Close()
-		room := cutOffWithALease(t, c, f)
+		room := partitionLeaseHolder(t, c, f)
 		begin := time.Now()
 		if err := m.Leave(t.Context()); err != nil {
 			t.Fatal(err)
@@ -874,7 +866,7 @@ func TestReadLease_MemberLeavesWithWhatItNeverBegan_IsToldWhenAllSeeIt(t *testin
 		took := time.Since(begin)
 		r, err := room()
 		if err == nil {
-			t.Errorf("it has left after %v, and %s answers %v", took, f.Name, r)
+			t.Errorf("the leave took %v and %s still returns %v, want an error", took, f.Name, r)
 		}
 		t.Logf("left after %v; the follower says %v", took, err)
 	})

@@ -23,6 +23,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
@@ -38,15 +39,13 @@ type fleet struct {
 
 func newFleet(t *testing.T, c *raftnodetest.Cluster) *fleet {
 	c.Leader(nil)
-	log := orPanic(os.Create(filepath.Join(t.TempDir(), "log")))
+	log := nodetest.Must(os.Create(filepath.Join(t.TempDir(), "log")))
 	config := lookupclient.Config{Dial: c.Network.Host("fleet").Dial, Logger: slog.New(slog.NewTextHandler(log, nil))}
 	for _, s := range c.Servers {
 		config.Servers = append(config.Servers, s.Name+":7420")
 	}
-	return &fleet{t: t, log: log, client: orPanic(lookupclient.Open(config)), members: map[string]*lookupclient.Member{}}
+	return &fleet{t: t, log: log, client: nodetest.Must(lookupclient.Open(config)), members: map[string]*lookupclient.Member{}}
 }
-
-func fleetClock() time.Duration { return time.Duration(raftnodetest.Now()) }
 
 func (f *fleet) close() {
 	for _, m := range f.members {
@@ -56,8 +55,8 @@ func (f *fleet) close() {
 }
 
 func (f *fleet) join(name string, load func() float64) {
-	f.members[name] = orPanic(f.client.Join(f.t.Context(), lookupclient.MemberConfig{
-		Name: placement.MemberID(name), Address: name + ":1", Now: fleetClock, Load: load,
+	f.members[name] = nodetest.Must(f.client.Join(f.t.Context(), lookupclient.MemberConfig{
+		Name: placement.MemberID(name), Address: name + ":1", Now: nodetest.MemberNow, Load: load,
 		Kinds: map[string]lookupclient.Kind{"cart": {Activate: func(context.Context, *lookupclient.Activation) error {
 			f.activations.Add(1)
 			time.Sleep(20 * time.Millisecond)
@@ -73,7 +72,7 @@ func (f *fleet) place(n int) {
 		for i := from; i < min(n, from+500); i++ {
 			req.Identities = append(req.Identities, &apiv1.Identity{Kind: "cart", Key: fmt.Sprint(i)})
 		}
-		for _, r := range orPanic(apiv1.NewPlacementsClient(f.client.Conn()).BatchPlace(f.t.Context(), req)).Results {
+		for _, r := range nodetest.Must(apiv1.NewPlacementsClient(f.client.Conn()).BatchPlace(f.t.Context(), req)).Results {
 			if r.Error != nil {
 				f.t.Fatal(r.Error)
 			}
@@ -92,7 +91,7 @@ func (f *fleet) set(req *apiv1.SetRebalancerRequest) error {
 }
 
 func (f *fleet) status() *apiv1.GetRebalancerResponse {
-	return orPanic(apiv1.NewRebalancerClient(f.client.Conn()).GetRebalancer(f.t.Context(), &apiv1.GetRebalancerRequest{}))
+	return nodetest.Must(apiv1.NewRebalancerClient(f.client.Conn()).GetRebalancer(f.t.Context(), &apiv1.GetRebalancerRequest{}))
 }
 
 // running returns how many activations each member runs, and their sum.
@@ -112,7 +111,7 @@ func TestRebalancer_RollingUpdate(t *testing.T) {
 	if !longtest.Full() {
 		total = 1000
 	}
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		f, names := newFleet(t, c), []string{"a", "b", "c"}
 		defer f.close()
 		for _, name := range names {
@@ -134,7 +133,7 @@ func TestRebalancer_RollingUpdate(t *testing.T) {
 			f.join(name, nil)
 		}
 		if n := f.status().Started; n != 0 {
-			t.Errorf("%d moves during the update", n)
+			t.Errorf("%d moves during the update, want 0", n)
 		}
 		before, _ := f.running(names...)
 		low, high := int(math.Ceil(0.9*float64(total)/3)), int(1.1*float64(total)/3)
@@ -151,14 +150,14 @@ func TestRebalancer_RollingUpdate(t *testing.T) {
 			t.Errorf("want %d in total, %d to %d each, and at most 1.2 times the fewest moves", total, low, high)
 		}
 		if s := f.status(); s.Kinds[0].State != apiv1.KindBalance_EVEN || int(s.Arrived) != moves || s.Failed != 0 {
-			t.Errorf("status %v", s)
+			t.Errorf("status %v, want EVEN, %d arrived moves and no failures", s, moves)
 		}
 	})
 }
 
 // The settings, a pause and the moves in progress outlast the leader.
 func TestRebalancer_LeaderChange(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		f := newFleet(t, c)
 		defer f.close()
 		f.join("a", nil)
@@ -169,13 +168,13 @@ func TestRebalancer_LeaderChange(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		if s := f.status(); s.Started != 0 || len(s.Kinds) != 0 {
-			t.Fatalf("it is not off by default: %v", s)
+			t.Fatalf("got %v, want the rebalancer off by default", s)
 		}
 		if err := f.switchTo(true); err != nil {
 			t.Fatal(err)
 		}
 		old := c.Leader(nil)
-		orPanic(old.Node.Group().Await(t.Context(), func(v *snapshot.View) bool { return v.MoveCount() > 0 }))
+		nodetest.Must(old.Node.Group().Await(t.Context(), func(v *snapshot.View) bool { return v.MoveCount() > 0 }))
 		if err := f.set(&apiv1.SetRebalancerRequest{Paused: proto.Bool(true)}); err != nil {
 			t.Fatal(err)
 		}
@@ -183,17 +182,17 @@ func TestRebalancer_LeaderChange(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		counts, sum := f.running("a", "b")
 		if s := f.status(); sum != 200 || counts[1] == 0 || s.Started != 0 || s.Arrived == 0 || !s.Settings.Paused || s.Settings.Rate != 30 {
-			t.Fatalf("the members run %v; status %v", counts, s)
+			t.Fatalf("the members run %v; status %v, want 200 activations on both, earlier moves finished, and the pause and rate kept", counts, s)
 		}
 		if err := f.set(&apiv1.SetRebalancerRequest{Paused: proto.Bool(false)}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
 		if counts, sum := f.running("a", "b"); sum != 200 || counts[1] < 95 {
-			t.Errorf("the members run %v", counts)
+			t.Errorf("the members run %v, want 200 in total, and at least 95 on b", counts)
 		}
 		found := false
-		for _, family := range orPanic(c.Leader(old).Node.Metrics().Gather()) {
+		for _, family := range nodetest.Must(c.Leader(old).Node.Metrics().Gather()) {
 			if family.GetName() == "berth_rebalancer_moves_total" {
 				found = family.Metric[0].Counter.GetValue() == float64(f.status().Arrived)
 			}
@@ -206,7 +205,7 @@ func TestRebalancer_LeaderChange(t *testing.T) {
 
 // Figures reach the leader. A Load that fails or hangs costs its member nothing.
 func TestRebalancer_Load(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		f, hung := newFleet(t, c), make(chan struct{})
 		defer f.close()
 		defer close(hung)
@@ -220,7 +219,7 @@ func TestRebalancer_Load(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
-		if log := string(orPanic(os.ReadFile(f.log.Name()))); !strings.Contains(log, "load figure is ignored") {
+		if log := string(nodetest.Must(os.ReadFile(f.log.Name()))); !strings.Contains(log, "load figure is ignored") {
 			t.Errorf("no warning in %q", log)
 		}
 		for _, m := range f.status().Kinds[0].Members {
@@ -230,7 +229,7 @@ func TestRebalancer_Load(t *testing.T) {
 			}
 			s := f.members[m.Name].State()
 			if m.Share != share || s.Lost != 0 || s.Held < int(share)*9/10 || m.GetLoad() != map[string]float64{"busy": 1000, "calm": 1}[m.Name] {
-				t.Errorf("%v; %+v", m, s)
+				t.Errorf("got %v with state %+v, want share %d, its reported load and no lost lease", m, s, share)
 			}
 		}
 	})
@@ -238,7 +237,7 @@ func TestRebalancer_Load(t *testing.T) {
 
 func TestRebalancer_Refusals(t *testing.T) {
 	level := map[string]uint32{"s3": fsm.CallerLevel}
-	bubble(t, 3, func(c *raftnode.Config) { c.Seams.FeatureLevel = level[c.Name] }, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.FeatureLevel = level[c.Name] }, func(t *testing.T, c *raftnodetest.Cluster) {
 		f := newFleet(t, c)
 		defer f.close()
 		want := func(err error, reason apiv1.Reason, text string) {
@@ -264,19 +263,12 @@ func TestRebalancer_Refusals(t *testing.T) {
 			want(f.set(req), apiv1.ReasonInvalidArgument, text)
 		}
 		if err := f.switchTo(false); err != nil || len(f.status().Kinds) != 0 || c.Save().Cluster.FeatureLevel != fsm.CallerLevel {
-			t.Errorf("%v; level %d after calls that need no higher one", err, c.Save().Cluster.FeatureLevel)
+			t.Errorf("switching off: got %v and level %d, want success at the same level", err, c.Save().Cluster.FeatureLevel)
 		}
 		for _, on := range []bool{true, false} {
 			if err := f.switchTo(on); err != nil || (len(f.status().Kinds) == 1) != on {
-				t.Errorf("switch to %v: %v; %v", on, err, f.status())
+				t.Errorf("switch to %v: got %v; %v, want the kind listed only if it is on", on, err, f.status())
 			}
 		}
 	})
-}
-
-func orPanic[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

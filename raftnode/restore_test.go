@@ -1,84 +1,58 @@
 package raftnode_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
 
-func virtualNow() time.Duration { return time.Duration(raftnodetest.Now()) }
-
-// hosted returns a client of the cluster and joins a member m1.
-func hosted(t *testing.T, c *raftnodetest.Cluster) (*lookupclient.Client, func()) {
+// joinHost returns a client of the cluster and joins a member m1.
+func joinHost(t *testing.T, c *raftnodetest.Cluster) (*lookupclient.Client, func()) {
 	t.Helper()
 	var servers []string
 	for _, s := range c.Servers {
 		servers = append(servers, s.Host+":7420")
 	}
-	client, _, leave := hostFiles(t, c.Network.Host("m1").Dial, virtualNow, servers...)
+	client, _, leave := nodetest.JoinFileHost(t, c.Network.Host("m1").Dial, nodetest.MemberNow, servers...)
 	return client, leave
-}
-
-func files(from, to int) (ids []placement.Identity) {
-	for i := from; i < to; i++ {
-		ids = append(ids, file(fmt.Sprint(i)))
-	}
-	return ids
-}
-
-// place places identities, and fails the test on any error.
-func place(t *testing.T, c *lookupclient.Client, ids []placement.Identity) []lookupclient.Result {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	results, err := c.PlaceAll(ctx, ids)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, r := range results {
-		if r.Err != nil {
-			t.Fatalf("place %v: %v", ids[i], r.Err)
-		}
-	}
-	return results
 }
 
 // A restored cluster has the snapshot's placements and a new ID. It starts when all leases of the
 // old cluster must have expired. Other servers join it and become voters, and its epochs are larger
 // than all that the old cluster issued.
-func TestRestore_NewClusterGoesOn(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+func TestRestore_StartsNewCluster(t *testing.T) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		old := c.Leader(nil).Node.Cluster()
-		client, leave := hosted(t, c)
-		before := place(t, client, files(0, 20))
+		client, leave := joinHost(t, c)
+		before := nodetest.PlaceAll(t, client, nodetest.Files(0, 20))
 		v := c.Save()
-		after := place(t, client, files(20, 40)) // these are not in the snapshot
+		after := nodetest.PlaceAll(t, client, nodetest.Files(20, 40)) // these are not in the snapshot
 		highest := after[0].Placement.Epoch
 		for _, r := range after {
 			highest = max(highest, r.Placement.Epoch)
 		}
-		if err := client.Remove(context.Background(), file("3"), 0, nil); err != nil {
+		if err := client.Remove(context.Background(), nodetest.File("3"), 0, nil); err != nil {
 			t.Fatal(err)
 		}
 		leave()
@@ -87,31 +61,31 @@ func TestRestore_NewClusterGoesOn(t *testing.T) {
 		begin := time.Now()
 		l := c.Leader(nil)
 		if took := time.Since(begin); took < lease.Stretch(raftnode.MemberTTLDefault) || took > 10*time.Second {
-			t.Errorf("the restored cluster has a leader after %v", took)
+			t.Errorf("the restored cluster has a leader after %v, want between one lease and 10s", took)
 		}
 		if l != c.Servers[0] || l.Node.Cluster() == old {
-			t.Errorf("%s leads cluster %s, the old one was %s", l.Name, l.Node.Cluster(), old)
+			t.Errorf("%s leads cluster %s, want s1 and another cluster than %s", l.Name, l.Node.Cluster(), old)
 		}
 		led := time.Now()
-		client, leave = hosted(t, c)
+		client, leave = joinHost(t, c)
 		defer leave()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		now, err := client.LookupAll(ctx, files(0, 40))
+		now, err := client.LookupAll(ctx, nodetest.Files(0, 40))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, r := range now {
 			switch {
 			case i >= 20 && !errors.Is(r.Err, lookupclient.ErrNotPlaced):
-				t.Errorf("%d, which was placed after the file was made: %+v", i, r)
+				t.Errorf("placement %d is not in the snapshot: got %+v, want ErrNotPlaced", i, r)
 			case i < 20 && (r.Err != nil || r.Placement.Epoch != before[i].Placement.Epoch || r.Placement.Member != before[i].Placement.Member):
-				t.Errorf("%d: %+v, and was %+v", i, r, before[i])
+				t.Errorf("placement %d: got %+v, want %+v", i, r, before[i])
 			}
 		}
-		for i, r := range place(t, client, files(20, 40)) {
+		for i, r := range nodetest.PlaceAll(t, client, nodetest.Files(20, 40)) {
 			if r.Placement.Epoch <= highest {
-				t.Errorf("%d is placed under epoch %#x, the old cluster had made %#x", i, r.Placement.Epoch, highest)
+				t.Errorf("placement %d: got epoch %#x, want more than the old cluster's %#x", i, r.Placement.Epoch, highest)
 			}
 		}
 		// The previous incarnation of m1 coexists with the new one, and keeps its placements until
@@ -125,27 +99,27 @@ func TestRestore_NewClusterGoesOn(t *testing.T) {
 			states[m.State]++
 		}
 		if states[apiv1.Member_LIVE] != 1 || states[apiv1.Member_SUPERSEDED] != 1 {
-			t.Errorf("members: %v", members.Members)
+			t.Errorf("members: got %v, want one live and one superseded", members.Members)
 		}
 		for {
-			if _, err := client.Lookup(ctx, file("1")); errors.Is(err, lookupclient.ErrNotPlaced) {
+			if _, err := client.Lookup(ctx, nodetest.File("1")); errors.Is(err, lookupclient.ErrNotPlaced) {
 				break
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
 		if took := time.Since(led); took < lease.Stretch(raftnode.MemberTTLDefault)-100*time.Millisecond || took > 9*time.Second {
-			t.Errorf("what the former m1 owned is free %v after the new cluster had a leader", took)
+			t.Errorf("the old incarnation's placements ended %v after the election, want between one lease and 9s", took)
 		}
-		for i, r := range place(t, client, files(0, 20)) {
+		for i, r := range nodetest.PlaceAll(t, client, nodetest.Files(0, 20)) {
 			if r.Placement.Epoch <= highest {
-				t.Errorf("%d is placed again under epoch %#x, the old cluster had made %#x", i, r.Placement.Epoch, highest)
+				t.Errorf("placement %d: got epoch %#x, want more than the old cluster's %#x", i, r.Placement.Epoch, highest)
 			}
 		}
 		// The other servers become voters, so any two of the three are a majority.
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		for {
 			voters := 0
-			for _, s := range statusOf(t, c, l).Servers {
+			for _, s := range nodetest.Status(t, c, l).Servers {
 				if s.Role != apiv1.Role_NONVOTER {
 					voters++
 				}
@@ -158,16 +132,16 @@ func TestRestore_NewClusterGoesOn(t *testing.T) {
 		l.Kill()
 		c.Leader(l)
 		l.Start()
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		// A second restore increases the generation again. Only the first start waits.
 		w := c.Save()
 		if w.Cluster.Generation != 1 || v.Cluster.Generation != 0 {
-			t.Errorf("generations %d and %d", v.Cluster.Generation, w.Cluster.Generation)
+			t.Errorf("generations %d and %d, want 0 and 1", v.Cluster.Generation, w.Cluster.Generation)
 		}
 		c.Restore(w)
 		first := c.Leader(nil)
 		if got := c.Save().Cluster; got.Generation != 2 || got.ID != first.Node.Cluster() || got.ID == w.Cluster.ID {
-			t.Errorf("restored again: %+v", got)
+			t.Errorf("restored again: got %+v, want generation 2 and a new ID", got)
 		}
 		for _, s := range c.Servers {
 			s.Kill()
@@ -178,14 +152,14 @@ func TestRestore_NewClusterGoesOn(t *testing.T) {
 		}
 		c.Leader(nil)
 		if took := time.Since(begin); took > 5*time.Second {
-			t.Errorf("the second start took %v", took)
+			t.Errorf("the second start took %v, want at most 5s", took)
 		}
 	})
 }
 
 // A server that is stopped while it waits for the old leases starts the whole wait again.
-func TestRestore_EndedWhileItWaits_WaitsAgain(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+func TestRestore_RestartRepeatsWait(t *testing.T) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Restore(c.Save())
 		s := c.Servers[0]
@@ -197,179 +171,34 @@ func TestRestore_EndedWhileItWaits_WaitsAgain(t *testing.T) {
 		defer cancel()
 		_, err := apiv1.NewClusterClient(c.Dial("client", s)).Status(ctx, &apiv1.StatusRequest{})
 		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNoLeader || !strings.Contains(err.Error(), "previous cluster") {
-			t.Errorf("while it waits: %v", err)
+			t.Errorf("Status during the wait: got %v, want NO_LEADER about the previous cluster", err)
 		}
-		w := memoryWeb(t, c, s)
-		if a := w.get("/readyz"); a.status != 503 || !strings.Contains(string(a.body), "previous cluster") || strings.Contains(string(a.body), "form a cluster") {
-			t.Errorf("readyz while it waits: %d, %s", a.status, a.body)
+		w := nodetest.HTTP(t, c, s)
+		if a := w.Get("/readyz"); a.Status != 503 || !strings.Contains(string(a.Body), "previous cluster") || strings.Contains(string(a.Body), "form a cluster") {
+			t.Errorf("/readyz during the wait: got %d, %s, want 503 about the previous cluster", a.Status, a.Body)
 		}
 		c.Leader(nil)
 		if took := time.Since(begin); took < lease.Stretch(raftnode.MemberTTLDefault) {
-			t.Errorf("it leads after %v", took)
+			t.Errorf("the server became leader after %v, want at least one lease", took)
 		}
 	})
 }
 
 // A server of the old cluster that still has its disk cannot join the restored cluster.
-func TestRestore_OldServer_IsRefused(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+func TestRestore_RejectsOldServer(t *testing.T) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		disk := c.Servers[1].Dir
 		c.Restore(c.Save())
 		c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		back := c.Servers[1]
 		back.Stop()
 		back.Dir = disk
 		back.Start()
-		refusal(t, back, raftnode.ErrForeignCluster, "--data-dir")
+		wantRefusal(t, back, raftnode.ErrForeignCluster, "--data-dir")
 	})
-}
-
-// Two of three disks are lost. The third was up to date, so its snapshot and log hold every
-// acknowledged write. A cluster restored from it has all of them, and issues larger epochs.
-func TestReadState_MajorityLost_ClusterOfTheDiskThatIsLeft(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) { c.Seams.SnapshotEntries = 8 }, func(t *testing.T, c *raftnodetest.Cluster) {
-		c.Leader(nil)
-		time.Sleep(time.Second) // all servers register, which sets the feature level
-		client, leave := hosted(t, c)
-		var before []lookupclient.Result
-		for i := range 20 {
-			before = append(before, place(t, client, files(i, i+1))...)
-		}
-		agree(t, c, 3)
-		want := c.Save()
-		left := c.Servers[2]
-		if _, err := raftnode.ReadState(left.Dir, nil); !errors.Is(err, storage.ErrInUse) {
-			t.Errorf("the disk of a server that runs: %v", err)
-		}
-		for _, s := range c.Servers {
-			s.Kill()
-		}
-		leave()
-		read := 0
-		v, err := raftnode.ReadState(left.Dir, func(n int) { read += n })
-		if err != nil {
-			t.Fatal(err)
-		}
-		if read == 0 {
-			t.Error("there was no snapshot")
-		}
-		if v.Index < want.Index || v.Term < want.Term || v.Cluster != want.Cluster {
-			t.Errorf("the disk has the state of index %d in term %d, of %+v; the cluster had %d in %d, %+v", v.Index, v.Term, v.Cluster, want.Index, want.Term, want.Cluster)
-		}
-		c.Restore(v)
-		c.Leader(nil)
-		client, leave = hosted(t, c)
-		defer leave()
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		now, err := client.LookupAll(ctx, files(0, 20))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, r := range now {
-			if r.Err != nil || r.Placement.Epoch != before[i].Placement.Epoch {
-				t.Errorf("%d: %+v, and was %+v", i, r, before[i])
-			}
-		}
-		if r := place(t, client, files(20, 21))[0]; r.Placement.Epoch>>48 != 1 {
-			t.Errorf("the new cluster gives epoch %#x", r.Placement.Epoch)
-		}
-	})
-}
-
-func TestReadState_NoState_Refused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := raftnodetest.NewCluster(t, 0, nil)
-		defer c.Close()
-		s := c.Add("s1") // it waits for the other servers forever
-		if _, err := raftnode.ReadState(s.Dir, nil); !errors.Is(err, raftnode.ErrDataDir) || !errors.Is(err, storage.ErrIncomplete) {
-			t.Errorf("an empty directory: %v", err)
-		}
-		if left, err := os.ReadDir(s.Dir); err != nil || len(left) > 0 {
-			t.Errorf("it has %v now, %v", left, err)
-		}
-	})
-}
-
-// If a newer version wrote the data, the error says so instead of reporting corruption.
-func TestReadState_OfANewerVersion_SaysSo(t *testing.T) {
-	whole := twoSnapshots(t, 3)
-	for name, change := range map[string]func(dir string){
-		"a command": func(dir string) {
-			s, done := stores(t, dir)
-			defer done()
-			last, err := s.Log.LastIndex()
-			if err != nil {
-				t.Fatal(err)
-			}
-			unknown := fsm.AppendEntry(nil, fsm.Batch{Term: 9}, [][]byte{{0xfa, 0x3f, 0}}) // field 1023, which is empty
-			if err := s.Log.StoreLog(&raft.Log{Index: last + 1, Term: 9, Type: raft.LogCommand, Data: unknown}); err != nil {
-				t.Fatal(err)
-			}
-		},
-		"a snapshot": func(dir string) {
-			forget(t, dir)
-			made, err := filepath.Glob(filepath.Join(dir, "snapshots", "*-*-*"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			ofANewerVersion(t, dir, made[1])
-			for _, older := range made {
-				if err := os.RemoveAll(older); err != nil {
-					t.Fatal(err)
-				}
-			}
-		},
-	} {
-		dir := copyDir(t, whole)
-		change(dir)
-		_, err := raftnode.ReadState(dir, nil)
-		var r *raftnode.RefusedError
-		if !errors.As(err, &r) || !errors.Is(err, raftnode.ErrDataDir) || !strings.Contains(r.Next, "the version of berth that wrote") {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-}
-
-// If the log on the only remaining disk is corrupt, the error says where to find an older state.
-func TestReadState_LogIsDamaged_OlderStateIsNamed(t *testing.T) {
-	dir := copyDir(t, twoSnapshots(t, 6))
-	if err := os.Truncate(filepath.Join(dir, "log.db"), 5*4096); err != nil {
-		t.Fatal(err)
-	}
-	_, err := raftnode.ReadState(dir, nil)
-	var r *raftnode.RefusedError
-	if !errors.As(err, &r) || !strings.Contains(r.Next, "state.bin below "+filepath.Join(dir, "snapshots")) {
-		t.Fatalf("%v", err)
-	}
-	older, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", "state.bin"))
-	if err != nil || len(older) != 2 {
-		t.Fatalf("there are %v, %v", older, err)
-	}
-	b, err := os.ReadFile(older[1])
-	if err != nil {
-		t.Fatal(err)
-	}
-	v, err := snapshot.Decode(bytes.NewReader(b))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := raftnode.Restore(raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(t.TempDir(), "new"), View: v}); err != nil {
-		t.Error(err)
-	}
-}
-
-// The disk of a lost machine may be mounted read-only elsewhere.
-func TestReadState_DiskIsForReadingAlone_SaysSo(t *testing.T) {
-	for _, cause := range []error{syscall.EROFS, syscall.EACCES} {
-		var r *raftnode.RefusedError
-		if err := raftnode.EndedError("/mnt/s1", fmt.Errorf("open data directory: %w", cause)); !errors.As(err, &r) || !strings.Contains(r.Next, "read a copy of /mnt/s1") {
-			t.Errorf("%v", err)
-		}
-	}
 }
 
 func TestRestore_Refusals(t *testing.T) {
@@ -389,9 +218,9 @@ func TestRestore_Refusals(t *testing.T) {
 		c    raftnode.RestoreConfig
 		want error
 	}{
-		{"a directory with something in it", raftnode.RestoreConfig{Name: "s1", DataDir: full, View: good}, raftnode.ErrNotEmpty},
+		{"a nonempty directory", raftnode.RestoreConfig{Name: "s1", DataDir: full, View: good}, raftnode.ErrNotEmpty},
 		{"a file", raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "x"), View: good}, raftnode.ErrDataDir},
-		{"generations used up", raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "a"), View: at(snapshot.Cluster{ID: "C", Generation: fsm.GenerationMax})}, fsm.ErrGenerations},
+		{"generations exhausted", raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "a"), View: at(snapshot.Cluster{ID: "C", Generation: fsm.GenerationMax})}, fsm.ErrGenerations},
 		{"no state", raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "b"), View: snapshot.Empty()}, fsm.ErrNoState},
 	} {
 		for _, dry := range []bool{true, false} {
@@ -404,18 +233,18 @@ func TestRestore_Refusals(t *testing.T) {
 	_, err := raftnode.Restore(raftnode.RestoreConfig{Name: "a b", View: good})
 	var field *raftnode.FieldError
 	if list, ok := err.(interface{ Unwrap() []error }); !ok || len(list.Unwrap()) != 2 || !errors.As(err, &field) || field.Field != "Name" {
-		t.Errorf("a bad name and no directory: %v", err)
+		t.Errorf("a bad name and no directory: got %v, want two errors, the first for Name", err)
 	}
 	if v, err := raftnode.Restore(raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "c"), View: good, DryRun: true}); err != nil || v.Cluster.Generation != 1 {
-		t.Errorf("dry run: %v", err)
+		t.Errorf("dry run: got %v, want generation 1", err)
 	}
 	if entries, err := os.ReadDir(full); err != nil || len(entries) != 1 {
-		t.Errorf("the directory has %v, %v", entries, err)
+		t.Errorf("the directory has %v, %v, want it unchanged", entries, err)
 	}
 }
 
 // A directory from an interrupted restore is rejected with a hint.
-func TestRestore_Unfinished_IsRefused(t *testing.T) {
+func TestRestore_RejectsInterruptedRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, nil)
 		defer c.Close()
@@ -425,14 +254,14 @@ func TestRestore_Unfinished_IsRefused(t *testing.T) {
 		}
 		var refused *raftnode.RefusedError
 		if err := s.TryStart(); !errors.As(err, &refused) || !errors.Is(err, raftnode.ErrDataDir) {
-			t.Errorf("started with %v", err)
+			t.Errorf("start: got %v, want ErrDataDir with a hint", err)
 		}
 	})
 }
 
 // Lock holders of the previous cluster may have longer leases than its members. Only locks wait for
 // those, unless the operator asserts that the holders have stopped.
-func TestRestore_SessionsLongerThanMembers_LocksAloneWait(t *testing.T) {
+func TestRestore_OnlyLocksWaitForSessionTTL(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(5, 1)
 	e.SetCluster(snapshot.Cluster{ID: "C", Seed: 1, FeatureLevel: 1, MaxMemberTTL: uint64(5 * time.Second)})
@@ -447,12 +276,12 @@ func TestRestore_SessionsLongerThanMembers_LocksAloneWait(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, there := v.Lock("nightly"); there != keep {
-				t.Errorf("with locks kept: %t, it is there: %t", keep, there)
+				t.Errorf("KeepLocks %t: the lock exists: %t", keep, there)
 			}
 			_, c, waits := fsm.FormerHolders(v)
 			s, _ := v.Session(c.Session)
 			if waits == ended || waits && (s.TTL != placement.SessionTTLMax || c.Delay != time.Minute) {
-				t.Errorf("the holders have ended: %t, and locks wait: %t, for %v and %v", ended, waits, s.TTL, c.Delay)
+				t.Errorf("HoldersEnded %t: got wait %t with TTL %v and delay %v; want the longest TTL and 1m unless the holders have ended", ended, waits, s.TTL, c.Delay)
 			}
 			d, err := storage.OpenDir(path)
 			if err != nil {
@@ -472,13 +301,13 @@ func TestRestore_SessionsLongerThanMembers_LocksAloneWait(t *testing.T) {
 // A lock that was granted after the snapshot gets no second holder while the first may still rely
 // on it. A lock in the snapshot keeps its lock-delay. Both hold across a change of leader. A caller
 // either waits or gets an error that explains the delay.
-func TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder(t *testing.T) {
+func TestRestore_WaitsForLocksMissingFromSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		ctx := t.Context()
-		_, locks := locksOf(c, c.Leader(nil))
+		_, locks := nodetest.LockClients(c, c.Leader(nil))
 		const delay = time.Minute
 		if _, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "graceful", Holder: "old", Delay: durationpb.New(delay)}); err != nil {
 			t.Fatal(err)
@@ -490,14 +319,14 @@ func TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder(t *testing.T) {
 		c.Restore(file)
 		begin := time.Now()
 		l := c.Leader(nil)
-		agree(t, c, 3)
-		sessions, locks := locksOf(c, l)
+		nodetest.AwaitConvergence(t, c, 3)
+		sessions, locks := nodetest.LockClients(c, l)
 		_, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "nightly", Holder: "new"})
-		if reasonOf(err) != apiv1.ReasonLockHeld || !strings.Contains(err.Error(), "was restored") {
-			t.Errorf("asked at once: %v", err)
+		if nodetest.Reason(err) != apiv1.ReasonLockHeld || !strings.Contains(err.Error(), "was restored") {
+			t.Errorf("AcquireLock: got %v, want LOCK_HELD about the restore", err)
 		}
-		if _, err := locks.GetLock(ctx, &apiv1.GetLockRequest{Name: "nightly"}); reasonOf(err) != apiv1.ReasonLockHeld {
-			t.Errorf("looked at: %v", err)
+		if _, err := locks.GetLock(ctx, &apiv1.GetLockRequest{Name: "nightly"}); nodetest.Reason(err) != apiv1.ReasonLockHeld {
+			t.Errorf("GetLock: got %v, want LOCK_HELD", err)
 		}
 		opened, err := sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{Holder: "new", Ttl: durationpb.New(placement.SessionTTLMax)})
 		if err != nil {
@@ -505,38 +334,38 @@ func TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder(t *testing.T) {
 		}
 		staying := &apiv1.AcquireLockRequest{Name: "nightly", Session: opened.Session.Id, Wait: durationpb.New(time.Second), Stay: true}
 		if got, err := locks.AcquireLock(ctx, staying); err != nil || got.Held {
-			t.Errorf("the caller that kept waiting: %v, %v", got, err)
+			t.Errorf("the caller that kept waiting: got %v, %v, want a waiting claim", got, err)
 		}
 		time.Sleep(10 * time.Second)
 		l.Kill()
 		led := c.Leader(l)
-		_, locks = locksOf(c, led)
+		_, locks = nodetest.LockClients(c, led)
 		for {
 			got, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "nightly", Holder: "new", Wait: durationpb.New(50 * time.Second)})
 			if err == nil && got.Held {
 				break
 			}
-			if reasonOf(err) != apiv1.ReasonLockHeld {
+			if nodetest.Reason(err) != apiv1.ReasonLockHeld {
 				t.Fatal(err)
 			}
 		}
 		least := lease.Stretch(placement.SessionTTLMax) + lease.Stretch(delay)
 		if took := time.Since(begin); took < least || took > least+30*time.Second {
-			t.Errorf("a lock is granted %v after the old servers ended, want %v and little more", took, least)
+			t.Errorf("a lock was granted %v after the restore, want slightly more than %v", took, least)
 		}
 		if v := c.Save(); v.LockCount() != 1 {
-			t.Errorf("there are %d locks", v.LockCount())
+			t.Errorf("got %d locks, want 1", v.LockCount())
 		}
 	})
 }
 
 // An operator who did not pass HoldersEnded can end the wait later, by releasing the lock that
 // represents the previous cluster's locks.
-func TestRestore_FormerHoldersAreReleased_LocksAreGranted(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+func TestRestore_OperatorEndsLockWait(t *testing.T) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Restore(c.Save())
-		_, locks := locksOf(c, c.Leader(nil))
+		_, locks := nodetest.LockClients(c, c.Leader(nil))
 		granted := make(chan error, 1)
 		go func() {
 			_, err := locks.AcquireLock(t.Context(), &apiv1.AcquireLockRequest{Name: "nightly", Holder: "new", Wait: durationpb.New(30 * time.Second)})
@@ -545,7 +374,7 @@ func TestRestore_FormerHoldersAreReleased_LocksAreGranted(t *testing.T) {
 		time.Sleep(time.Second)
 		list, err := locks.ListLocks(t.Context(), &apiv1.ListLocksRequest{})
 		if err != nil || len(list.Locks) != 1 {
-			t.Fatalf("%v, %v", list, err)
+			t.Fatalf("ListLocks: got %v, %v, want one lock", list, err)
 		}
 		former := list.Locks[0]
 		_, err = locks.AcquireLock(t.Context(), &apiv1.AcquireLockRequest{Name: "nightly", Holder: "hasty"})
@@ -557,6 +386,60 @@ func TestRestore_FormerHoldersAreReleased_LocksAreGranted(t *testing.T) {
 		}
 		if err := <-granted; err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestRolesRestoreWait(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	nodetest.WithRoles(t, 3, nil, func(t *testing.T, c *nodetest.RoleCluster) {
+		time.Sleep(time.Second)
+		c.Restore(nodetest.Must(c.Leader(nil).Node.FreshView(t.Context())))
+		leader := c.Leader(nil)
+		time.Sleep(5 * time.Second)
+		name, wait, _ := fsm.FormerHolders(nodetest.Must(leader.Node.FreshView(t.Context())))
+		release := &apiv1.ReleaseLockRequest{Name: name, Session: uint64(wait.Session)}
+		for _, s := range []*raftnodetest.Server{leader, c.Others(leader)[0]} {
+			limited := c.Caller(s, c.Issue("ops", mtls.Profile{Role: role.Operator, Kinds: []string{"cart"}}))
+			for way, err := range map[string]error{
+				"release": limited.Call(t.Context(), apiv1.Locks_ReleaseLock_FullMethodName, release),
+				"close":   limited.Call(t.Context(), apiv1.Sessions_CloseSession_FullMethodName, &apiv1.CloseSessionRequest{Session: release.Session}),
+				"renew":   limited.Call(t.Context(), apiv1.Sessions_KeepSession_FullMethodName, &apiv1.KeepSessionRequest{Session: release.Session}),
+			} {
+				nodetest.WantReason(t, way+" at "+s.Name, err, apiv1.ReasonPermissionDenied, "affects every kind")
+			}
+		}
+		if err := c.Caller(leader, c.Issue("ops", mtls.Profile{Role: role.Operator})).Call(t.Context(), apiv1.Locks_ReleaseLock_FullMethodName, release); err != nil {
+			t.Errorf("an operator of all kinds: %v", err)
+		}
+	})
+}
+
+// A cluster is restored on its first server while the old servers still run and have a leader. A
+// restore is deliberate, so the restored server keeps running.
+func TestRestore_WhileOldClusterRuns(t *testing.T) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
+		c.Join, c.Expect = nil, 1
+		if c.Name != "s1" {
+			c.Join, c.Expect = []string{"s1:7421"}, 0
+		}
+	}, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
+		time.Sleep(5 * time.Second) // all servers are voters
+		v := c.Save()
+		first := c.Servers[0]
+		first.Kill()
+		first.Dir = t.TempDir()
+		if _, err := raftnode.Restore(raftnode.RestoreConfig{Name: first.Name, DataDir: first.Dir, View: v}); err != nil {
+			t.Fatal(err)
+		}
+		first.Start()
+		time.Sleep(time.Minute)
+		c.Leader(first)
+		if !first.Node.IsLeader() {
+			t.Error("the restored cluster has no leader")
 		}
 	})
 }

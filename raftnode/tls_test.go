@@ -14,36 +14,23 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// issuer returns a function that issues certificates with the given validity.
-func issuer(t *testing.T, valid time.Duration) func(name string, hosts ...string) mtls.Files {
-	a, _, err := mtls.OpenAuthority(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return func(name string, hosts ...string) mtls.Files {
-		f, err := a.Issue(name, valid, hosts...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return f
-	}
-}
-
 // A cluster keeps running after its original certificates expire, if they were replaced in time.
-func TestTLS_CertificatesAreReplaced_ClusterGoesOn(t *testing.T) {
+func TestTLS_CertificateRotation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	const valid = time.Minute
 	var issue func(name string, hosts ...string) mtls.Files
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if issue == nil {
-			issue = issuer(t, valid)
+			issue = nodetest.NewIssuer(t, valid)
 		}
 		c.TLS, c.Insecure = issue(c.Name, c.Name), false
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -55,14 +42,14 @@ func TestTLS_CertificatesAreReplaced_ClusterGoesOn(t *testing.T) {
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), 5*valid)
 		defer cancel()
-		member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m1", Address: "m1:1", Now: virtualNow, Kinds: map[string]lookupclient.Kind{
+		member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m1", Address: "m1:1", Now: nodetest.MemberNow, Kinds: map[string]lookupclient.Kind{
 			"file": {Run: func(a *lookupclient.Activation) { <-a.Context().Done() }},
 		}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer member.Close()
-		before := place(t, client, files(0, 5))
+		before := nodetest.PlaceAll(t, client, nodetest.Files(0, 5))
 		time.Sleep(valid / 2)
 		for _, name := range []string{"s1", "s2", "s3"} {
 			issue(name, name)
@@ -72,9 +59,9 @@ func TestTLS_CertificatesAreReplaced_ClusterGoesOn(t *testing.T) {
 		for _, host := range []string{"s1", "s2", "s3"} {
 			c.Network.Break(host)
 		}
-		for i, r := range place(t, client, files(0, 10)) {
+		for i, r := range nodetest.PlaceAll(t, client, nodetest.Files(0, 10)) {
 			if i < len(before) && r.Placement.Epoch != before[i].Placement.Epoch {
-				t.Errorf("%v was placed again: %+v, and was %+v", r.Placement.Identity, r, before[i])
+				t.Errorf("%v was placed again: got %+v, want %+v", r.Placement.Identity, r, before[i])
 			}
 		}
 		for _, server := range []string{"s1:7420", "s2:7420", "s3:7420"} {
@@ -82,7 +69,7 @@ func TestTLS_CertificatesAreReplaced_ClusterGoesOn(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := one.Lookup(ctx, file("9")); err != nil {
+			if _, err := one.Lookup(ctx, nodetest.File("9")); err != nil {
 				t.Errorf("%s: %v", server, err)
 			}
 			_ = one.Close()
@@ -90,32 +77,20 @@ func TestTLS_CertificatesAreReplaced_ClusterGoesOn(t *testing.T) {
 	})
 }
 
-// secured runs f with a single-server cluster that uses TLS. issue creates more certificates from
-// the same CA.
-func secured(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files)) {
-	var issue func(name string, hosts ...string) mtls.Files
-	bubble(t, 1, func(c *raftnode.Config) {
-		if issue == nil {
-			issue = issuer(t, time.Hour)
-		}
-		c.TLS = issue(c.Name, c.Name)
-	}, func(t *testing.T, c *raftnodetest.Cluster) { f(t, c, issue) })
-}
-
 // A client with no certificate, or with one from an untrusted CA, can reach only the health probes.
 // A client certificate is not accepted on the Raft port.
-func TestTLS_WrongCertificates_AreRefused(t *testing.T) {
-	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
+func TestTLS_RejectsWrongCertificates(t *testing.T) {
+	nodetest.WithTLS(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
 		c.Leader(nil)
 		dial := c.Network.Host("m1").Dial
-		for name, files := range map[string]mtls.Files{"none": {}, "a stranger's": issuer(t, time.Hour)("shop"), "": issue("shop")} {
+		for name, files := range map[string]mtls.Files{"none": {}, "from another CA": nodetest.NewIssuer(t, time.Hour)("shop"), "": issue("shop")} {
 			client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, TLS: files, GiveUpAfter: time.Second, Dial: dial})
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, err = client.Lookup(context.Background(), file("1"))
+			_, err = client.Lookup(context.Background(), nodetest.File("1"))
 			if want := lookupclient.ErrUnavailable; name != "" && !errors.Is(err, want) || name == "" && !errors.Is(err, lookupclient.ErrNotPlaced) {
-				t.Errorf("certificate %q: %v", name, err)
+				t.Errorf("certificate %q: got %v, want ErrNotPlaced with the valid one, and otherwise ErrUnavailable", name, err)
 			}
 			_ = client.Close()
 		}
@@ -123,8 +98,8 @@ func TestTLS_WrongCertificates_AreRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		believed := x509.NewCertPool()
-		believed.AppendCertsFromPEM(authorities)
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(authorities)
 		own, err := tls.LoadX509KeyPair(issue("shop").Cert, issue("shop").Key)
 		if err != nil {
 			t.Fatal(err)
@@ -139,7 +114,7 @@ func TestTLS_WrongCertificates_AreRefused(t *testing.T) {
 		} {
 			web := &http.Client{Transport: &http.Transport{
 				DialContext:     func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
-				TLSClientConfig: &tls.Config{RootCAs: believed, Certificates: tt.shown}, DisableKeepAlives: true,
+				TLSClientConfig: &tls.Config{RootCAs: roots, Certificates: tt.shown}, DisableKeepAlives: true,
 			}}
 			r, err := web.Get("https://s1:7422" + tt.path)
 			if err != nil {
@@ -148,21 +123,21 @@ func TestTLS_WrongCertificates_AreRefused(t *testing.T) {
 			body, _ := io.ReadAll(r.Body)
 			_ = r.Body.Close()
 			if strings.HasPrefix(tt.path, "/readyz") && !strings.Contains(string(body), "[+]certificate ok: expires at 2000-01-01T01:0") {
-				t.Errorf("readyz: %s", body)
+				t.Errorf("readyz: got %s, want the certificate's expiry", body)
 			}
 			if tt.path == "/metrics" && tt.want == 200 && !strings.Contains(string(body), "\nberth_tls_certificate_end_timestamp_seconds 9.4668") {
-				t.Error("no metric says when the certificate ends")
+				t.Error("the metrics lack the certificate's expiry")
 			}
 			if r.StatusCode != tt.want || tt.want == 401 && !strings.Contains(string(body), "certificate") {
-				t.Errorf("%s with %d certificates: %d %s", tt.path, len(tt.shown), r.StatusCode, body)
+				t.Errorf("%s with %d certificates: got %d %s, want %d", tt.path, len(tt.shown), r.StatusCode, body, tt.want)
 			}
 		}
 	})
 }
 
 // A server whose certificate clients would reject is not ready, and says why.
-func TestTLS_CertificateIsOfAnotherHost_IsNotReady(t *testing.T) {
-	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
+func TestTLS_NotReadyWithWrongHost(t *testing.T) {
+	nodetest.WithTLS(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
 		c.Leader(nil)
 		web := &http.Client{Transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -185,8 +160,41 @@ func TestTLS_CertificateIsOfAnotherHost_IsNotReady(t *testing.T) {
 			body, _ := io.ReadAll(r.Body)
 			_ = r.Body.Close()
 			if !strings.Contains(string(body), tt.want) {
-				t.Errorf("with a certificate for %v: %s", tt.hosts, body)
+				t.Errorf("with a certificate for %v: got %s, want %q", tt.hosts, body, tt.want)
 			}
 		}
 	})
+}
+
+func TestRolesRaftPort(t *testing.T) {
+	for _, require := range []bool{false, true} {
+		nodetest.WithRoles(t, 1, func(c *raftnode.Config) {
+			c.RequireRoles, c.Grants = require, []string{"server=*.berth", "client=*.shop", "reader=*.berth"}
+		}, func(t *testing.T, c *nodetest.RoleCluster) {
+			for _, tt := range []struct {
+				host  string
+				role  role.Role
+				kinds []string
+				want  bool
+			}{
+				{"x", role.Server, nil, true}, {"x", role.Admin, nil, false}, {"x", role.None, nil, !require}, {"x", role.Server, []string{"cart"}, false},
+				{"s2.berth", role.None, nil, true}, {"s2.berth", role.Member, nil, false}, {"web.shop", role.None, nil, false},
+			} {
+				conn, err := c.Dialer(c.Issue("peer", mtls.Profile{Hosts: []string{tt.host}, Role: tt.role, Kinds: tt.kinds}))(t.Context(), "s1:7421")
+				if err == nil {
+					_, err = conn.Read(make([]byte, 1)) // an admitted peer times out on its handshake
+					_ = conn.Close()
+				}
+				if mtls.Failed(err) == tt.want {
+					t.Errorf("require roles %t, %+v: %v", require, tt, err)
+				}
+			}
+			if c.Logged(`Raft port.*has role admin, but the Raft port needs role server`) != 1 {
+				t.Error("the refusal was not logged")
+			}
+			if warned := c.Logged(`without a role has full access`) > 0; warned == require {
+				t.Errorf("require roles %t: warned %t, want a warning only if roles are optional", require, warned)
+			}
+		})
+	}
 }

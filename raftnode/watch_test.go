@@ -1,14 +1,8 @@
 package raftnode_test
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
-	"net/http"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,35 +11,14 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// watch opens an event stream on a server.
-func watch(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, req *apiv1.WatchRequest) grpc.ServerStreamingClient[apiv1.WatchResponse] {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	t.Cleanup(cancel)
-	stream, err := apiv1.NewPlacementsClient(c.Dial("client", s)).Watch(ctx, req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return stream
-}
-
-// next returns the next message of interest.
-func next(t *testing.T, stream grpc.ServerStreamingClient[apiv1.WatchResponse]) *apiv1.WatchResponse {
-	t.Helper()
-	m, err := stream.Recv()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return m
-}
-
 // If a watcher requests events from before the snapshot that a server started from, the server
 // either reports that or sends a snapshot. It then streams the later events.
-func TestWatch_ServerBeganWithASnapshot_SaysSo(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+func TestWatch_CompactedIndex(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		for i := range 5 {
@@ -60,24 +33,24 @@ func TestWatch_ServerBeganWithASnapshot_SaysSo(t *testing.T) {
 		at := s.Node.Group().View().Index
 		s.Stop()
 		s.Start()
-		ready(t, c, s)
+		nodetest.AwaitReady(t, c, s)
 		since := uint64(1)
-		stream := watch(t, c, s, &apiv1.WatchRequest{Since: &since})
+		stream := nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Since: &since})
 		_, err := stream.Recv()
 		reason, data, _ := apiv1.ReasonOf(err)
 		oldest, _ := strconv.ParseUint(data["oldest"], 10, 64)
 		if reason != apiv1.ReasonIndexCompacted || oldest == 0 || oldest > at {
-			t.Fatalf("behind 1: %v, %v; want the oldest, up to %d", err, data, at)
+			t.Fatalf("since index 1: got %v, %v; want INDEX_COMPACTED with an oldest index up to %d", err, data, at)
 		}
-		if m := next(t, watch(t, c, s, &apiv1.WatchRequest{Since: &oldest})); m.Mark == nil && len(m.Events) == 0 {
-			t.Errorf("behind the oldest comes %v", m)
+		if m := nodetest.RecvWatch(t, nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Since: &oldest})); m.Mark == nil && len(m.Events) == 0 {
+			t.Errorf("since the oldest index: got %v, want a mark or events", m)
 		}
-		stream = watch(t, c, s, &apiv1.WatchRequest{Since: &since, Snapshot: true, Kind: "file"})
-		m, n := next(t, stream), 0
+		stream = nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Since: &since, Snapshot: true, Kind: "file"})
+		m, n := nodetest.RecvWatch(t, stream), 0
 		if m.Reset_.GetWhy() != apiv1.WatchReset_COMPACTED || m.Reset_.Index < at {
-			t.Errorf("behind 1 comes %v", m)
+			t.Errorf("since index 1: got %v, want a reset for COMPACTED", m)
 		}
-		for ; m.Mark == nil; m = next(t, stream) {
+		for ; m.Mark == nil; m = nodetest.RecvWatch(t, stream) {
 			for _, r := range m.Records {
 				if r.Placement != nil {
 					n++
@@ -85,13 +58,13 @@ func TestWatch_ServerBeganWithASnapshot_SaysSo(t *testing.T) {
 			}
 		}
 		if n != 5 || m.Mark.Index < at || m.Mark.ServedBy != s.Name {
-			t.Errorf("a snapshot has %d placements, and then comes %v", n, m)
+			t.Errorf("got a snapshot of %d placements and then %v, want 5 and a mark", n, m)
 		}
 		// The client skips a server that lacks the position in favor of one that has it.
 		for range 4 {
 			for u, err := range client.Watch(ctx, lookupclient.WatchConfig{Since: &lookupclient.Position{Index: 1}, Snapshot: true}) {
 				if err != nil || u.Reset != 0 || u.ServedBy == s.Name && u.Position.Index == 1 {
-					t.Fatalf("behind 1 the client is given %v, %v", u, err)
+					t.Fatalf("client since index 1: got %v, %v, want events from another server", u, err)
 				}
 				if len(u.Events) > 0 {
 					break
@@ -102,143 +75,39 @@ func TestWatch_ServerBeganWithASnapshot_SaysSo(t *testing.T) {
 			t.Fatal(err)
 		}
 		for len(m.Events) == 0 {
-			m = next(t, stream)
+			m = nodetest.RecvWatch(t, stream)
 		}
 		if e := m.Events[0]; e.Type != apiv1.Event_PLACED || e.Key != "late" {
-			t.Errorf("then comes %v", e)
+			t.Errorf("got %v, want the placement of late", e)
 		}
 	})
 }
 
-// The JSON API serves the stream with one line per message, and reports its errors.
-func TestWatch_HTTP_IsALineEach(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		w := memoryWeb(t, c, c.Servers[0])
-		req, err := http.NewRequestWithContext(ctx, "GET", w.base+"/v1/placements:watch?snapshot=true&kind=file&types=PLACED&types=SETTLED", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp, err := w.client.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer resp.Body.Close()
-		lines := bufio.NewScanner(resp.Body)
-		line := ""
-		// One line may hold events from two log indexes.
-		for _, want := range []string{`"reset":{"why":"BEGIN"`, `"mark":{"index":`, `"events":[{"index":`, `"type":"SETTLED","kind":"file","key":"a b"`} {
-			for !strings.Contains(line, want) {
-				if !lines.Scan() {
-					t.Fatalf("%s does not come: %v", want, lines.Err())
-				}
-				if line = lines.Text(); line == "" {
-					t.Fatal("an empty line")
-				}
-			}
-			var m struct{ Result map[string]any }
-			if err := json.Unmarshal([]byte(line), &m); err != nil || m.Result == nil {
-				t.Fatalf("%s: %v", line, err)
-			}
-			if strings.Contains(want, "mark") {
-				if _, _, err := client.Place(ctx, placement.Identity{Kind: "file", Key: "a b"}); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-		cancel()
-		for path, want := range map[string]string{
-			"/v1/placements:watch?sinse=1": "unknown parameter", "/v1/placements:watch?types=NONSENSE": "NONSENSE", "/v1/placements:watch?since=-1": "-1",
-			"/v1/placements:watch?since=123456789": "does not exist yet", "/v1/placements:watch?types=3333": "not a valid value",
-			"/v1/placements:watch?prefix=" + strings.Repeat("x", placement.KeyBytesMax+1): "invalid prefix", "/v1/placements:watch?kind=" + strings.Repeat("x", placement.KindBytesMax+1): "the kind has",
-		} {
-			if got := w.get(path); got.status != http.StatusBadRequest || !strings.Contains(string(got.body), want) || !strings.Contains(string(got.body), `"reason":"INVALID_ARGUMENT"`) {
-				t.Errorf("%.60s: %d %v %s, want %q", path, got.status, got.header, got.body, want)
-			}
-		}
-		for _, want := range []string{"berth_watch_clients ", "berth_watch_events_sent_total ", "berth_watch_resets_total 0"} {
-			if body := string(w.get("/metrics").body); !strings.Contains(body, want) {
-				t.Errorf("the metrics have no %s", want)
-			}
-		}
-	})
-}
-
-// A stopping server closes its streams, so that watchers move to another server. Streams do not
-// delay the shutdown.
-func TestWatch_ServerStops_StreamsEnd(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
-		s := c.Others(c.Leader(nil))[0]
-		stream := watch(t, c, s, &apiv1.WatchRequest{})
-		next(t, stream)
-		ended := make(chan error)
-		go func() {
-			for {
-				if _, err := stream.Recv(); err != nil {
-					ended <- err
-					return
-				}
-			}
-		}()
-		begin := time.Now()
-		s.Stop()
-		err := <-ended
-		if reason, _, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonNoLeader || errors.Is(err, io.EOF) {
-			t.Errorf("the stream ends with %v", err)
-		}
-		if took := time.Since(begin); took > 2*time.Second {
-			t.Errorf("it took %v", took)
-		}
-	})
-}
-
-// A mark reports each log index within a second, whether or not more entries follow.
-func TestWatch_LogMovesAndStops_MarkComesWithinASecond(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		s := c.Leader(nil)
-		time.Sleep(5 * time.Second)
-		stream := watch(t, c, s, &apiv1.WatchRequest{Types: []apiv1.Event_Type{apiv1.Event_LOCK_LOST}})
-		next(t, stream)
-		time.Sleep(300 * time.Millisecond)
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		resp, err := apiv1.NewKindsClient(c.Dial("client", s)).SetKind(ctx, &apiv1.SetKindRequest{Name: "file", Attempts: 2})
-		if err != nil {
-			t.Fatal(err)
-		}
-		begin := time.Now()
-		for m := next(t, stream); m.Mark.GetIndex() < resp.Read.Index; m = next(t, stream) {
-		}
-		if took := time.Since(begin); took > time.Second {
-			t.Errorf("the mark comes after %v", took)
-		}
-	})
-}
-
-// paused is the stream of a watcher that stops reading for a while.
-type paused struct {
+// pausedStream is the stream of a watcher that stops reading for a while.
+type pausedStream struct {
 	grpc.ServerStreamingServer[apiv1.WatchResponse]
 	ctx  context.Context
 	busy chan struct{} // has free capacity while the watcher reads
 }
 
-func (s *paused) Context() context.Context        { return s.ctx }
-func (s *paused) Send(*apiv1.WatchResponse) error { return s.SendMsg(nil) }
-func (s *paused) SendMsg(any) error {
+func (s *pausedStream) Context() context.Context { return s.ctx }
+
+func (s *pausedStream) Send(*apiv1.WatchResponse) error { return s.SendMsg(nil) }
+
+func (s *pausedStream) SendMsg(any) error {
 	s.busy <- struct{}{}
 	<-s.busy
 	return nil
 }
 
 // A slow watcher that resumes reading during an election keeps its stream.
-func TestWatch_ReaderGoesOnDuringAnElection_StreamGoesOn(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+func TestWatch_SlowReaderSurvivesElection(t *testing.T) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Others(c.Leader(nil))[0]
 		time.Sleep(5 * time.Second)
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		stream, ended := &paused{ctx: ctx, busy: make(chan struct{}, 1)}, make(chan error, 1)
+		stream, ended := &pausedStream{ctx: ctx, busy: make(chan struct{}, 1)}, make(chan error, 1)
 		go func() { ended <- s.Node.ServeWatch(&apiv1.WatchRequest{Snapshot: true}, stream) }()
 		time.Sleep(time.Second)
 		stream.busy <- struct{}{}
@@ -250,7 +119,7 @@ func TestWatch_ReaderGoesOnDuringAnElection_StreamGoesOn(t *testing.T) {
 		s.Isolate(false)
 		select {
 		case err := <-ended:
-			t.Errorf("it ends with %v", err)
+			t.Errorf("the stream ended with %v, want it open", err)
 		default:
 		}
 		cancel()

@@ -5,18 +5,18 @@ func groupMutants() []Mutant {
 	return []Mutant{
 		{
 			Name: "own-lease-from-the-proof", About: "the leader counts its own read lease from the commit of a pulse instead of its proposal (S8)", Checkers: staleRead,
-			Package: "raftnode", Test: "TestReadLease_SlowLinks_IsCountedFromTheRequest",
+			Package: "raftnode", Test: "TestReadLease_MeasuredFromRequest",
 			patches: []patch{{"raftnode/internal/group/readlease.go", "own, ok := p.Tenure.ownLease(p.T0)", "own, ok := p.Tenure.ownLease(g.config.Now())"}},
 			Gap:     "an acknowledgment must be delayed for longer than an election takes, and by then the followers have started one",
 		},
 		{
 			Name: "index-not-awaited", About: "a follower serves a read before it has applied the read index", Checkers: staleRead,
-			patches: []patch{{"raftnode/internal/group/group.go", "return g.Await(ctx, func(v *snapshot.View) bool { return v.Index >= index })", "return g.View(), nil"}},
+			patches: []patch{{"raftnode/internal/read/readindex.go", "AwaitIndex(ctx, index)", "AwaitIndex(ctx, min(index, 0))"}},
 		},
 		{
 			Name: "leader-believed", About: "hashicorp/raft's VerifyLeader replaces the pulse (S2)", Checkers: append([]string{"owner", "lock", "fence"}, staleRead...),
 			Package: "raftnode/internal/group", Test: "TestFaultStaleVerifyLeader",
-			patches: []patch{{"raftnode/internal/group/group.go", "	return g.batcher.pulse(ctx, delay)\n", "	t := g.Tenure()\n	if t == nil || g.raft.VerifyLeader().Error() != nil {\n		return Pulse{}, ErrNotLeader\n	}\n	return Pulse{T0: g.config.Now(), Index: g.View().Index, Tenure: t}, nil\n"}},
+			patches: []patch{{"raftnode/internal/group/group.go", "	return g.batcher.checkLeadership(ctx, delay)\n", "	t := g.Tenure()\n	if t == nil || g.raft.VerifyLeader().Error() != nil {\n		return LeadershipCheck{}, ErrNotLeader\n	}\n	return LeadershipCheck{T0: g.config.Now(), Index: g.View().Index, Tenure: t}, nil\n"}},
 			Gap:     "an acknowledgment must be delayed for longer than an election takes; the model checker detects it, as rule S2 sound",
 		},
 		{

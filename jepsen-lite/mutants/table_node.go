@@ -13,7 +13,7 @@ func nodeMutants() []Mutant {
 		},
 		{
 			Name: "no-pulse-for-reads", About: "the leader serves reads without confirming its leadership", Checkers: staleRead,
-			patches: []patch{{readIndex, "		p, err := g.Pulse(ctx, 0)\n		return p.Index, err\n", "		return g.View().Index, nil\n"}},
+			patches: []patch{{readIndex, "		p, err := g.CheckLeadership(ctx, 0)\n		return p.Index, err\n", "		return g.View().Index, nil\n"}},
 		},
 		{
 			Name: "proof-reused", About: "a read uses a leadership confirmation that was requested before the read arrived (etcd#20418)", Checkers: staleRead,
@@ -28,7 +28,7 @@ func nodeMutants() []Mutant {
 		},
 		{
 			Name: "holder-over-restarts", About: "a restarted server keeps its read-lease holder ID, so the leader still counts what it had published before the restart (H5)", Checkers: staleRead,
-			Package: "raftnode", Test: "TestReadLease_ServerStartsAgain_IsAnotherHolder",
+			Package: "raftnode", Test: "TestReadLease_RestartedServerIsNewHolder",
 			patches: []patch{{readLease, "max(1, rand.Uint64())", "rand.Uint64()&0 + uint64(c.Name[len(c.Name)-1])"}},
 			Gap:     "an acknowledgement from before the restart must arrive when the restarted server already has a lease but has not yet published as much; the model checker finds it, as rule S5 incarnation",
 		},

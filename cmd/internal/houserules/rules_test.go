@@ -22,6 +22,10 @@ var mayImport = map[string][]string{
 	"lookupclient/internal/balancer": {"lookupclient/apiv1", "internal/dnsname"},
 	"lookupclient/internal/pipeline": {"lookupclient/apiv1"},
 	"lookupclient/internal/cache":    {"placement"},
+	"lookupclient/internal/workpool": {"placement"},
+	"lookupclient/internal/lazyctx":  nil,
+
+	"lookupclient/internal/leaderdial": {"lookupclient/apiv1", "lookupclient/internal/balancer"},
 
 	"lookupclient/internal/route": {"placement"},
 	"lookupclient/httproute":      {"internal/relay", "placement", "lookupclient", "lookupclient/internal/route"},
@@ -35,11 +39,14 @@ var mayImport = map[string][]string{
 	"fsm/commandpb":            nil,
 	"raftnode/lease":           {"placement"},
 	"lookupclient/apiv1":       nil,
-	"lookupclient":             {"internal/protocodec", "placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/advertise", "internal/dnsname", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle", "internal/typed"},
+	"lookupclient":             {"internal/rpcinfo", "internal/protocodec", "placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/advertise", "internal/dnsname", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle", "internal/typed"},
 	"lookupclient/contract":    {"placement", "lookupclient", "lookupclient/apiv1"},
 	"lookupclient/fence":       {"placement"},
 	"lookupclient/lookuptest":  {"lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/lease", "raftnode/raftnodetest"},
 	"raftnode/internal/peerv1": nil,
+	"raftnode/internal/nodetest": {
+		"placement", "lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/raftnodetest", "internal/mtls", "internal/role",
+	},
 	"raftnode/internal/gateway": {
 		"lookupclient/apiv1",
 	},
@@ -47,8 +54,10 @@ var mayImport = map[string][]string{
 		"snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/group", "raftnode/internal/membership", "raftnode/internal/peerv1", "raftnode/internal/port", "raftnode/internal/storage",
 		"internal/dnsname", "internal/mtls", "internal/throttle",
 	},
-	"raftnode/internal/httpapi":    {"raftnode/internal/access", "lookupclient/apiv1", "raftnode/internal/api", "raftnode/internal/gateway", "internal/safetext", "internal/typed"},
-	"raftnode/internal/membership": {"internal/throttle", "placement", "snapshot", "fsm", "raftnode/internal/api", "raftnode/internal/group", "raftnode/internal/levels", "raftnode/internal/peerv1"},
+	"raftnode/internal/httpapi": {
+		"internal/rpcinfo", "internal/safetext", "internal/typed", "lookupclient/apiv1", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/gateway", "raftnode/internal/intake",
+	},
+	"raftnode/internal/membership": {"fsm", "internal/throttle", "placement", "raftnode/internal/group", "raftnode/internal/levels", "raftnode/internal/peerv1", "snapshot"},
 	"raftnode/internal/levels":     {"snapshot", "raftnode/internal/group"},
 	"raftnode/internal/peer": {
 		"internal/protocodec", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/membership", "raftnode/internal/peerv1",
@@ -72,13 +81,29 @@ var mayImport = map[string][]string{
 	"raftnode/internal/leader/locktimer": {"placement", "snapshot", "fsm", "raftnode/lease"},
 
 	"raftnode/internal/rebalance": {"placement", "snapshot", "fsm", "raftnode/lease"},
-	"raftnode/internal/apimsg":    {"placement", "snapshot", "lookupclient/apiv1"},
-	"raftnode/internal/watch":     {"raftnode/internal/access", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/apimsg", "raftnode/internal/events"},
-	"raftnode/internal/access":    {"lookupclient/apiv1", "internal/role", "internal/throttle"},
+	"raftnode/internal/apimsg": {
+		"fsm", "internal/rpcinfo", "internal/safetext", "lookupclient/apiv1", "placement", "raftnode/internal/group", "raftnode/internal/leader", "snapshot",
+	},
+	"raftnode/internal/watch":  {"raftnode/internal/access", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/apimsg", "raftnode/internal/events"},
+	"raftnode/internal/access": {"lookupclient/apiv1", "internal/role", "internal/throttle"},
+	"raftnode/internal/serving": {
+		"fsm", "internal/role", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/diagnosis", "raftnode/internal/group",
+		"raftnode/internal/leader", "raftnode/internal/levels", "raftnode/lease", "snapshot",
+	},
+	"raftnode/internal/intake": {"internal/protocodec", "lookupclient/apiv1", "placement", "raftnode/internal/apimsg", "raftnode/internal/serving", "raftnode/internal/watch"},
+	"raftnode/internal/forward": {
+		"fsm", "internal/rpcinfo", "lookupclient/apiv1", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/group", "raftnode/internal/serving", "snapshot",
+	},
+	"raftnode/internal/admission": {"fsm", "lookupclient/apiv1", "placement", "raftnode/internal/apimsg", "raftnode/internal/leader", "raftnode/internal/serving", "snapshot"},
+	"raftnode/internal/memberstream": {
+		"fsm", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/serving",
+		"snapshot",
+	},
 	"raftnode/internal/api": {
-		"internal/protocodec", "raftnode/internal/worker", "raftnode/internal/access", "internal/role", "raftnode/internal/apimsg", "raftnode/internal/watch", "raftnode/internal/rebalance",
-		"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/events", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/peerv1",
-		"raftnode/internal/diagnosis", "raftnode/internal/leader/locktimer", "raftnode/internal/levels", "raftnode/lease", "internal/safetext", "internal/typed",
+		"fsm", "internal/role", "internal/rpcinfo", "internal/safetext", "internal/typed", "lookupclient/apiv1", "placement", "raftnode/internal/access",
+		"raftnode/internal/admission", "raftnode/internal/apimsg", "raftnode/internal/events", "raftnode/internal/forward", "raftnode/internal/group", "raftnode/internal/intake", "raftnode/internal/leader/locktimer", "raftnode/internal/levels",
+		"raftnode/internal/membership", "raftnode/internal/memberstream", "raftnode/internal/peerv1", "raftnode/internal/rebalance", "raftnode/internal/serving", "raftnode/internal/watch", "raftnode/internal/worker", "raftnode/lease",
+		"snapshot",
 	},
 	"raftnode":                  {"internal/role", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle"},
 	"raftnode/raftnodetest":     {"snapshot", "fsm", "lookupclient/apiv1", "raftnode", "raftnode/lease"},
@@ -96,6 +121,7 @@ var mayImport = map[string][]string{
 	"internal/longtest":         {"internal/underrace"},
 	"internal/relay":            nil,
 	"internal/role":             nil,
+	"internal/rpcinfo":          {"lookupclient/apiv1"},
 	"internal/safetext":         nil,
 	"internal/typed":            nil,
 	"internal/scratch":          nil,

@@ -17,9 +17,9 @@ const candidatesMax = 64
 // explain returns why and when an identity got its current placement.
 func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explanation {
 	e, owner := v.Lookup(id)
-	q, settings := queryOf(v, id, e.Epoch)
+	q, settings := apimsg.QueryOf(v, id, e.Epoch)
 	x := &apiv1.Explanation{Now: apimsg.Timestamp(v.Time), Barrier: v.Barrier, RemovedIndex: e.Removed, Strategy: settings.Strategy}
-	if g := s.backend.Group(); g != nil && e.Phase == placement.Tombstone {
+	if g := s.Backend.Group(); g != nil && e.Phase == placement.Tombstone {
 		x.Hold = holdMessage(g, v)
 	}
 	if owner != nil {
@@ -39,11 +39,11 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 		x.Crashes, x.LastCrash, x.LastCrashMember = c.Count, apimsg.Timestamp(c.Last), string(c.Member)
 	}
 	// Rank all members as the kind's strategy would for a placement under this epoch.
-	candidates := placement.Explain(placement.StrategyNamed(settings.Strategy), q, settings, sortedMembers(v))
+	candidates := placement.Explain(placement.StrategyNamed(settings.Strategy), q, settings, slices.SortedFunc(v.Members(), compareMembers))
 	x.Members = uint32(len(candidates))
 	for _, c := range candidates[:min(len(candidates), candidatesMax)] {
 		x.Candidates = append(x.Candidates, &apiv1.Explanation_Candidate{
-			Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation), Excluded: excludedText(q, settings, c.Member, c.Excluded), Rank: uint32(c.Rank),
+			Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation), Excluded: apimsg.ExcludedText(q, settings, c.Member, c.Excluded), Rank: uint32(c.Rank),
 			Load: c.Load, Weight: c.Member.Weight, Score: c.Score, Distance: uint32(c.Distance),
 		})
 	}
@@ -58,11 +58,11 @@ func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placem
 	}
 	from, to := v.When(index)
 	x.PlacedIndex, x.PlacedFrom, x.PlacedTo = index, apimsg.Timestamp(from), apimsg.Timestamp(to)
-	g := s.backend.Group()
+	g := s.Backend.Group()
 	if g == nil {
 		return
 	}
-	for _, event := range g.Events().History(id, pageDefault, v.Index).Events {
+	for _, event := range g.Events().History(id, apimsg.PageDefault, v.Index).Events {
 		switch {
 		case event.Epoch != e.Epoch:
 		case event.Type == events.Placed:
@@ -71,15 +71,4 @@ func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placem
 			x.SettledIndex, x.Settled = event.Index, apimsg.Timestamp(event.Time)
 		}
 	}
-}
-
-// sortedMembers returns all members, sorted by name and incarnation.
-func sortedMembers(v *snapshot.View) (members []*placement.Member) {
-	for m := range v.Members() {
-		members = append(members, m)
-	}
-	slices.SortFunc(members, func(a, b *placement.Member) int {
-		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Incarnation, b.Incarnation))
-	})
-	return members
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/snapshot"
 )
@@ -141,7 +142,7 @@ func TestNoEligible_ManyMembers_IsSaidQuickly(t *testing.T) {
 		v, least := crowd(t, members), time.Hour
 		for range 50 { // take the fastest run, to exclude scheduling noise
 			begin := time.Now()
-			_ = noEligible(v, placement.Identity{Kind: "cart", Key: "42"}, nil)
+			_ = apimsg.NoEligible(v, placement.Identity{Kind: "cart", Key: "42"}, nil)
 			least = min(least, time.Since(begin))
 		}
 		return least
@@ -211,8 +212,8 @@ func TestPlacing_TenureEndsWhileItWaits_OutcomeIsUnknown(t *testing.T) {
 // fakeHistory is a history in which each epoch is the next candidate of the one before it.
 type fakeHistory struct{ lived bool }
 
-func (fakeHistory) Became(_ placement.Identity, from, to placement.Epoch, _ uint64) bool {
+func (fakeHistory) ReplacedCandidate(_ placement.Identity, from, to placement.Epoch, _ uint64) bool {
 	return to == from+1
 }
 
-func (h fakeHistory) Lived(placement.Identity, placement.Epoch, uint64) bool { return h.lived }
+func (h fakeHistory) WasSettled(placement.Identity, placement.Epoch, uint64) bool { return h.lived }
