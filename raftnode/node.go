@@ -350,7 +350,7 @@ func (n *Node) runTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
 		MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(),
 		BatchDelay:        min(keepaliveBatchDelay, n.config.MemberTTL/8),
 		ActivationTimeout: n.config.ActivationTimeout, Logger: n.config.Logger,
-		Now: n.config.Seams.Now,
+		PlacementsMax: n.config.PlacementsMax, Now: n.config.Seams.Now,
 	})
 	n.mu.Lock()
 	if t.Context().Err() != nil {

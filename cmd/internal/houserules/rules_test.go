@@ -79,6 +79,7 @@ var mayImport = map[string][]string{
 
 	"raftnode/internal/leader/isolation": {"placement", "snapshot", "fsm", "raftnode/lease"},
 	"raftnode/internal/leader/locktimer": {"placement", "snapshot", "fsm", "raftnode/lease"},
+	"raftnode/internal/leader/offer":     {"placement", "snapshot", "fsm", "raftnode/internal/group"},
 
 	"raftnode/internal/rebalance": {"placement", "snapshot", "fsm", "raftnode/lease"},
 	"raftnode/internal/apimsg": {
@@ -97,9 +98,10 @@ var mayImport = map[string][]string{
 	"raftnode/internal/admission": {"fsm", "lookupclient/apiv1", "placement", "raftnode/internal/apimsg", "raftnode/internal/leader", "raftnode/internal/serving", "snapshot"},
 	"raftnode/internal/memberstream": {
 		"fsm", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/serving",
-		"snapshot",
+		"snapshot", "raftnode/internal/leader/offer",
 	},
 	"raftnode/internal/api": {
+		"raftnode/internal/leader/offer",
 		"fsm", "internal/role", "internal/rpcinfo", "internal/safetext", "internal/typed", "lookupclient/apiv1", "placement", "raftnode/internal/access",
 		"raftnode/internal/admission", "raftnode/internal/apimsg", "raftnode/internal/events", "raftnode/internal/forward", "raftnode/internal/group", "raftnode/internal/intake", "raftnode/internal/leader/locktimer", "raftnode/internal/levels",
 		"raftnode/internal/membership", "raftnode/internal/memberstream", "raftnode/internal/peerv1", "raftnode/internal/rebalance", "raftnode/internal/serving", "raftnode/internal/watch", "raftnode/internal/worker", "raftnode/lease",

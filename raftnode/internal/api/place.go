@@ -142,19 +142,15 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	}
 	defer admitted.Done()
 	quota := admission.QuotaOf(t)
-	results, commands := make([]*apiv1.PlaceResult, len(ops)), make([][]byte, 0, len(ops))
+	results, commands := make([]*apiv1.PlaceResult, len(ops)), make([]fsm.Command, 0, len(ops))
 	for i := range ops {
-		encoded, err := ops[i].encodeItem(quota)
-		if err != nil {
+		if err := ops[i].checkItem(quota); err != nil {
 			results[i] = &apiv1.PlaceResult{Error: apimsg.ItemError(err)}
 			continue
 		}
-		commands = append(commands, encoded)
+		commands = append(commands, ops[i].command)
 	}
-	outcomes, err := t.Group.ProposeAll(ctx, commands)
-	if err != nil {
-		return nil, apimsg.OutcomeError(err)
-	}
+	outcomes := proposePlaces(ctx, t, commands)
 	admitted.Committed(ctx)
 	within, span := s.StartSpan(ctx, "settle")
 	defer serving.EndSpan(span, nil)
@@ -170,14 +166,12 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	return &apiv1.BatchPlaceResponse{Results: results, Read: s.ReadInfo(ctx, t.Group.View())}, nil
 }
 
-// encodeItem validates one item of a batch and encodes its command.
-func (p *placeOp) encodeItem(quota admission.Quota) ([]byte, error) {
-	encoded, err := fsm.Encode(p.command) // validates the identity
-	if err != nil {
-		_, bad := apimsg.IdentityOf(p.id.Kind, p.id.Key)
-		return nil, cmp.Or(bad, apimsg.Invalid("%v", err))
+// checkItem validates one item of a batch.
+func (p *placeOp) checkItem(quota admission.Quota) error {
+	if _, err := apimsg.IdentityOf(p.id.Kind, p.id.Key); err != nil {
+		return err
 	}
-	return encoded, cmp.Or(p.checkOutage(), quota.Check(p.id, p.command.Again))
+	return cmp.Or(p.checkOutage(), quota.Check(p.id, p.command.Again))
 }
 
 // finishItem waits for one item of a batch. It returns an error if the whole batch must be retried.

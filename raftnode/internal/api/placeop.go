@@ -9,6 +9,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -110,11 +111,19 @@ func (p *placeOp) propose(ctx context.Context) (err error) {
 	if p.command.Caller, err = p.CommandCaller(ctx); err != nil {
 		return p.failed(err)
 	}
-	encoded, err := fsm.Encode(p.command)
-	if err != nil {
-		return apimsg.Invalid("%v", err)
-	}
-	return p.handleResult(p.Group.Propose(ctx, encoded))
+	o := proposePlaces(ctx, p.Leader, []fsm.Command{p.command})[0]
+	return p.handleResult(o.Result, o.Err)
+}
+
+// proposePlaces proposes valid Place commands and returns their outcomes.
+func proposePlaces(ctx context.Context, t serving.Leader, commands []fsm.Command) []group.Outcome {
+	outcomes := make([]group.Outcome, len(commands))
+	t.Driver.Offers.Place(ctx, commands, func(results []offer.Result) {
+		for i := range results {
+			outcomes[results[i].Index] = results[i].Outcome
+		}
+	})
+	return outcomes
 }
 
 // handleResult moves to the state for the command's result, or returns the call's error.

@@ -213,14 +213,28 @@ func (b *writeBatch) place(ctx context.Context) {
 	err := admitted.Enter(ctx)
 	quota := admission.QuotaOf(b.Leader)
 	waiting := make([]*batchedWrite[placeOp], 0, len(writes))
-	encode := func(p *placeOp) ([]byte, error) { return p.encodeItem(quota) }
-	proposeAll(ctx, b, writes, err, encode, func(w *batchedWrite[placeOp], r *fsm.Result) {
-		if err := w.op.handleResult(*r, nil); err != nil {
+	proposed, commands := make([]*batchedWrite[placeOp], 0, len(writes)), make([]fsm.Command, 0, len(writes))
+	for i := range writes {
+		w, err := &writes[i], err
+		if w.call.canceled.Load() {
+			err = apimsg.OutcomeError(context.Canceled)
+		} else if err == nil {
+			err = w.op.checkItem(quota)
+		}
+		if err != nil {
+			b.fail(w.call, err)
+			continue
+		}
+		proposed, commands = append(proposed, w), append(commands, w.op.command)
+	}
+	for i, o := range proposePlaces(ctx, b.Leader, commands) {
+		w := proposed[i]
+		if err := w.op.handleResult(o.Result, o.Err); err != nil {
 			b.fail(w.call, err)
 		} else {
 			waiting = append(waiting, w)
 		}
-	})
+	}
 	if admitted.Finished(len(writes) - len(waiting)); len(waiting) > 0 {
 		admitted.Committed(ctx)
 		b.settle(ctx, admitted, waiting)

@@ -96,9 +96,9 @@ type pulseResult struct {
 	err   error
 }
 
-// submit queues commands, all or none, in the class of the first. j records their trace and may be
-// nil.
-func (b *batcher) submit(ctx context.Context, commands [][]byte, j *proposalTrace) (*call, error) {
+// submit queues commands, all or none, in the class of the first. If t is not nil, it must be the
+// current tenure. j records their trace and may be nil.
+func (b *batcher) submit(ctx context.Context, t *Tenure, commands [][]byte, j *proposalTrace) (*call, error) {
 	c := newCall(len(commands))
 	c.trace, c.priority = j, priorityOf(commands[0])
 	c.items = make([]item, len(commands))
@@ -110,7 +110,7 @@ func (b *batcher) submit(ctx context.Context, commands [][]byte, j *proposalTrac
 	switch {
 	case b.closed:
 		return nil, ErrClosed
-	case b.tenure == nil:
+	case b.tenure == nil || t != nil && t != b.tenure:
 		return nil, ErrNotLeader
 	case ctx.Err() != nil:
 		// Invariant: a tenure's decisions are proposed only in that tenure (F1). Its context is
@@ -128,12 +128,12 @@ func (b *batcher) submit(ctx context.Context, commands [][]byte, j *proposalTrac
 
 // proposeAll proposes commands and waits for their outcomes. If ctx ends first, commands that are
 // still queued are rejected with its error, and the outcome of those in flight is unknown.
-func (b *batcher) proposeAll(ctx context.Context, commands [][]byte) ([]Outcome, error) {
+func (b *batcher) proposeAll(ctx context.Context, t *Tenure, commands [][]byte) ([]Outcome, error) {
 	if len(commands) == 0 {
 		return nil, nil
 	}
 	j := startProposalTrace(ctx, b.tracer, len(commands))
-	c, err := b.submit(ctx, commands, j)
+	c, err := b.submit(ctx, t, commands, j)
 	if err != nil {
 		j.end(nil, err)
 		return nil, err
@@ -144,7 +144,7 @@ func (b *batcher) proposeAll(ctx context.Context, commands [][]byte) ([]Outcome,
 		outcomes = c.outcomes
 	case <-ctx.Done():
 		term := b.withdraw(c, context.Cause(ctx))
-		outcomes = c.partialOutcomes(&UnknownError{Term: term, Err: context.Cause(ctx)})
+		outcomes = c.partialOutcomes(&UnknownError{Term: term, Err: context.Cause(ctx), Resolved: c.resolved})
 	}
 	j.end(outcomes, nil)
 	return outcomes, nil

@@ -1,6 +1,8 @@
 package group
 
 import (
+	"errors"
+	"slices"
 	"sync"
 
 	"github.com/berth/berth/fsm"
@@ -36,6 +38,13 @@ func (c *call) finish(at int, o Outcome) {
 	if c.remaining--; c.remaining == 0 {
 		close(c.done)
 	}
+}
+
+// resolved reports whether every command has been applied or rejected.
+func (c *call) resolved() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.remaining == 0 && !slices.ContainsFunc(c.outcomes, func(o Outcome) bool { return errors.As(o.Err, new(*UnknownError)) })
 }
 
 // partialOutcomes returns the outcomes so far, with the error unknown for commands that have none

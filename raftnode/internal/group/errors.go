@@ -25,6 +25,9 @@ type UnknownError struct {
 	Term uint64
 	// Err is why no result arrived.
 	Err error
+	// Resolved reports whether the command has been applied or rejected since. It is nil if this
+	// server cannot find that out.
+	Resolved func() bool
 }
 
 // Error implements the error interface.

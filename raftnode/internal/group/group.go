@@ -284,7 +284,7 @@ func (g *Group) WhileLeads(ctx context.Context, name string) (context.Context, c
 // Propose proposes one command encoded by [fsm.Encode] and waits for its result. See [ErrNotLeader]
 // for the possible outcomes.
 func (g *Group) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
-	outcomes, err := g.batcher.proposeAll(ctx, [][]byte{command})
+	outcomes, err := g.batcher.proposeAll(ctx, nil, [][]byte{command})
 	if err != nil {
 		return fsm.Result{}, err
 	}
@@ -294,7 +294,7 @@ func (g *Group) Propose(ctx context.Context, command []byte) (fsm.Result, error)
 // ProposeAll proposes commands in order. They may share log entries with other calls. It returns
 // either an error that rejects all of them, or an outcome for each.
 func (g *Group) ProposeAll(ctx context.Context, commands [][]byte) ([]Outcome, error) {
-	return g.batcher.proposeAll(ctx, commands)
+	return g.batcher.proposeAll(ctx, nil, commands)
 }
 
 // CheckLeadership confirms that this server was the leader at some time after the call started. It waits up

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/events"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/snapshot"
@@ -27,6 +28,7 @@ type machine struct {
 	timed  bool   // responses carry timestamps for tracing
 
 	view      atomic.Pointer[snapshot.View]
+	newest    atomic.Pointer[newestEntry] // stored after view
 	waiters   waiters
 	feed      atomic.Pointer[Feed]
 	onRemoval func(index uint64) // called with the newest removal of each published view
@@ -115,6 +117,11 @@ func endsMember(out *fsm.Output) bool {
 func (m *machine) publish(v *snapshot.View, outputs []*fsm.Output, feed *Feed) {
 	m.events.Add(outputs, v)
 	prev := m.view.Swap(v)
+	newest := &newestEntry{v, placement.BatchCommandsMax} // a snapshot does not say how many
+	if len(outputs) > 0 {
+		newest.commands = len(outputs[len(outputs)-1].Results)
+	}
+	m.newest.Store(newest)
 	if r := removalIn(v, outputs); r != 0 {
 		m.onRemoval(r)
 	}

@@ -13,7 +13,7 @@ func TestBatcher_GivenUp_TakesNoLongerForOthersThatWait(t *testing.T) {
 	took := func(others int) time.Duration {
 		b := &batcher{work: make(chan struct{}, batchesInFlight), tenure: &Tenure{Term: 1}, paused: true}
 		submit := func() *call {
-			c, err := b.submit(t.Context(), [][]byte{{1}}, nil)
+			c, err := b.submit(t.Context(), nil, [][]byte{{1}}, nil)
 			if err != nil {
 				t.Fatal(err)
 			}

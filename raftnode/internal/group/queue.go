@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/fsm/commandpb"
 )
 
@@ -43,6 +44,9 @@ func priorityOf(command []byte) priority {
 		number, _, size := protowire.ConsumeField(command)
 		if size < 0 {
 			break
+		}
+		if number == fsm.OfferField {
+			return completion // a member is already activating
 		}
 		if field := commandFields.ByNumber(number); field != nil && field.ContainingOneof() != nil {
 			if p, ok := priorityByName[field.Name()]; ok {

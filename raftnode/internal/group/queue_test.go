@@ -31,7 +31,7 @@ func TestPriority_FullQueue(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return b.submit(t.Context(), slices.Repeat([][]byte{command}, n), nil)
+		return b.submit(t.Context(), nil, slices.Repeat([][]byte{command}, n), nil)
 	}
 	place, errPlace := submit(&fsm.Place{Identity: id}, queueCommandsMax)
 	confirm, errConfirm := submit(&fsm.Confirm{Identity: id, Incarnation: 1, Epoch: 1}, 1)

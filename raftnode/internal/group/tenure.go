@@ -22,6 +22,7 @@ type Tenure struct {
 	// Term is the tenure's Raft term, and Start is the log index of its Start entry.
 	Term, Start uint64
 
+	group  *Group
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	now    func() lease.Instant
@@ -267,7 +268,7 @@ func (l *leadershipMonitor) begin(ctx context.Context) {
 	v := g.machine.view.Load()
 	now := g.config.Now()
 	t := &Tenure{
-		pace: lease.NewPace(lease.Grace), Term: out.Term, Start: out.Index, last: now, now: g.config.Now,
+		group: g, pace: lease.NewPace(lease.Grace), Term: out.Term, Start: out.Index, last: now, now: g.config.Now,
 		wallClock: replicatedTime{v.Time, now},
 		lease: lease.Begin(lease.Started{
 			Term: out.Term, Index: out.Index, Barrier: v.Barrier,

@@ -13,8 +13,9 @@
 // # Components
 //
 // Each component owns its state. [Watches] wakes waiting calls. A drainer paces evictions, and a
-// keeper paces the starts of kept identities. Package locktimer times locks, package isolation finds
-// faulty identities and members, and package rebalance chooses moves.
+// keeper paces the starts of kept identities. Package offer orders activations before their
+// commit, package locktimer times locks, package isolation finds faulty identities and members, and
+// package rebalance chooses moves.
 //
 // # Goroutines
 //
@@ -23,6 +24,6 @@
 //
 // # Lock order
 //
-// The driver's mutex may be held while acquiring that of a session, of [Watches] or of the lock
-// timer. None of those is held while acquiring another.
+// The driver's mutex may be held while acquiring that of a session, of [Watches], of the offers
+// or of the lock timer. None of those is held while acquiring another.
 package leader

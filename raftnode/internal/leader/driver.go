@@ -14,6 +14,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/isolation"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
+	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -27,6 +28,8 @@ type Config struct {
 	BatchDelay time.Duration
 	// ActivationTimeout is how long an owner may take to confirm, unless the kind overrides it.
 	ActivationTimeout time.Duration
+	// PlacementsMax is the server's limit on the number of placements, or zero.
+	PlacementsMax int
 	// Now reads the lease clock.
 	Now func() lease.Instant
 	// Logger receives the driver's findings about members and identities. It may be nil.
@@ -50,6 +53,8 @@ type Proposer interface {
 type Driver struct {
 	// Locks times lock sessions and claims.
 	Locks *locktimer.Timer
+	// Offers proposes Place commands and members' reports.
+	Offers *offer.Book
 	// Watches wakes the calls that wait for identities.
 	Watches *Watches
 	// Rebalancer moves identities from members that have more than their share.
@@ -104,6 +109,7 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	}
 	d.Rebalancer = &Rebalancer{config: &d.config, group: g, connected: d.Attached}
 	d.Watches = newWatches(g.View)
+	d.Offers = offer.NewBook(t, offerOrders{d}, c.PlacementsMax)
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}
 	d.mu.ended = map[placement.Incarnation]string{}
@@ -172,6 +178,9 @@ func (d *Driver) resync(v *snapshot.View) {
 		}
 	}
 	for id, o := range d.mu.orders.byID {
+		if o.offered = o.offered && (offerOrders{d}).isNewer(o, v); o.offered {
+			continue
+		}
 		e, _ := v.Lookup(id)
 		if e.Epoch == o.Epoch && needsOrder(e) && e.Draining == o.Stop {
 			continue
@@ -210,15 +219,18 @@ func (d *Driver) applyChanges(changes []fsm.Change) {
 		case fsm.MemberEnded:
 			d.memberEndedLocked(c.Member.Incarnation)
 		case fsm.PlacementChanged:
-			d.mu.orders.remove(c.Identity, now)
+			offered := d.mu.orders.keepOffered(c.Identity, c.Entry.Epoch)
+			if !offered {
+				d.mu.orders.remove(c.Identity, now)
+			}
 			reportedByOwner := c.Cause == fsm.CauseRelease || c.Failed != nil && c.Failed.Code != placement.FailureTimeout && *c.Failed != failureNotAttempted // then it needs no stop order
 			if c.Before.Phase == placement.Pending && c.Before.Epoch != c.Entry.Epoch && !reportedByOwner {
 				d.cancelActivationLocked(c.Identity, c.Before.Owner, c.Before.Epoch)
 			}
-			if c.Cause != fsm.CauseFail { // only a failure continues the same placement with another candidate
+			if c.Cause != fsm.CauseFail && !offered { // only a failure continues the same placement with another candidate
 				delete(d.mu.failures, c.Identity)
 			}
-			if needsOrder(c.Entry) {
+			if needsOrder(c.Entry) && !offered {
 				d.orderLocked(c.Identity, c.Entry, now)
 			}
 			d.Watches.wake(c.Identity)
@@ -311,10 +323,17 @@ func (d *Driver) Detach(s *Session) {
 		return
 	}
 	starting := map[placement.Identity]placement.Epoch{}
+	var offers []offer.Order
 	for o := range d.mu.orders.of(s.Incarnation) {
 		if !o.Stop {
 			starting[o.Identity] = o.Epoch
 		}
+		if o.offered {
+			offers = append(offers, o.offer())
+		}
+	}
+	if len(offers) > 0 {
+		go d.Offers.CommitPending(offers) // before the member ends, or they would go straight to the next one
 	}
 	d.mu.faults.deaths.Disconnected(s.Incarnation, starting, d.config.Now())
 }

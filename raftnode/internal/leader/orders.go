@@ -26,6 +26,7 @@ type pendingOrder struct {
 	behind  bool             // the member already had as many orders as it runs concurrently
 	failed  bool             // the leader is proposing its failure
 	queue   *activationQueue // nil for a stop order
+	offered bool             // it belongs to an offer whose commit the driver has not seen
 	place   *list.Element
 }
 
@@ -70,7 +71,7 @@ func (b *orderBook) member(owner placement.Incarnation) *memberOrders {
 }
 
 // add records an order for an identity that has none.
-func (b *orderBook) add(owner placement.Incarnation, order Order, now lease.Instant) {
+func (b *orderBook) add(owner placement.Incarnation, order Order, now lease.Instant) *pendingOrder {
 	m, o := b.member(owner), &pendingOrder{Order: order, owner: owner, added: now}
 	b.byID[order.Identity] = o
 	if order.Stop {
@@ -78,6 +79,7 @@ func (b *orderBook) add(owner placement.Incarnation, order Order, now lease.Inst
 	} else {
 		m.enqueue(o, now)
 	}
+	return o
 }
 
 // enqueue appends an activation to the queue of its kind.

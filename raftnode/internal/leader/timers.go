@@ -157,7 +157,7 @@ func (d *Driver) takeOverdue(now lease.Instant) (out []overdueActivation) {
 		for o := range ordersIn(m.activationLists()...) {
 			why := failureTimeout
 			switch {
-			case o.failed || len(out) == placement.BatchCommandsMax:
+			case o.failed || o.offered || len(out) == placement.BatchCommandsMax:
 				continue
 			case owner != nil && owner.State.Barred():
 				why = failureOwnerBlocked // it may no longer confirm

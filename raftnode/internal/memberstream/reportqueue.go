@@ -3,6 +3,7 @@ package memberstream
 import (
 	"sync"
 
+	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 )
@@ -14,7 +15,7 @@ const reportsWaitingMax = 16 * apimsg.HeldMax
 // memberReport is one message from a member about its activations, with a command for each.
 type memberReport struct {
 	held     []*apiv1.Held
-	commands [][]byte
+	commands []fsm.Body
 }
 
 // reportQueue holds a member's reports until they are proposed. Adding never blocks, so the

@@ -14,6 +14,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/leader/offer"
 )
 
 // spawn runs f in a new goroutine. It blocks while requestsInFlight such goroutines are running.
@@ -53,14 +54,13 @@ func (m *memberStream) handleStarting(list []*apiv1.Held) error {
 		return apimsg.Invalid("%d activations in one message, at most %d are allowed", len(list), apimsg.HeldMax)
 	}
 	var stops []leader.Order
-	v := m.Group.View()
 	for _, h := range list {
 		id, err := apimsg.IdentityOf(h.GetKind(), h.GetKey())
 		if err != nil {
 			return err
 		}
 		epoch := placement.Epoch(h.GetEpoch())
-		if e, _ := v.Lookup(id); e.Owner != m.session.Incarnation || e.Epoch != epoch {
+		if m.phaseOf(id, epoch) == placement.Absent {
 			stops = append(stops, leader.Order{Identity: id, Epoch: epoch, Stop: true})
 		}
 	}
@@ -69,6 +69,18 @@ func (m *memberStream) handleStarting(list []*apiv1.Held) error {
 	}
 	// on failure the stream has ended, and the member reports again on the next one
 	return m.spawn(func() { _ = m.sendOrders(stops) })
+}
+
+// phaseOf returns the phase of the member's placement of id under epoch, or Absent if it has no such
+// placement. An offer counts as pending.
+func (m *memberStream) phaseOf(id placement.Identity, epoch placement.Epoch) placement.Phase {
+	if m.Driver.Offers.Has(offer.Order{Identity: id, Owner: m.session.Incarnation, Epoch: epoch}) {
+		return placement.Pending
+	}
+	if e, _ := m.Group.View().Lookup(id); e.Owner == m.session.Incarnation && e.Epoch == epoch {
+		return e.Phase
+	}
+	return placement.Absent
 }
 
 // handleReleased handles activations that have stopped: on request, by finishing, or by crashing.
@@ -99,14 +111,14 @@ func (m *memberStream) enqueueReport(list []*apiv1.Held, body func(int, placemen
 	if len(list) > apimsg.HeldMax {
 		return apimsg.Invalid("%d activations in one message, at most %d are allowed", len(list), apimsg.HeldMax)
 	}
-	var commands [][]byte
+	commands := make([]fsm.Body, 0, len(list))
 	for i, h := range list {
 		id, err := apimsg.IdentityOf(h.GetKind(), h.GetKey())
 		if err != nil {
 			return err
 		}
-		c, err := fsm.Encode(fsm.Command{Body: body(i, id, placement.Epoch(h.GetEpoch()))})
-		if err != nil {
+		c := body(i, id, placement.Epoch(h.GetEpoch()))
+		if err := c.Validate(); err != nil {
 			return apimsg.Invalid("%v: %v", id, err)
 		}
 		commands = append(commands, c)
@@ -123,17 +135,13 @@ func (m *memberStream) enqueueReport(list []*apiv1.Held, body func(int, placemen
 
 // proposeReports proposes reports in one batch and responds to each separately.
 func (m *memberStream) proposeReports(reports []memberReport) {
-	var commands [][]byte
+	var commands []fsm.Body
 	for _, r := range reports {
 		commands = append(commands, r.commands...)
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
 	defer cancel()
-	outcomes, err := m.Group.ProposeAll(ctx, commands)
-	if err != nil {
-		m.handleProposalError(err)
-		return
-	}
+	outcomes := m.Driver.Offers.Report(ctx, m.session.Incarnation, commands)
 	for _, r := range reports {
 		m.respondToReport(r.held, outcomes[:len(r.held)])
 		outcomes = outcomes[len(r.held):]
@@ -216,15 +224,12 @@ func (m *memberStream) handleFailures(list []*apiv1.Failure) error {
 	for i, f := range list {
 		of[i] = f.GetHeld()
 	}
-	v := m.Group.View()
 	return m.enqueueReport(of, func(i int, id placement.Identity, epoch placement.Epoch) fsm.Body {
-		why := failureOf(list[i])
-		e, _ := v.Lookup(id)
-		own := e.Owner == m.session.Incarnation && e.Epoch == epoch
-		if own {
+		why, phase := failureOf(list[i]), m.phaseOf(id, epoch)
+		if phase != placement.Absent {
 			m.Driver.Failed(id, m.session.Incarnation, why)
 		}
-		if own && e.Phase == placement.Pending {
+		if phase == placement.Pending {
 			return &fsm.Fail{Identity: id, Epoch: epoch, Failure: why}
 		}
 		return &fsm.Release{Identity: id, Incarnation: m.session.Incarnation, Epoch: epoch, Failure: why}

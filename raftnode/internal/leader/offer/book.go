@@ -1,0 +1,181 @@
+package offer
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/snapshot"
+)
+
+const (
+	// Timeout is how long an offer waits for its confirmation before it is committed as pending.
+	Timeout = 100 * time.Millisecond
+	// offersMax is the maximum number of offers. Further placements take two commits.
+	offersMax = 1 << 14
+)
+
+// Tenure is what a [Book] needs from a [group.Tenure].
+type Tenure interface {
+	Context() context.Context
+	ProposeAll(ctx context.Context, commands [][]byte) ([]group.Outcome, error)
+	UnusedEpochs() (v *snapshot.View, first, end placement.Epoch)
+}
+
+// Order identifies an offer, and the activation that its owner was ordered to start.
+type Order struct {
+	Identity placement.Identity
+	Owner    placement.Incarnation
+	Epoch    placement.Epoch
+}
+
+// Orders sends orders to members.
+type Orders interface {
+	// Send orders activations. It returns those that must not start before they are committed.
+	Send(orders []Order) (unsent []Order)
+	// Withdraw discards the order of an offer that has not become a placement. If stop is set, it also
+	// orders the owner to stop.
+	Withdraw(order Order, stop bool)
+}
+
+// Book holds the offers of one tenure, and counts the Place commands in progress. It is safe for
+// concurrent use.
+type Book struct {
+	tenure        Tenure
+	orders        Orders
+	placementsMax int
+
+	mu         sync.Mutex
+	offers     map[placement.Identity]*offer // until the outcome of the commit is known
+	places     map[placement.Identity]int    // other Place commands that are waiting or in flight
+	unresolved []unresolvedPlace
+	nextEpoch  placement.Epoch // no offer has had this epoch or a higher one
+	view       *snapshot.View  // of offerer
+	offerer    *fsm.Offerer
+}
+
+// offer is a Place whose activation has been ordered. The book's mutex guards committed and waiters.
+type offer struct {
+	item
+	command fsm.Command // with the owner and the epoch; its body is place
+	place   fsm.Place
+	// committed is nil while the offer is open. The goroutine that sets it commits the offer, and
+	// closes it afterwards.
+	committed chan struct{}
+	waiters   []item // other Place commands for the identity
+}
+
+func (o *offer) order() Order {
+	return Order{o.place.Identity, o.command.Offer.Owner, o.command.Offer.Epoch}
+}
+
+// unresolvedPlace is a Place command that still counts as in flight, although its proposal has returned.
+type unresolvedPlace struct {
+	id      placement.Identity
+	unknown *group.UnknownError
+}
+
+// NewBook returns the book of a tenure. placementsMax is the limit that the server checks against its
+// view, or zero. The view lacks offers, so the book makes none that could exceed that limit.
+func NewBook(t Tenure, orders Orders, placementsMax int) *Book {
+	return &Book{
+		tenure: t, orders: orders, placementsMax: placementsMax,
+		offers: map[placement.Identity]*offer{}, places: map[placement.Identity]int{},
+	}
+}
+
+// Has reports whether order belongs to an offer that is open or being committed. If it does not, a
+// view that is loaded afterwards includes the offer's commit, if there is one.
+func (b *Book) Has(order Order) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.findLocked(order) != nil
+}
+
+func (b *Book) findLocked(order Order) *offer {
+	if o := b.offers[order.Identity]; o != nil && o.command.Offer.Epoch == order.Epoch && o.command.Offer.Owner == order.Owner {
+		return o
+	}
+	return nil
+}
+
+// register makes an offer for each command of c that may have one, and returns their orders. It
+// counts the other commands, and queues those that need not wait for an offer.
+func (b *Book) register(c *call, commands []fsm.Command, mayOffer bool) (orders []Order) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.resolveLocked()
+	// Invariant: the view is loaded under the lock, so it includes every Place that no longer counts.
+	v, first, end := b.tenure.UnusedEpochs()
+	b.nextEpoch = max(b.nextEpoch, first) // O2
+	if v != b.view {
+		b.view, b.offerer = v, fsm.NewOfferer(v)
+	}
+	mayOffer = mayOffer && (b.placementsMax == 0 || v.RecordCount()+offersMax <= b.placementsMax)
+	var block []offer
+	for i := range commands {
+		place := commands[i].Body.(*fsm.Place)
+		id := place.Identity
+		if o := b.offers[id]; o != nil { // O1
+			b.places[id]++
+			o.waiters = append(o.waiters, item{c, i})
+			continue
+		}
+		var terms fsm.Offer
+		ok := mayOffer && b.places[id] == 0 && b.nextEpoch < end && len(b.offers) < offersMax // O1, O2
+		if ok {
+			terms, ok = b.offerer.Offer(&commands[i], b.nextEpoch)
+		}
+		if !ok || place.Validate() != nil {
+			b.places[id]++
+			c.ready = append(c.ready, i)
+			continue
+		}
+		if block == nil {
+			block, orders = make([]offer, 0, len(commands)-i), make([]Order, 0, len(commands)-i)
+		}
+		block = append(block, offer{item: item{c, i}, command: commands[i], place: *place})
+		o := &block[len(block)-1]
+		o.command.Body, o.command.Offer = &o.place, terms
+		b.offers[id], orders = o, append(orders, o.order())
+		b.nextEpoch++
+	}
+	return orders
+}
+
+// finishPlaceLocked stops counting a Place command, as soon as it can no longer be applied (O1). err
+// is the error of its outcome.
+func (b *Book) finishPlaceLocked(id placement.Identity, err error) {
+	if unknown := asUnknown(err); unknown != nil {
+		b.unresolved = append(b.unresolved, unresolvedPlace{id, unknown})
+	} else if n := b.places[id]; n > 1 {
+		b.places[id] = n - 1
+	} else {
+		delete(b.places, id)
+	}
+}
+
+// resolveLocked stops counting the commands that were applied or rejected after their callers had left.
+func (b *Book) resolveLocked() {
+	b.unresolved = slices.DeleteFunc(b.unresolved, func(p unresolvedPlace) bool {
+		resolved := p.unknown.Resolved != nil && p.unknown.Resolved()
+		if resolved {
+			b.finishPlaceLocked(p.id, nil)
+		}
+		return resolved
+	})
+}
+
+func asUnknown(err error) *group.UnknownError {
+	if err == nil {
+		return nil
+	}
+	var unknown *group.UnknownError
+	errors.As(err, &unknown)
+	return unknown
+}

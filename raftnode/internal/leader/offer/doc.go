@@ -1,0 +1,21 @@
+// Package offer confirms a placement in one commit. The leader chooses the owner and the epoch of an
+// absent identity, and orders the activation before it has proposed anything. That is an offer. The
+// owner's confirmation then becomes a single Place command, which settles the identity.
+//
+// An offer that fails, loses its member's stream or takes longer than [Timeout] is committed as
+// pending. From then on it is an ordinary placement.
+//
+// A [Book] holds the offers of one tenure, and enforces rules O1 and O2 of docs/leases.md. To do that,
+// it must see every Place that is not conditional on a record ([Book.Place]), and every report of a
+// member ([Book.Report]).
+//
+// # Goroutines
+//
+// A confirmed offer is committed on the goroutine that reports it. A call of [Book.Place] has one
+// timer, whose goroutine commits the offers that are late. All proposals end with the tenure.
+//
+// # Lock order
+//
+// The book calls no method of [Orders] while it holds its mutex, so the driver may call the book
+// while it holds its own.
+package offer

@@ -1,0 +1,80 @@
+package offer
+
+import (
+	"context"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/group"
+)
+
+// Report proposes a member's reports, and returns their outcomes. Each must be a valid
+// [fsm.Confirm], [fsm.Fail] or [fsm.Release].
+//
+// The confirmation of an open offer commits it as settled. Any other report on an offer is proposed
+// after the offer has been committed, if necessary as pending.
+func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports []fsm.Body) []group.Outcome {
+	var c commit
+	var offered, unrelated, later []int // indexes of reports; offered has one for each offer of c
+	var awaited []chan struct{}
+	b.mu.Lock()
+	for i, r := range reports {
+		order, confirms := orderOf(owner, r)
+		switch o := b.findLocked(order); {
+		case o == nil:
+			unrelated = append(unrelated, i)
+		case o.committed != nil:
+			later, awaited = append(later, i), append(awaited, o.committed)
+		default:
+			c.add(o, confirms)
+			if offered = append(offered, i); !confirms {
+				later = append(later, i)
+			}
+		}
+	}
+	b.mu.Unlock()
+
+	outcomes := make([]group.Outcome, len(reports))
+	if len(offered) == 0 {
+		later = append(unrelated, later...)
+	} else {
+		others := make([]fsm.Command, len(unrelated))
+		for n, i := range unrelated {
+			others[n].Body = reports[i]
+		}
+		first := b.commit(&c, others)
+		for n, i := range append(offered, unrelated...) {
+			outcomes[i] = first[n]
+		}
+		for n, i := range offered {
+			// The verdict of a Confirm that follows the Place. The Place may have made another placement.
+			r, terms := &outcomes[i].Result, &c.offers[n].command.Offer
+			_, r.Verdict = r.Entry.Confirm(terms.Owner, terms.Epoch)
+		}
+	}
+	for _, committed := range awaited {
+		select {
+		case <-committed:
+		case <-ctx.Done(): // the proposal below is rejected
+		}
+	}
+	if len(later) > 0 {
+		for n, outcome := range b.propose(ctx, len(later), func(n int) fsm.Command { return fsm.Command{Body: reports[later[n]]} }) {
+			outcomes[later[n]] = outcome
+		}
+	}
+	return outcomes
+}
+
+// orderOf returns the order that a report responds to.
+func orderOf(owner placement.Incarnation, report fsm.Body) (order Order, confirms bool) {
+	switch r := report.(type) {
+	case *fsm.Confirm:
+		return Order{r.Identity, owner, r.Epoch}, true
+	case *fsm.Fail:
+		return Order{r.Identity, owner, r.Epoch}, false
+	case *fsm.Release:
+		return Order{r.Identity, owner, r.Epoch}, false
+	}
+	return Order{}, false
+}
