@@ -23,15 +23,15 @@ type Tenure struct {
 	Term, Start uint64
 
 	group  *Group
-	ctx    context.Context
+	ctx    context.Context // canceled when the tenure ends
 	cancel context.CancelCauseFunc
-	now    func() lease.Instant
+	now    func() lease.Instant // reads the lease clock
 
-	mu        sync.Mutex
+	mu        sync.Mutex    // guards the fields below
 	last      lease.Instant // the latest clock reading
-	lease     *lease.Tenure
+	lease     *lease.Tenure // the read leases that were granted, and the barrier
 	pace      *lease.Pace
-	wallClock replicatedTime
+	wallClock replicatedTime // the time that entries carry
 
 	newestRemoval uint64 // index of the newest published removal
 }
@@ -218,7 +218,8 @@ func (l *leadershipMonitor) run(ctx context.Context) {
 				l.end(t, errTenureEnded)
 			}
 		case <-retry:
-			if leading = l.group.raft.State() == raft.Leader; leading {
+			leading = l.group.raft.State() == raft.Leader
+			if leading {
 				l.begin(ctx)
 			}
 		case <-ctx.Done():
