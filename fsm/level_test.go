@@ -18,7 +18,7 @@ func (a *applier) announce(name string, level uint32) {
 }
 
 // A cluster starts at the first level, whichever version applies its first Start.
-func TestSetFeatureLevel_FirstStart_IsTheSameOnEveryVersion(t *testing.T) {
+func TestFeatureLevel_StartsAtOne(t *testing.T) {
 	var digests []snapshot.Digest
 	for _, level := range []uint32{FeatureLevel, later} {
 		m := New(snapshot.Empty())
@@ -28,16 +28,16 @@ func TestSetFeatureLevel_FirstStart_IsTheSameOnEveryVersion(t *testing.T) {
 		}
 		v := m.Publish()
 		if v.Cluster.FeatureLevel != 1 {
-			t.Errorf("a version of level %d begins with level %d", level, v.Cluster.FeatureLevel)
+			t.Errorf("a server of level %d starts at level %d, want 1", level, v.Cluster.FeatureLevel)
 		}
 		digests = append(digests, v.Digest())
 	}
 	if digests[0] != digests[1] {
-		t.Errorf("digests %v: two versions part", digests)
+		t.Errorf("got digests %v, want the same on both versions", digests)
 	}
 }
 
-func TestSetFeatureLevel_Announced_IsRaisedAndStays(t *testing.T) {
+func TestFeatureLevel_NeedsAllServers(t *testing.T) {
 	a := newApplier(t)
 	a.m.Level = later
 	set := func(level uint32) placement.Verdict { return a.one(Command{Body: &SetFeatureLevel{level}}).Verdict }
@@ -57,18 +57,18 @@ func TestSetFeatureLevel_Announced_IsRaisedAndStays(t *testing.T) {
 	}
 	v := recode(t, a.m.Publish())
 	if v.Cluster.FeatureLevel != later || v.Digest() != v.RecomputeDigest() {
-		t.Errorf("the level is %d", v.Cluster.FeatureLevel)
+		t.Errorf("got level %d, want %d and a consistent digest", v.Cluster.FeatureLevel, later)
 	}
 	if err := CheckLevel(v, FeatureLevel); !errors.Is(err, ErrFeatureLevel) {
-		t.Errorf("this version takes the state: %v", err)
+		t.Errorf("CheckLevel of this version = %v, want ErrFeatureLevel", err)
 	}
 	if err := CheckLevel(v, later); err != nil {
-		t.Errorf("the later version does not take it: %v", err)
+		t.Errorf("CheckLevel of the later version = %v, want nil", err)
 	}
 }
 
 // A server must stop if it does not support the level that its cluster has reached.
-func TestSetFeatureLevel_NotUnderstood_StopsTheServer(t *testing.T) {
+func TestFeatureLevel_UnsupportedStops(t *testing.T) {
 	a := newApplier(t)
 	a.announce("s1", later)
 	b, err := Encode(Command{Body: &SetFeatureLevel{later}})
@@ -83,24 +83,24 @@ func TestSetFeatureLevel_NotUnderstood_StopsTheServer(t *testing.T) {
 }
 
 // Even a version that supports a command rejects it until the cluster reaches the command's level.
-func TestMachine_CommandOfALaterLevel_IsRefusedUntilItIsReached(t *testing.T) {
+func TestFeatureLevel_GatesCommands(t *testing.T) {
 	minLevels[opMove] = later
 	t.Cleanup(func() { delete(minLevels, opMove) })
 	a := newApplier(t)
 	a.m.Level = later
 	move := Command{Body: &Move{Identity: cart1, To: "m1"}}
 	if r := a.one(move); r.Verdict != placement.LevelNotReached {
-		t.Errorf("at level 1: %v", r.Verdict)
+		t.Errorf("at level 1: got %v, want LevelNotReached", r.Verdict)
 	}
 	a.announce("s1", later)
 	a.one(Command{Body: &SetFeatureLevel{later}})
 	if r := a.one(move); r.Verdict != placement.NotPlaced {
-		t.Errorf("at level %d: %v", later, r.Verdict)
+		t.Errorf("at level %d: got %v, want NotPlaced", later, r.Verdict)
 	}
 }
 
 // Blocks with the same expiry end in bounded numbers per entry, in the same order on all replicas.
-func TestMachine_ManyBlocksEnd_WorkIsBounded(t *testing.T) {
+func TestMachine_BlockExpiryIsBounded(t *testing.T) {
 	a := newApplier(t)
 	const blocks = 3*blocksEndedMax + 5
 	var all []Command
@@ -126,7 +126,7 @@ func TestMachine_ManyBlocksEnd_WorkIsBounded(t *testing.T) {
 	}
 }
 
-func TestMachine_BlocksAndMovesRunOut_AreRefused(t *testing.T) {
+func TestMachine_BlockAndMoveLimits(t *testing.T) {
 	a := newApplier(t)
 	a.one(Command{Body: &Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}})
 	a.one(Command{Body: &Join{placement.Member{ID: "m2", Address: "h:1", Kinds: []string{"cart"}}}})
@@ -159,11 +159,11 @@ func TestMachine_BlocksAndMovesRunOut_AreRefused(t *testing.T) {
 	// The rejected move leaves the placement unchanged.
 	last := id(snapshot.MovesMax)
 	if e, _ := a.m.Publish().Lookup(last); e.Phase != placement.Pending {
-		t.Errorf("the placement whose move was refused is %+v", e)
+		t.Errorf("after a rejected move: got %+v, want Pending", e)
 	}
 	// Placing a moved identity frees its slot in the table.
 	a.one(Command{Body: &Place{Identity: id(0)}})
 	if r := a.one(moves[len(moves)-1]); r.Verdict != placement.Done {
-		t.Errorf("with a place free: %v", r.Verdict)
+		t.Errorf("move after a slot was freed: got %v, want Done", r.Verdict)
 	}
 }

@@ -65,7 +65,7 @@ func (c *churn) batch() {
 	c.updates += n
 }
 
-func TestEditor_Churn_MemoryStaysBounded(t *testing.T) {
+func TestEditor_ChurnIsBounded(t *testing.T) {
 	const live, updates = 30_000, 300_000
 	alive := func() float64 {
 		n, _ := heap()
@@ -82,7 +82,7 @@ func TestEditor_Churn_MemoryStaysBounded(t *testing.T) {
 	}
 	churned := alive() - before
 	if churned > 1.2*fresh {
-		t.Errorf("%d identities take %.0f bytes after %d updates, %.0f before", live, churned, updates, fresh)
+		t.Errorf("%d identities take %.0f bytes after %d updates, want at most 1.2 times the initial %.0f", live, churned, updates, fresh)
 	}
 	if settled, _ := c.e.View().Count(); settled != live {
 		t.Errorf("%d identities are alive, want %d", settled, live)

@@ -30,13 +30,13 @@ func TestPackUUID(t *testing.T) {
 				t.Errorf("%q was packed: %t, want %t", other, ok, digit)
 			}
 			if ok && unpackUUID(u) != other {
-				t.Errorf("%q comes back as %q", other, unpackUUID(u))
+				t.Errorf("%q unpacks to %q, want the same", other, unpackUUID(u))
 			}
 		}
 	}
 }
 
-func TestUUID_Hash_IsXXH3(t *testing.T) {
+func TestUUID_HashIsXXH3(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 1000 {
 		u, seed := uuid{rng.Uint64(), rng.Uint64()}, rng.Uint64()

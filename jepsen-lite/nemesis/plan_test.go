@@ -12,17 +12,17 @@ var testMenu = []Fault{
 	{Halve, None, time.Second, time.Second},
 }
 
-func TestPlan_Seed_DecidesAll(t *testing.T) {
+func TestPlan_Deterministic(t *testing.T) {
 	a, b := Plan(testMenu, true, 7, time.Minute), Plan(testMenu, true, 7, time.Minute)
 	if !slices.Equal(a, b) {
-		t.Error("one seed gave two plans")
+		t.Error("one seed gave two plans, want one")
 	}
 	if c := Plan(testMenu, true, 8, time.Minute); slices.Equal(a, c) {
-		t.Error("two seeds gave one plan")
+		t.Error("two seeds gave one plan, want two")
 	}
 }
 
-func TestPlan_Steps_AreOverByTheEndAndOneAtATime(t *testing.T) {
+func TestPlan_RespectsDurationAndLanes(t *testing.T) {
 	for seed := range uint64(200) {
 		for _, together := range []bool{false, true} {
 			most := 1
@@ -44,14 +44,14 @@ func TestPlan_Steps_AreOverByTheEndAndOneAtATime(t *testing.T) {
 					}
 				}
 				if under > most {
-					t.Fatalf("seed %d: %d steps are in progress at %v, at most %d may be", seed, under, s.At, most)
+					t.Fatalf("seed %d: %d steps are in progress at %v, want at most %d", seed, under, s.At, most)
 				}
 			}
 		}
 	}
 }
 
-func TestPlan_FirstSteps_TakeTheWholeMenu(t *testing.T) {
+func TestPlan_FirstStepsCoverMenu(t *testing.T) {
 	steps := Plan(testMenu, false, 3, time.Minute)
 	for _, f := range testMenu {
 		if !slices.ContainsFunc(steps[:len(testMenu)], func(s Step) bool { return s.Fault == f }) {
@@ -60,7 +60,7 @@ func TestPlan_FirstSteps_TakeTheWholeMenu(t *testing.T) {
 	}
 }
 
-func TestCertain_EverySeed_HasAStep(t *testing.T) {
+func TestCertain_EverySeedHasStep(t *testing.T) {
 	d, fewer := Certain(testMenu), 0
 	for seed := range uint64(5000) {
 		if len(Plan(testMenu, false, seed, d)) == 0 {
@@ -71,29 +71,29 @@ func TestCertain_EverySeed_HasAStep(t *testing.T) {
 		}
 	}
 	if fewer == 0 {
-		t.Error("half of it would do")
+		t.Error("every seed has a step in half the duration, want a tight bound")
 	}
 }
 
-func TestPlan_EmptyMenu_NoSteps(t *testing.T) {
+func TestPlan_EmptyMenu(t *testing.T) {
 	if got := Plan(nil, true, 1, time.Hour); len(got) != 0 {
-		t.Errorf("got %v", got)
+		t.Errorf("Plan = %v, want no steps", got)
 	}
 }
 
 // A short run with two lanes has faults from both halves of the menu, and LeftOut returns the rest.
-func TestPlan_ShortRun_HasOfBothHalves(t *testing.T) {
+func TestPlan_ShortRunUsesBothHalves(t *testing.T) {
 	for seed := range uint64(100) {
 		steps := Plan(testMenu, true, seed, 8*time.Second)
 		half := len(testMenu) / 2
 		has := func(menu []Fault) bool { return len(LeftOut(menu, steps)) < len(menu) }
 		if !has(testMenu[:half]) || !has(testMenu[half:]) {
-			t.Errorf("seed %d: %v", seed, steps)
+			t.Errorf("seed %d: steps = %v, want both halves of the menu", seed, steps)
 		}
 		if out := LeftOut(testMenu, steps); slices.ContainsFunc(out, func(f Fault) bool {
 			return slices.ContainsFunc(steps, func(s Step) bool { return s.Fault == f })
 		}) {
-			t.Errorf("seed %d: %v are left out of %v", seed, out, steps)
+			t.Errorf("seed %d: LeftOut = %v, want the faults that are not in %v", seed, out, steps)
 		}
 	}
 }

@@ -41,8 +41,8 @@ func pageOf(t *testing.T, change func(events []history.Event) []history.Event) (
 
 func same(events []history.Event) []history.Event { return events }
 
-// spoil makes one hold overlap the next, and makes one lookup return a stale placement.
-func spoil(events []history.Event) []history.Event {
+// corrupt makes one hold overlap the next, and makes one lookup return a stale placement.
+func corrupt(events []history.Event) []history.Event {
 	var last *history.Hold
 	for i := range events {
 		x := events[i].Hold
@@ -57,7 +57,7 @@ func spoil(events []history.Event) []history.Event {
 	}
 	seen := map[string]*history.Answer{}
 	identities := map[uint64]string{}
-	spoiled := 0
+	corrupted := 0
 	for i := range events {
 		if c := events[i].Invoke; c != nil {
 			identities[c.Op] = c.Identity
@@ -67,7 +67,8 @@ func spoil(events []history.Event) []history.Event {
 			continue
 		}
 		if old := seen["cart/5"]; old != nil && old.Epoch < a.Epoch && !a.Created {
-			if spoiled++; spoiled == 4 {
+			corrupted++
+			if corrupted == 4 {
 				op := a.Op
 				*a = *old
 				a.Op = op
@@ -79,25 +80,25 @@ func spoil(events []history.Event) []history.Event {
 	return events
 }
 
-func TestWrite_ValidHistory_SaysSoOnTop(t *testing.T) {
+func TestWrite_ValidHistory(t *testing.T) {
 	page, r := pageOf(t, same)
 	if !r.Passed || !strings.Contains(page, "<h1>All checks passed</h1>") {
-		t.Errorf("passed is %t, and the page begins with %.600s", r.Passed, page)
+		t.Errorf("Passed = %t, want a page that shows a pass: %.600s", r.Passed, page)
 	}
 	for _, c := range r.Checkers {
 		if !strings.Contains(page, `data-checker="`+c.Checker+`" data-valid="`+string(c.Valid)+`"`) {
-			t.Errorf("the page does not say that %s is %s", c.Checker, c.Valid)
+			t.Errorf("the page does not show that %s is %s", c.Checker, c.Valid)
 		}
 	}
 	if strings.Contains(page, `class="failure"`) {
-		t.Error("the page shows a violation")
+		t.Error("the page shows a violation, want none")
 	}
 }
 
-func TestWrite_Violation_ShowsItsWindow(t *testing.T) {
-	page, r := pageOf(t, spoil)
+func TestWrite_ViolationWindow(t *testing.T) {
+	page, r := pageOf(t, corrupt)
 	if r.Valid != check.False || !strings.Contains(page, "<h1>A guarantee was violated</h1>") {
-		t.Errorf("valid is %s, and the page begins with %.600s", r.Valid, page)
+		t.Errorf("Valid = %s, want a page that shows a violation: %.600s", r.Valid, page)
 	}
 	for _, c := range r.Checkers {
 		if c.Valid != check.False {
@@ -119,13 +120,13 @@ func TestWrite_Violation_ShowsItsWindow(t *testing.T) {
 }
 
 // If a violation has no operations, its window shows the servers, processes and streams involved.
-func TestWrite_ViolationWithoutOperations_ShowsWhoItIsAbout(t *testing.T) {
+func TestWrite_ViolationWithoutOperations(t *testing.T) {
 	first := func(events []history.Event, want func(*history.Event) bool) int {
 		return slices.IndexFunc(events, func(e history.Event) bool { return want(&e) })
 	}
 	for _, c := range []struct {
 		checker string
-		spoil   func(events []history.Event) []history.Event
+		corrupt func(events []history.Event) []history.Event
 		lanes   []string
 		named   string // the label of the bar that shows the violation
 	}{
@@ -154,24 +155,24 @@ func TestWrite_ViolationWithoutOperations_ShowsWhoItIsAbout(t *testing.T) {
 		}, []string{"stream 1"}, " at index "},
 	} {
 		t.Run(c.checker, func(t *testing.T) {
-			page, _ := pageOf(t, c.spoil)
+			page, _ := pageOf(t, c.corrupt)
 			_, after, _ := strings.Cut(page, `<section class="failure" data-checker="`+c.checker+`">`)
 			section, _, _ := strings.Cut(after, "</section>")
 			for _, name := range c.lanes {
 				if !strings.Contains(section, "<span>"+name+"</span>") {
-					t.Errorf("there is no lane of %s", name)
+					t.Errorf("the window has no lane for %s", name)
 				}
 			}
 			text := regexp.MustCompile(`<span class="(start|end)"[^>]*>[^<]*` + c.named)
 			if !regexp.MustCompile(`class="bar \w+ named"`).MatchString(section) || !text.MatchString(section) {
-				t.Errorf("what shows it is not named: %.3000s", section)
+				t.Errorf("the violation's bar has no label: %.3000s", section)
 			}
 		})
 	}
 }
 
 // Names are always escaped, and the page loads no external resources.
-func TestWrite_HostileNames_AreText(t *testing.T) {
+func TestWrite_EscapesNames(t *testing.T) {
 	hostile := `"><script>alert(1)</script><img src=http://x.example/>`
 	page, _ := pageOf(t, func(events []history.Event) []history.Event {
 		events[0].Run.Scenario, events[0].Run.Command = hostile, hostile
@@ -188,24 +189,24 @@ func TestWrite_HostileNames_AreText(t *testing.T) {
 		return events
 	})
 	if strings.Count(page, "<script") != 1 || strings.Contains(page, "<img") {
-		t.Error("a name became a part of the page")
+		t.Error("a name was not escaped")
 	}
 	for _, x := range regexp.MustCompile(`(src|href)="[^"]*"|url\([^)]*\)|@import`).FindAllString(page, -1) {
 		if x != `href="order-1.html"` {
-			t.Errorf("the page asks for %s", x)
+			t.Errorf("the page refers to %s, want no external resource", x)
 		}
 	}
 	if !strings.Contains(page, `default-src 'none'`) {
-		t.Error("the page does not forbid to ask")
+		t.Error("the page has no content security policy")
 	}
 }
 
 // The SVG elements must parse as XML.
-func TestWrite_Drawings_AreWellFormed(t *testing.T) {
-	page, _ := pageOf(t, spoil)
+func TestWrite_WellFormedSVG(t *testing.T) {
+	page, _ := pageOf(t, corrupt)
 	drawings := regexp.MustCompile(`(?s)<svg.*?</svg>`).FindAllString(page, -1)
 	if len(drawings) < 10 {
-		t.Fatalf("there are %d drawings", len(drawings))
+		t.Fatalf("got %d drawings, want at least 10", len(drawings))
 	}
 	for _, s := range drawings {
 		d := xml.NewDecoder(strings.NewReader(s))
@@ -217,25 +218,25 @@ func TestWrite_Drawings_AreWellFormed(t *testing.T) {
 			}
 		}
 		if strings.Contains(s, "NaN") || strings.Contains(s, "Inf") || strings.Contains(s, "ZgotmplZ") {
-			t.Errorf("a number is none: %.300s", s)
+			t.Errorf("a drawing has an invalid number: %.300s", s)
 		}
 	}
 }
 
 // A history that stops after its first event still gets a report.
-func TestWrite_AlmostNothing_HasAPage(t *testing.T) {
+func TestWrite_MinimalHistory(t *testing.T) {
 	h, err := history.FromEvents([]history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
 	if err := Write(&b, h, check.Run(h, check.Options{}), Options{}); err != nil || !strings.Contains(b.String(), "Inconclusive") || strings.Contains(b.String(), "NaN") {
-		t.Errorf("%v: %s", err, b.String())
+		t.Errorf("Write = %v, want an inconclusive page without NaN: %s", err, b.String())
 	}
 }
 
 // The size of the report is bounded, however long the history.
-func TestWrite_LongHistory_PageIsBounded(t *testing.T) {
+func TestWrite_SizeIsBounded(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 	for i := range uint64(100_000) {
 		at := int64(i) * 1000
@@ -248,12 +249,12 @@ func TestWrite_LongHistory_PageIsBounded(t *testing.T) {
 	}
 	var b bytes.Buffer
 	if err := Write(&b, h, check.Run(h, check.Options{Only: []string{"run"}}), Options{}); err != nil || b.Len() > 2<<20 {
-		t.Errorf("%d bytes, %v", b.Len(), err)
+		t.Errorf("wrote %d bytes, %v; want at most 2 MiB", b.Len(), err)
 	}
 }
 
 // Fault bands and their labels do not overlap while there is room. The page has six rows for them.
-func TestBands_ManyFaults_HaveRoom(t *testing.T) {
+func TestBands_DoNotOverlap(t *testing.T) {
 	for _, n := range []int{5, 500} {
 		events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 		for i := range n {
@@ -272,28 +273,28 @@ func TestBands_ManyFaults_HaveRoom(t *testing.T) {
 		last := map[int]band{}
 		for _, b := range p.Bands {
 			if before, ok := last[b.Row]; ok && before.From+before.Length > b.From {
-				t.Errorf("%+v covers %+v", b, before)
+				t.Errorf("%+v overlaps %+v", b, before)
 			}
 			if before := last[b.Row]; before.Kind != "" && b.From-before.From < p.End/float64(pageChars)*float64(len(before.Kind))-1 && b.Kind != "" {
-				t.Errorf("%+v covers the name of %+v", b, before)
+				t.Errorf("%+v overlaps the label of %+v", b, before)
 			}
 			if b.Kind != "" {
 				named++
 			}
 			if b.Kind != "" && b.Kind != "slow 4 hosts" || !strings.HasPrefix(b.Title, "slow s1 s2 s3 m1 from ") {
-				t.Errorf("the name is %q, the title %q", b.Kind, b.Title)
+				t.Errorf("label = %q, title = %q; want a count of the hosts, and their names", b.Kind, b.Title)
 			}
 			last[b.Row] = b
 		}
 		if len(p.Bands) != n || p.BandRows() > bandRowsMax || named < min(n, 40) {
-			t.Errorf("%d of %d faults, in %d rows, %d have a name", len(p.Bands), n, p.BandRows(), named)
+			t.Errorf("got %d bands for %d faults, in %d rows, %d labeled; want all, within the row limit, and up to 40 labeled", len(p.Bands), n, p.BandRows(), named)
 		}
 	}
 }
 
 // A window shows concurrent faults above the other lanes, and keeps the latest if there are too
 // many.
-func TestWindow_FaultsMeanwhile_AreThere(t *testing.T) {
+func TestWindow_ShowsConcurrentFaults(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 	fault := func(n uint64, from, to int64) {
 		f := history.Fault{Fault: n, Kind: "cut", Targets: []string{fmt.Sprint("s", n)}}
@@ -313,16 +314,16 @@ func TestWindow_FaultsMeanwhile_AreThere(t *testing.T) {
 	}
 	f := newFailure(h, &check.Result{Checker: "owner", Subject: "cart/1", From: 3e9, To: 5e9}, Options{})
 	if len(f.Window) != 1 {
-		t.Errorf("a window after all faults has %+v", f.Window)
+		t.Errorf("window after all faults = %+v, want one lane", f.Window)
 	}
 	f = newFailure(h, &check.Result{Checker: "owner", Subject: "cart/1", From: 2e9, To: 5e9}, Options{})
 	if len(f.Window) != windowFaults+1 || f.Window[0].Name != "fault" || f.Window[0].Bars[0].Text != "cut s3" || f.Window[windowFaults].Name != "m1" {
-		t.Errorf("the window has %+v", f.Window)
+		t.Errorf("window = %+v, want the latest faults and then m1", f.Window)
 	}
 }
 
 // Adjacent holds form one bar in a window.
-func TestWindow_BeliefInPieces_IsOneBar(t *testing.T) {
+func TestWindow_MergesAdjacentHolds(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 	hold := func(member string, epoch uint64, from, to int64) {
 		events = append(events, history.Event{At: to, Hold: &history.Hold{Identity: "cart/1", Member: member, Epoch: epoch, From: from, To: to}})
@@ -336,12 +337,12 @@ func TestWindow_BeliefInPieces_IsOneBar(t *testing.T) {
 	}
 	f := newFailure(h, &check.Result{Checker: "owner", Subject: "cart/1", From: 0, To: 5e9}, Options{})
 	if len(f.Window) != 2 || len(f.Window[0].Bars) != 1 || len(f.Window[1].Bars) != 1 || f.Window[0].Name != "m1" || f.Window[1].Name != "m2" {
-		t.Errorf("the window has %+v", f.Window)
+		t.Errorf("window = %+v, want one bar each for m1 and m2", f.Window)
 	}
 }
 
 // A fault is recorded after its injection, but drawn from the start of the injection.
-func TestSpans_TookAWhile_BeginsBefore(t *testing.T) {
+func TestSpans_StartAtInjection(t *testing.T) {
 	h, err := history.FromEvents([]history.Event{
 		{Run: &history.Run{Format: 1, Scenario: "x"}},
 		{At: 5e9, Fault: &history.Fault{Fault: 1, Kind: "replace", Took: 4e9}},
@@ -351,13 +352,13 @@ func TestSpans_TookAWhile_BeginsBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if spans := faultSpans(h, 9e9); len(spans) != 1 || spans[0].from != 1e9 || spans[0].to != 6e9 {
-		t.Errorf("it is shown as %+v", spans)
+		t.Errorf("spans = %+v, want one from 1s to 6s", spans)
 	}
 }
 
 // At any polling interval, a server's role is drawn from one report to the next, unless a report is
 // missing.
-func TestRoles_AskedSeldom_AreDrawnThrough(t *testing.T) {
+func TestRoles_AnyPollingInterval(t *testing.T) {
 	for _, every := range []time.Duration{100 * time.Millisecond, time.Second} {
 		var list []*history.Timed[history.Server]
 		for i := range int64(20) {
@@ -367,14 +368,14 @@ func TestRoles_AskedSeldom_AreDrawnThrough(t *testing.T) {
 		}
 		var r row
 		if r.addRoles(list, 20*int64(every)); len(r.Spans) != 2 || r.Spans[0].Length < ms(7*int64(every)) {
-			t.Errorf("asked every %v: %+v", every, r.Spans)
+			t.Errorf("polled every %v: spans = %+v, want two without gaps", every, r.Spans)
 		}
 	}
 }
 
 // In a long run, the fault phase starts close to the steady phase. The steady phase's name then
 // moves to the left, or is hidden if there is no room.
-func TestPhases_CloseTogether_NamesDoNotCoverEachOther(t *testing.T) {
+func TestPhases_LabelsDoNotOverlap(t *testing.T) {
 	for _, x := range []struct {
 		steady, faults time.Duration
 		class          string

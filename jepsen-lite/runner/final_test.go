@@ -38,12 +38,10 @@ func (l *leaving) BatchLookup(_ context.Context, r *apiv1.BatchLookupRequest) (*
 }
 
 // At the end every identity must become settled or absent. The error names one that does not.
-func TestRun_Settle_IdentityIsStuck_FailsAndNamesIt(t *testing.T) {
+func TestAwaitSettled_NamesStuckIdentity(t *testing.T) {
 	api := &leaving{}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	serving := grpc.NewServer()
 	apiv1.RegisterPlacementsServer(serving, api)
 	go func() { _ = serving.Serve(l) }()
@@ -62,20 +60,18 @@ func TestRun_Settle_IdentityIsStuck_FailsAndNamesIt(t *testing.T) {
 		}
 		cancel()
 		if (err != nil) != stuck || stuck && !strings.Contains(err.Error(), "g1-7") {
-			t.Errorf("on its way for %d answers: %v", times, err)
+			t.Errorf("unsettled for %d lookups: got %v, want an error that names g1-7: %t", times, err, stuck)
 		}
 	}
 }
 
 // After recovery every lock must change owner, not just one lock many times, and members must
 // activate identities by themselves.
-func TestRun_Owed_OneLockIsStuck_IsNamed(t *testing.T) {
+func TestMissingProgress_NamesStuckLock(t *testing.T) {
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
 	path := filepath.Join(t.TempDir(), "resource")
 	resource, err := workload.ListenResource(path, rec, false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = resource.Close() }()
 	r := &run{config: &Config{Lockers: 2}, resource: resource, clients: workload.NewClients(workload.ClientsConfig{Recorder: rec})}
 	writer := workload.NewWriter(path)
@@ -85,7 +81,7 @@ func TestRun_Owed_OneLockIsStuck_IsNamed(t *testing.T) {
 		for range times {
 			token++
 			if accepted, err := writer.Write(name, "l1", token); err != nil || !accepted {
-				t.Fatalf("the write under token %d: %t, %v", token, accepted, err)
+				t.Fatalf("Write with token %d = %t, %v; want it accepted", token, accepted, err)
 			}
 		}
 	}
@@ -96,13 +92,13 @@ func TestRun_Owed_OneLockIsStuck_IsNamed(t *testing.T) {
 	for _, name := range lockNames[1:] {
 		writes(name, 3*minHandovers)
 	}
-	owed := fmt.Sprint(r.missingProgress(before))
-	if !strings.Contains(owed, lockNames[0]) || strings.Contains(owed, lockNames[1]) || !strings.Contains(owed, "by themselves") {
-		t.Errorf("it waits for %s", owed)
+	pending := fmt.Sprint(r.missingProgress(before))
+	if !strings.Contains(pending, lockNames[0]) || strings.Contains(pending, lockNames[1]) || !strings.Contains(pending, "by themselves") {
+		t.Errorf("missingProgress = %s, want only the first lock and the on-demand activations", pending)
 	}
 	writes(lockNames[0], minHandovers)
-	writes(workload.Summoned(summonedKind)[1].String(), 1)
-	if owed := r.missingProgress(before); len(owed) > 0 {
-		t.Errorf("it still waits for %s", owed)
+	writes(workload.OnDemandIdentities(onDemandKind)[1].String(), 1)
+	if pending := r.missingProgress(before); len(pending) > 0 {
+		t.Errorf("missingProgress = %s, want nothing", pending)
 	}
 }

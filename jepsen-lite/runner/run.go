@@ -68,19 +68,19 @@ var ErrNoLoad = errors.New("there was too little load before the first fault")
 // run is the state of one call to Run.
 type run struct {
 	config    *Config
-	dir       rundir.Dir
-	tmp       string // temporary files
-	socketDir string // tmp, or a directory with a shorter path
-	start     int64
-	rec       *history.Recorder
-	file      *os.File
+	dir       rundir.Dir        // the run directory
+	tmp       string            // temporary files
+	socketDir string            // tmp, or a directory with a shorter path
+	start     int64             // from history.Now
+	rec       *history.Recorder // the test process's own history
+	file      *os.File          // to which rec writes
 	hosts     *hosts
 	*cluster
-	resource *workload.Resource
-	stage    *incident.Stage // nil unless the scenario has an incident
-	clients  *workload.Clients
-	report   *Report
-	started  bool // the set-up has succeeded, and ROOT/latest points to the run
+	resource *workload.Resource // the fenced resource
+	stage    *incident.Stage    // nil unless the scenario has an incident
+	clients  *workload.Clients  // those in the test process
+	report   *Report            // what Run returns
+	started  bool               // the set-up has succeeded, and ROOT/latest points to the run
 }
 
 // Run runs a scenario. The report names the run directory, which holds the history even if Run
@@ -255,7 +255,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	if err := r.awaitReady(ctx, readyTimeout, "the cluster did not form"); err != nil {
 		return err
 	}
-	if err := r.setSummonedKind(ctx); err != nil {
+	if err := r.setOnDemandKind(ctx); err != nil {
 		return err
 	}
 	if err := r.setUpCounters(ctx); err != nil {
@@ -268,7 +268,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 		return at
 	}
 	r.clients = workload.NewClients(workload.ClientsConfig{
-		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: 6, Summoned: summonedKind, Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
+		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: 6, Summoned: onDemandKind, Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
 		Counters: c.counters, Chats: c.Scenario.Streams, Common: history.Clock(r.start), Dial: r.dial(nemesis.ClientsHost), Recorder: r.rec,
 		TLS: r.certs.own,
 	})
@@ -291,7 +291,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := stopAll(slices.Concat(r.lockers, r.askers)); err != nil {
+	if err := stopAll(slices.Concat(r.lockers, r.clientProcs)); err != nil {
 		return err
 	}
 	r.phase(history.PhaseFinal)
@@ -311,7 +311,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 func (r *run) header() *history.Run {
 	c := r.config
 	h := &history.Run{
-		Format: history.Format, Scenario: c.Scenario.Name, Workload: []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkSummon}, Seed: c.Seed, Tier: c.Tier,
+		Format: history.Format, Scenario: c.Scenario.Name, Workload: []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkOnDemand}, Seed: c.Seed, Tier: c.Tier,
 		Started: time.Now().UTC(), Version: c.Version, Commit: c.Commit, Go: runtime.Version(), Kernel: kernel(), Mutant: c.Mutant, Command: c.Again,
 		Bounds: history.Bounds{Progress: int64(healTimeout), Goroutines: goroutineSlack, Descriptors: descriptorSlack}, ExpectedToFail: len(c.Scenario.Breaks) > 0, Breaks: c.Scenario.Breaks,
 	}
@@ -345,16 +345,4 @@ func (r *run) header() *history.Run {
 	names := hostNames(c.Scenario.Servers, c.Members, 0, 0)
 	h.Servers, h.Members = names[:c.Scenario.Servers], names[c.Scenario.Servers:c.Scenario.Servers+c.Members]
 	return h
-}
-
-// sleep waits for d, or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -11,7 +11,7 @@ import (
 
 // Members and identities are blocked across a leader change. Watchers get the events, and
 // everything works afterwards.
-func TestRun_MembersAndIdentitiesAreBlocked_WatchersAreTold(t *testing.T) {
+func TestRun_WatchersSeeBlocks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -27,13 +27,13 @@ func TestRun_MembersAndIdentitiesAreBlocked_WatchersAreTold(t *testing.T) {
 	for _, f := range out.Found {
 		t.Error(f)
 	}
-	told := func(kind, subject string) bool {
+	watched := func(kind, subject string) bool {
 		return slices.ContainsFunc(out.History.Watches, func(x history.Timed[history.Watch]) bool {
 			return x.V.Type == kind && (x.V.Member == subject || subject == "" && x.V.Identity != "")
 		})
 	}
 	for _, subject := range []string{"m1", "m2", ""} {
-		if !told(replay.BlockAdded, subject) || !told(replay.BlockRemoved, subject) {
+		if !watched(replay.BlockAdded, subject) || !watched(replay.BlockRemoved, subject) {
 			t.Errorf("no watcher saw %q blocked and unblocked", subject)
 		}
 	}

@@ -7,33 +7,33 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// numbers is a Journal that only assigns operation numbers.
-type numbers struct{ last uint64 }
+// numberingJournal is a Journal that only assigns operation numbers.
+type numberingJournal struct{ last uint64 }
 
-func (n *numbers) Invoke(history.Call) uint64 { n.last++; return n.last }
+func (n *numberingJournal) Invoke(history.Call) uint64 { n.last++; return n.last }
 
-func (n *numbers) Record(history.Event) {}
+func (n *numberingJournal) Record(history.Event) {}
 
-// After Anew, each invoked type is owed until a new operation of that type succeeds and has an
-// effect. Workers favor the owed types.
-func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
-	w := &Clients{journal: NewCoverage(&numbers{})}
+// After StartRound, each invoked type is pending until a new operation of that type succeeds and has an
+// effect. Workers favor the pending types.
+func TestCoverage_StartRound(t *testing.T) {
+	w := &Clients{journal: NewCoverage(&numberingJournal{})}
 	a := &worker{Clients: w, Caller: &Caller{Random: rand.New(rand.NewPCG(1, 1))}}
-	begins := func(f history.F) uint64 { return w.journal.Invoke(history.Call{F: f}) }
-	works := func(op uint64) { w.journal.Record(history.Event{OK: &history.Answer{Op: op}}) }
-	before := begins(history.Move)
-	works(begins(history.Lookup))
+	invoke := func(f history.F) uint64 { return w.journal.Invoke(history.Call{F: f}) }
+	succeed := func(op uint64) { w.journal.Record(history.Event{OK: &history.Answer{Op: op}}) }
+	before := invoke(history.Move)
+	succeed(invoke(history.Lookup))
 	if !w.Covered() {
-		t.Error("something is owed before the first round")
+		t.Error("Covered before the first round = false, want true")
 	}
-	w.Again()
-	works(before)
-	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Place), Created: true}}) // a type that was not invoked before
-	works(begins(history.Lookup))
-	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Move), Reason: "NOT_PLACED"}})
-	w.journal.Record(history.Event{Fail: &history.Answer{Op: begins(history.Move)}})
+	w.StartRound()
+	succeed(before)
+	w.journal.Record(history.Event{OK: &history.Answer{Op: invoke(history.Place), Created: true}}) // a type that was not invoked before
+	succeed(invoke(history.Lookup))
+	w.journal.Record(history.Event{OK: &history.Answer{Op: invoke(history.Move), Reason: "NOT_PLACED"}})
+	w.journal.Record(history.Event{Fail: &history.Answer{Op: invoke(history.Move)}})
 	if w.Covered() {
-		t.Error("no move has begun since and ended ok")
+		t.Error("Covered without a successful move = true, want false")
 	}
 	moves := 0
 	for range 100 {
@@ -42,29 +42,29 @@ func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
 		}
 	}
 	if moves < 30 {
-		t.Errorf("%d of 100 operations are what is owed", moves)
+		t.Errorf("%d of 100 operations are of the pending type, want at least 30", moves)
 	}
-	works(begins(history.Move))
+	succeed(invoke(history.Move))
 	if !w.Covered() {
-		t.Errorf("%v are owed", w.journal.Owed())
+		t.Errorf("Pending = %v, want none", w.journal.Pending())
 	}
-	if asked, done := w.Counts(); asked != 7 || done != 6 {
-		t.Errorf("%d operations were asked for, and %d ended ok", asked, done)
+	if invoked, done := w.Counts(); invoked != 7 || done != 6 {
+		t.Errorf("Counts = %d, %d; want 7, 6", invoked, done)
 	}
 }
 
 // A rare operation type may first be invoked after healing. The progress checker requires it to
 // succeed too.
-func TestCoverage_FirstAskedForAfterAnew_IsOwed(t *testing.T) {
-	c := NewCoverage(&numbers{})
-	c.Anew()
+func TestCoverage_TypeFirstInvokedInRound(t *testing.T) {
+	c := NewCoverage(&numberingJournal{})
+	c.StartRound()
 	c.Record(history.Event{Fail: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})
-	if owed := c.Owed(); len(owed) != 1 || owed[0] != history.Move {
-		t.Errorf("%v are owed when the only move was refused", owed)
+	if pending := c.Pending(); len(pending) != 1 || pending[0] != history.Move {
+		t.Errorf("Pending after a rejected move = %v, want the move", pending)
 	}
 	c.Record(history.Event{OK: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})
 	c.Invoke(history.Call{F: history.Move})
-	if owed := c.Owed(); len(owed) != 0 {
-		t.Errorf("%v are owed when one has worked", owed)
+	if pending := c.Pending(); len(pending) != 0 {
+		t.Errorf("Pending after a successful move = %v, want none", pending)
 	}
 }

@@ -46,6 +46,7 @@ All predictions assume that nothing else changes in the meantime.`
   berth plan --snapshot before.berth --add m9 --replace-all -o jsonl`
 	f := c.Flags()
 	f.StringSliceVar(&p.remove, "remove", nil, "members that leave")
+	cli.SetSyntax(f, cli.Words, "remove")
 	f.StringSliceVar(&p.weights, "weight", nil, "members that rejoin with another weight, NAME=WEIGHT")
 	f.StringArrayVar(&p.add, "add", nil, "member that joins, NAME[,kinds=A+B][,weight=N][,capacity=N][,address=HOST:PORT][,labels=A=B+C=D]; by default it hosts all kinds")
 	f.StringVar(&p.kind, "kind", "", "only show this kind")
@@ -145,7 +146,8 @@ func parseNewMember(v *snapshot.View, text string) (m placement.Member, err erro
 	name, rest, _ := strings.Cut(text, ",")
 	m.ID, m.Address = placement.MemberID(strings.TrimSpace(name)), noAddress
 	for _, part := range strings.Split(rest, ",") {
-		if part = cli.TrimPair(part); part == "" {
+		part = cli.TrimPair(part)
+		if part == "" {
 			continue
 		}
 		key, value, _ := strings.Cut(part, "=")

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestStart_ManyAtOnce_OneStarts(t *testing.T) {
+func TestStart_ConcurrentCallsStartOne(t *testing.T) {
 	const many = 8
 	dir := filepath.Join(t.TempDir(), "dev")
 	if err := errors.Join(os.Mkdir(dir, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}}}).save()); err != nil {
@@ -41,28 +41,28 @@ func TestStart_ManyAtOnce_OneStarts(t *testing.T) {
 		}
 	}
 	if refused != many-1 {
-		t.Errorf("%d of %d were told that the cluster runs: %v", refused, many, errors.Join(errs...))
+		t.Errorf("%d of %d calls got ErrRunning, want all but one: %v", refused, many, errors.Join(errs...))
 	}
 }
 
-func TestStart_EphemeralIsInterrupted_LeavesNothing(t *testing.T) {
+func TestStart_InterruptRemovesEphemeral(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "ephemeral")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := Start(ctx, Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: true}); !errors.Is(err, context.Canceled) {
-		t.Errorf("it is interrupted, and ends with %v", err)
+		t.Errorf("Start = %v, want context.Canceled", err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the directory is still there: %v", err)
+		t.Errorf("Stat of the directory = %v, want ErrNotExist", err)
 	}
 }
 
 // A process can fail to start because of a full disk or a process limit. The cluster can then still
 // be started or reset later.
-func TestStart_ProcessCannotBeStarted_DirectoryIsStillItsOwn(t *testing.T) {
+func TestStart_RecoversFromExecFailure(t *testing.T) {
 	config := Config{Dir: filepath.Join(t.TempDir(), "dev"), Servers: 1, Hosts: 1, Kinds: []string{"\x00"}, Port: PortAny} // exec rejects a NUL byte
 	if _, err := Start(t.Context(), config); err == nil {
-		t.Fatal("the member was started")
+		t.Fatal("Start succeeded, want an exec error")
 	}
 	if _, err := config.prepare(); err != nil {
 		t.Errorf("the next start: %v", err)
@@ -72,7 +72,7 @@ func TestStart_ProcessCannotBeStarted_DirectoryIsStillItsOwn(t *testing.T) {
 	}
 }
 
-func TestStart_ClusterThatIsThere_IsEphemeralAsAskedNow(t *testing.T) {
+func TestStart_OverridesEphemeral(t *testing.T) {
 	for _, ephemeral := range []bool{true, false} {
 		dir := t.TempDir()
 		// left by an interrupted start or a machine crash
@@ -81,14 +81,14 @@ func TestStart_ClusterThatIsThere_IsEphemeralAsAskedNow(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s, err := (&Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: ephemeral}).prepare(); err != nil || s.Ephemeral != ephemeral {
-			t.Errorf("asked for ephemeral %v it is %+v (%v)", ephemeral, s, err)
+			t.Errorf("prepare with Ephemeral %v = %+v, %v; want that setting", ephemeral, s, err)
 		}
 	}
 }
 
 // The next Start clears the files of a crashed ephemeral cluster, while it holds the directory
 // lock.
-func TestStart_EphemeralOneWasLeft_BeginsAnew(t *testing.T) {
+func TestStart_ClearsCrashedEphemeral(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, "s2")
 	if err := errors.Join(os.Mkdir(left, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}, {Name: "s2"}}, Ephemeral: true}).save()); err != nil {
@@ -96,9 +96,9 @@ func TestStart_EphemeralOneWasLeft_BeginsAnew(t *testing.T) {
 	}
 	s, err := (&Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: true}).prepare()
 	if err != nil || len(s.Servers) != 1 {
-		t.Errorf("it is %+v (%v)", s, err)
+		t.Errorf("prepare = %+v, %v; want one server", s, err)
 	}
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("%s is still there: %v", left, err)
+		t.Errorf("Stat(%s) = %v, want ErrNotExist", left, err)
 	}
 }

@@ -30,31 +30,31 @@ func load(t *testing.T, dir string) *State {
 	return s
 }
 
-func TestLoad_CopyOfACluster_IsNotTheOriginal(t *testing.T) {
+func TestLoad_CopiedDirectory(t *testing.T) {
 	original, backup := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "backup")
 	writeCluster(t, original)
 	if err := os.CopyFS(backup, os.DirFS(original)); err != nil {
 		t.Fatal(err)
 	}
 	if s := load(t, original); !s.IsRunning() {
-		t.Error("the original does not run")
+		t.Error("IsRunning of the original = false, want true")
 	}
 	s := load(t, backup)
 	if s.IsRunning() {
-		t.Error("the original's processes count as the copy's")
+		t.Error("IsRunning of the copy = true, want false")
 	}
 	if err := s.remove(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(backup); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the copy is still there: %v", err)
+		t.Errorf("Stat of the copy = %v, want ErrNotExist", err)
 	}
 	if _, err := os.Stat(filepath.Join(original, "s1", "server.json")); err != nil {
 		t.Errorf("the original's data: %v", err)
 	}
 }
 
-func TestLoad_RelativeDirectory_IsTheSameFromElsewhere(t *testing.T) {
+func TestLoad_RelativeDirectory(t *testing.T) {
 	here, there := t.TempDir(), t.TempDir()
 	for _, dir := range []string{there, here} {
 		t.Chdir(dir)
@@ -64,14 +64,14 @@ func TestLoad_RelativeDirectory_IsTheSameFromElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(there, "data")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the cluster that was named is still there: %v", err)
+		t.Errorf("Stat of the cluster's directory = %v, want ErrNotExist", err)
 	}
 	if _, err := os.Stat("data/s1/server.json"); err != nil {
 		t.Errorf("the data of another cluster, in the working directory: %v", err)
 	}
 }
 
-func TestLoad_RenamedWhileItRuns_ProcessesAreItsOwn(t *testing.T) {
+func TestLoad_RenamedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	before, after := filepath.Join(dir, "before"), filepath.Join(dir, "after")
 	writeCluster(t, before)
@@ -79,23 +79,23 @@ func TestLoad_RenamedWhileItRuns_ProcessesAreItsOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := load(t, after); !s.IsRunning() {
-		t.Error("it is no longer running")
+		t.Error("IsRunning after the rename = false, want true")
 	}
 }
 
-func TestRemove_DirectoryThatIsAPattern_LeavesNothing(t *testing.T) {
+func TestRemove_GlobCharactersInPath(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "berth[1]")
 	writeCluster(t, dir)
 	if err := load(t, dir).remove(); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the directory is still there: %v", err)
+		t.Errorf("Stat of the directory = %v, want ErrNotExist", err)
 	}
 }
 
 // `berth dev --ephemeral` and the `berth dev stop` that stops it both remove the files.
-func TestRemove_SomebodyElseHasRemovedIt_IsDone(t *testing.T) {
+func TestRemove_AlreadyRemoved(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "ephemeral")
 	writeCluster(t, dir)
 	for _, s := range []*State{load(t, dir), load(t, dir)} {

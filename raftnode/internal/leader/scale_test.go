@@ -24,14 +24,14 @@ func (s *state) doAll(n int, body func(i int) fsm.Body) {
 	for part := range slices.Chunk(commands, placement.BatchCommandsMax) {
 		for _, r := range s.apply(fsm.AppendEntry(nil, fsm.Batch{Term: 1}, part)).Results {
 			if !r.Verdict.OK() {
-				s.t.Fatal(r.Verdict)
+				s.t.Fatalf("got %v, want success", r.Verdict)
 			}
 		}
 	}
 }
 
 // A reconnecting member may have more pending orders than its queue normally holds.
-func TestDriver_Attach_MoreToDoThanMayWait_IsOrdered(t *testing.T) {
+func TestAttach_MoreOrdersThanLimit(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		inc = s.join("a")
@@ -49,7 +49,7 @@ func TestDriver_Attach_MoreToDoThanMayWait_IsOrdered(t *testing.T) {
 }
 
 // After a total outage, the leases of all members expire together.
-func TestDriver_ManyLeasesEndAtOnce_QueueHasRoom(t *testing.T) {
+func TestExpiry_SplitIntoBatches(t *testing.T) {
 	const members = placement.BatchCommandsMax + 1
 	s, d := begun(t, func(s *state) {
 		s.doAll(members, func(i int) fsm.Body {
@@ -60,21 +60,21 @@ func TestDriver_ManyLeasesEndAtOnce_QueueHasRoom(t *testing.T) {
 	for range 2 {
 		due := d.takeExpired(s.now)
 		if len(due) == 0 || len(due) > placement.BatchCommandsMax {
-			t.Fatalf("%d are proposed to expire at once", len(due))
+			t.Fatalf("got %d expiries in one batch, want 1 to BatchCommandsMax", len(due))
 		}
 		d.expire(t.Context(), due)
 		s.feed(d)
 	}
 	for m := range s.view.Members() {
 		if m.State.Alive() {
-			t.Fatalf("%s is alive", m.ID)
+			t.Fatalf("%s is alive, want it expired", m.ID)
 		}
 	}
 }
 
 // A rack of members ends while other members have many pending placements. No lease is renewed
 // until those ends are handled, so their cost must not grow with the pending placements.
-func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
+func TestMemberEnd_IndependentOfOtherOrders(t *testing.T) {
 	changes := make([]fsm.Change, 2000)
 	for i := range changes {
 		changes[i] = fsm.Change{Type: fsm.MemberEnded, Member: &placement.Member{Incarnation: placement.Incarnation(1<<40 + i)}}
@@ -93,13 +93,13 @@ func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) 
 		return least
 	}
 	if none, many := took(0), took(10_000); many > 50*none {
-		t.Errorf("%d ends take %v, and %v when another member has 10,000 placements to confirm", len(changes), none, many)
+		t.Errorf("%d ends take %v alone and %v with 10,000 other orders, want at most 50 times as long", len(changes), none, many)
 	}
 }
 
 // After a leader change, all members reconnect together. The cost of each Attach must not grow with
 // the orders of other members.
-func TestDriver_Attach_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
+func TestAttach_IndependentOfOtherOrders(t *testing.T) {
 	took := func(pending int) time.Duration {
 		var inc placement.Incarnation
 		_, d := begun(t, func(s *state) {
@@ -118,6 +118,6 @@ func TestDriver_Attach_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
 		return least
 	}
 	if none, many := took(0), took(20_000); many > 50*none {
-		t.Errorf("it takes %v, and %v when another member has 20,000 placements to confirm", none, many)
+		t.Errorf("Attach takes %v alone and %v with 20,000 other orders, want at most 50 times as long", none, many)
 	}
 }

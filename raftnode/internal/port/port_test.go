@@ -39,7 +39,7 @@ func FuzzGreeting(f *testing.F) {
 		kind, g, err := readGreeting(bytes.NewReader(b))
 		if err != nil {
 			if !errors.Is(err, ErrNotBerth) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-				t.Errorf("%q: %v is none of the errors", b, err)
+				t.Errorf("readGreeting(%q) = %v, want ErrNotBerth or an EOF", b, err)
 			}
 			return
 		}
@@ -48,13 +48,13 @@ func FuzzGreeting(f *testing.F) {
 			// Re-encoding can exceed the size limit, because JSON writes an invalid UTF-8 byte as
 			// \ufffd.
 			if !strings.Contains(err.Error(), "at most") {
-				t.Errorf("%q: %v", b, err)
+				t.Errorf("%q: writeGreeting = %v, want nil or the size limit", b, err)
 			}
 			return
 		}
 		kind2, g2, err := readGreeting(&again)
 		if err != nil || kind2 != kind || g2.Server != g.Server || g2.Cluster != g.Cluster || g2.To != g.To || (g2.Refused == nil) != (g.Refused == nil) {
-			t.Errorf("%q: read %+v, and then %+v, %v", b, g, g2, err)
+			t.Errorf("%q: read %+v, but %+v, %v after a round trip", b, g, g2, err)
 		}
 	})
 }
@@ -181,7 +181,7 @@ func pair(t *testing.T, f func(t *testing.T, n *pipes, a, b *Port, ha, hb *host)
 	})
 }
 
-func TestPort_DialByName_ReachesRaftAndPeer(t *testing.T) {
+func TestPort_DialByName(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		for name, end := range map[string]struct {
 			dial   func() (net.Conn, error)
@@ -212,7 +212,7 @@ func TestPort_DialByName_ReachesRaftAndPeer(t *testing.T) {
 			_ = c.Close()
 			tasks.Wait()
 			if string(got) != "hello" {
-				t.Errorf("%s: got %q", name, got)
+				t.Errorf("%s: got %q, want hello", name, got)
 			}
 		}
 		if got := a.Raft().Addr().String(); got != "a" {
@@ -221,7 +221,7 @@ func TestPort_DialByName_ReachesRaftAndPeer(t *testing.T) {
 	})
 }
 
-func TestPort_Dial_Fails(t *testing.T) {
+func TestPort_DialErrors(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, b *Port, ha, hb *host) {
 		silent, _ := n.Listen("silent:1")
 		var tasks sync.WaitGroup
@@ -238,61 +238,61 @@ func TestPort_Dial_Fails(t *testing.T) {
 		defer silent.Close()
 
 		if _, err := a.DialPeer(t.Context(), "nobody"); err == nil || err.Error() != "not found" {
-			t.Errorf("nobody: %v", err)
+			t.Errorf("unknown server: got %v, want \"not found\"", err)
 		}
 		var refused *RefusedError
 		if _, err := a.DialPeer(t.Context(), "moved"); !errors.As(err, &refused) || refused.Reason != ReasonOtherServer || refused.By != "b" {
-			t.Errorf("another server is there: %v", err)
+			t.Errorf("wrong server at the address: got %v, want ReasonOtherServer from b", err)
 		}
 		hb.refuse = ReasonRemoved
 		if _, err := a.DialPeer(t.Context(), "b"); !errors.As(err, &refused) || refused.Reason != ReasonRemoved || refused.Detail != "of a" {
-			t.Errorf("refused: %v", err)
+			t.Errorf("rejected handshake: got %v, want ReasonRemoved with its detail", err)
 		}
 		if len(ha.refused) != 1 || ha.refused[0] != ReasonRemoved {
-			t.Errorf("the host was told %v", ha.refused)
+			t.Errorf("Host.Refused got %v, want only ReasonRemoved", ha.refused)
 		}
 		begin := time.Now()
 		if _, err := a.DialPeer(t.Context(), "silent"); err == nil || time.Since(begin) != handshakeTimeout {
-			t.Errorf("silence: %v after %v", err, time.Since(begin))
+			t.Errorf("unresponsive server: got %v after %v, want an error after %v", err, time.Since(begin), handshakeTimeout)
 		}
 		ctx, cancel := context.WithCancelCause(t.Context())
 		gone := errors.New("gone")
 		time.AfterFunc(time.Second, func() { cancel(gone) })
 		begin = time.Now()
 		if _, err := a.DialPeer(ctx, "silent"); !errors.Is(err, gone) || time.Since(begin) != time.Second {
-			t.Errorf("given up: %v after %v", err, time.Since(begin))
+			t.Errorf("canceled dial: got %v after %v, want the cause after 1s", err, time.Since(begin))
 		}
 		begin = time.Now()
 		if _, err := a.Raft().Dial("silent", 2*time.Second); !errors.Is(err, context.DeadlineExceeded) || time.Since(begin) != 2*time.Second {
-			t.Errorf("given up: %v after %v", err, time.Since(begin))
+			t.Errorf("dial with a timeout: got %v after %v, want DeadlineExceeded after 2s", err, time.Since(begin))
 		}
 		if _, err := a.Hello(t.Context(), "b:1", bytes.Repeat([]byte("1"), GreetingBytesMax)); err == nil || !strings.Contains(err.Error(), "at most") {
-			t.Errorf("a hello that is too long: %v", err)
+			t.Errorf("oversized hello: got %v, want the size limit", err)
 		}
 		_ = b.Close()
 		if _, err := a.DialPeer(t.Context(), "b"); err == nil {
-			t.Error("a closed port was reached")
+			t.Error("dialing a closed port succeeded, want an error")
 		}
 	})
 }
 
-func TestPort_Hello_IsAnsweredAndOver(t *testing.T) {
+func TestPort_Hello(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		g, err := a.Hello(t.Context(), "b:1", []byte(`{"x":1}`))
 		if err != nil || g.Server != "b" || string(g.Hello) != `{"x":1}` {
-			t.Errorf("hello: %+v, %v", g, err)
+			t.Errorf("Hello = %+v, %v; want b's echo", g, err)
 		}
 		synctest.Wait()
 		for name, p := range map[string]*Port{"a": a, "b": b} {
 			if n := len(p.mu.conns); n != 0 {
-				t.Errorf("%s keeps %d connections", name, n)
+				t.Errorf("%s retains %d connections, want 0", name, n)
 			}
 		}
 	})
 }
 
 // Connections rejected by the handshake limit are not leaked.
-func TestPort_TooManyStrangers_NothingOfThemIsKept(t *testing.T) {
+func TestPort_HandshakeLimitLeaksNothing(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, b *Port, _, _ *host) {
 		for range handshakesMax + 100 {
 			c, err := n.Dial(t.Context(), "b:1")
@@ -304,13 +304,13 @@ func TestPort_TooManyStrangers_NothingOfThemIsKept(t *testing.T) {
 		time.Sleep(2 * handshakeTimeout)
 		synctest.Wait()
 		if n := len(b.mu.conns); n != 0 {
-			t.Errorf("%d connections are kept", n)
+			t.Errorf("the port retains %d connections, want 0", n)
 		}
 	})
 }
 
 // A connection that no listener accepts is closed.
-func TestPort_NobodyAccepts_ConnectionIsClosed(t *testing.T) {
+func TestPort_ClosesUnacceptedConnection(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, _ *Port, _, _ *host) {
 		c, err := a.DialPeer(t.Context(), "b")
 		if err != nil {
@@ -318,13 +318,13 @@ func TestPort_NobodyAccepts_ConnectionIsClosed(t *testing.T) {
 		}
 		begin := time.Now()
 		if _, err := c.Read(make([]byte, 1)); err == nil || time.Since(begin) != handshakeTimeout {
-			t.Errorf("read: %v after %v", err, time.Since(begin))
+			t.Errorf("Read = %v after %v, want an error after %v", err, time.Since(begin), handshakeTimeout)
 		}
 		_ = c.Close()
 	})
 }
 
-func TestPort_CloseStreams_PortGoesOn(t *testing.T) {
+func TestPort_CloseStreams(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		connect := func() (net.Conn, net.Conn) {
 			ch := make(chan net.Conn, 1)
@@ -341,30 +341,30 @@ func TestPort_CloseStreams_PortGoesOn(t *testing.T) {
 		c, accepted := connect()
 		b.CloseStreams()
 		if _, err := accepted.Write([]byte("x")); err == nil {
-			t.Error("an accepted connection is open")
+			t.Error("an accepted connection survived CloseStreams")
 		}
 		_ = c.Close()
 		c, accepted = connect()
 		a.CloseStreams()
 		if _, err := c.Write([]byte("x")); err == nil {
-			t.Error("a connection that was made is open")
+			t.Error("a dialed connection survived CloseStreams")
 		}
 		_ = accepted.Close()
 		_, _ = connect()
 	})
 }
 
-func TestPort_Close_EndsEverythingOnce(t *testing.T) {
+func TestPort_Close(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, b *Port, _, hb *host) {
 		var tasks sync.WaitGroup
 		for _, accept := range []func() (net.Conn, error){b.Raft().Accept, b.Peer().Accept} {
 			tasks.Go(func() {
 				if _, err := accept(); !errors.Is(err, net.ErrClosed) {
-					t.Errorf("accept: %v", err)
+					t.Errorf("Accept = %v, want ErrClosed", err)
 				}
 			})
 		}
-		stranger, err := n.Dial(t.Context(), "b:1")
+		unidentified, err := n.Dial(t.Context(), "b:1")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -376,23 +376,23 @@ func TestPort_Close_EndsEverythingOnce(t *testing.T) {
 			}
 		}
 		tasks.Wait()
-		if _, err := stranger.Read(make([]byte, 1)); err == nil || time.Since(begin) != 0 {
-			t.Errorf("a stranger's connection: %v after %v", err, time.Since(begin))
+		if _, err := unidentified.Read(make([]byte, 1)); err == nil || time.Since(begin) != 0 {
+			t.Errorf("connection in the handshake: got %v after %v, want an immediate error", err, time.Since(begin))
 		}
 		if len(hb.garbage) != 0 {
-			t.Errorf("what was closed is called garbage: %v", hb.garbage)
+			t.Errorf("Close reported garbage %v, want none", hb.garbage)
 		}
 		if _, err := b.DialPeer(t.Context(), "a"); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("dial from a closed port: %v", err)
+			t.Errorf("DialPeer on a closed port = %v, want ErrClosed", err)
 		}
 		if _, err := b.Hello(t.Context(), "a:1", nil); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("hello from a closed port: %v", err)
+			t.Errorf("Hello on a closed port = %v, want ErrClosed", err)
 		}
 	})
 }
 
 // Close aborts a dial to an unresponsive address.
-func TestPort_CloseWhileItConnects_Ends(t *testing.T) {
+func TestPort_CloseAbortsDial(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, _ *Port, _, _ *host) {
 		if _, err := n.Listen("silent:1"); err != nil { // never accepts
 			t.Fatal(err)
@@ -405,7 +405,7 @@ func TestPort_CloseWhileItConnects_Ends(t *testing.T) {
 		} {
 			tasks.Go(func() {
 				if err := dial(); !errors.Is(err, net.ErrClosed) {
-					t.Errorf("%s: %v", what, err)
+					t.Errorf("%s: got %v, want ErrClosed", what, err)
 				}
 			})
 		}
@@ -414,24 +414,25 @@ func TestPort_CloseWhileItConnects_Ends(t *testing.T) {
 		if err := a.Close(); err != nil {
 			t.Error(err)
 		}
-		if tasks.Wait(); time.Since(begin) != 0 {
-			t.Errorf("it took %v", time.Since(begin))
+		tasks.Wait()
+		if time.Since(begin) != 0 {
+			t.Errorf("the dials returned %v after Close, want immediately", time.Since(begin))
 		}
 	})
 }
 
 // Closing the Raft layer leaves the peer listener open.
-func TestPort_RaftLayerClosed_PeersGoOn(t *testing.T) {
+func TestPort_CloseRaftKeepsPeerListener(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		_ = b.Raft().Close()
 		_ = b.Raft().Close()
 		if _, err := b.Raft().Accept(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("accept: %v", err)
+			t.Errorf("Accept = %v, want ErrClosed", err)
 		}
 		c, err := a.Raft().Dial("b", time.Second)
 		if err == nil {
 			if _, err = c.Read(make([]byte, 1)); err == nil {
-				t.Error("a closed layer said something")
+				t.Error("Read from a closed Raft layer succeeded, want an error")
 			}
 			_ = c.Close()
 		}
@@ -445,13 +446,13 @@ func TestPort_RaftLayerClosed_PeersGoOn(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := c.Read(make([]byte, 1)); err != nil {
-			t.Errorf("the other part: %v", err)
+			t.Errorf("Read from the peer listener: %v", err)
 		}
 	})
 }
 
 // Accept errors, such as running out of file descriptors, are retried with backoff.
-func TestPort_AcceptFails_IsTriedAgain(t *testing.T) {
+func TestPort_RetriesAccept(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, _ *Port, _, _ *host) {
 		begin := time.Now()
 		for range 12 {
@@ -459,15 +460,15 @@ func TestPort_AcceptFails_IsTriedAgain(t *testing.T) {
 		}
 		// The backoff is 1+2+4+…+512 ms, then one second per attempt.
 		if took := time.Since(begin); took < 2*time.Second || took > 3*time.Second {
-			t.Errorf("tried again within %v", took)
+			t.Errorf("12 retries took %v, want 2s to 3s", took)
 		}
 		if g, err := a.Hello(t.Context(), "b:1", nil); err != nil || g.Server != "b" {
-			t.Errorf("hello: %v, %v", g, err)
+			t.Errorf("Hello = %v, %v; want a response from b", g, err)
 		}
 	})
 }
 
-func TestPort_Garbage_IsToldWithWhatItBeginsWith(t *testing.T) {
+func TestPort_ReportsGarbage(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, _, _ *Port, _, hb *host) {
 		for _, b := range []string{"GET / HTTP/1.1\r\n", "BRTH\x02\x01\x00\x00\x00\x00"} {
 			c, err := n.Dial(t.Context(), "b:1")
@@ -480,12 +481,12 @@ func TestPort_Garbage_IsToldWithWhatItBeginsWith(t *testing.T) {
 		}
 		synctest.Wait()
 		if len(hb.garbage) != 2 || !errors.Is(hb.garbage[0], ErrNotBerth) || !strings.Contains(hb.garbage[0].Error(), `"GET / HTTP"`) || !strings.Contains(hb.garbage[1].Error(), "version 2") {
-			t.Errorf("told %v", hb.garbage)
+			t.Errorf("got garbage %v, want one error that quotes the HTTP request and one that names version 2", hb.garbage)
 		}
 	})
 }
 
-func TestRefusedError_SaysWhoAndWhy(t *testing.T) {
+func TestRefusedError_Message(t *testing.T) {
 	err := fmt.Errorf("dial: %w", &RefusedError{By: "s2", Reason: ReasonOtherDisk, Detail: "s1 is known with another disk"})
 	if want := "server s2 refused the connection: other disk: s1 is known with another disk"; !strings.Contains(err.Error(), want) {
 		t.Errorf("%v, want %q in it", err, want)

@@ -17,7 +17,7 @@ import (
 
 // RETRY_THROTTLED matches filters for its identity or for the member of the last crash, and no
 // others. The accompanying block event has no member.
-func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
+func TestWatcher_FiltersRetryThrottled(t *testing.T) {
 	id := placement.Identity{Kind: "cart", Key: "eu/1"}
 	block := &fsm.BlockChange{Crashes: 4, Block: snapshot.Block{
 		Subject: snapshot.Subject{Identity: id}, By: fsm.BlockedByCrashes, Reason: "crash 4 in a row on m: crashed: bang", Since: 1_000_000, Until: 1_002_000,
@@ -54,23 +54,24 @@ func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
 			}
 		}
 		b := appendPartial(w.out)
-		said, got := &apiv1.WatchResponse{}, ""
-		if err := proto.Unmarshal(b, said); err != nil {
+		resp, got := &apiv1.WatchResponse{}, ""
+		if err := proto.Unmarshal(b, resp); err != nil {
 			t.Fatal(err)
 		}
-		for _, x := range said.Events {
-			if got += fmt.Sprint(x.Type, " "); x.Type == want.Type && !proto.Equal(x, want) {
-				t.Errorf("told is %v, want %v", x, want)
+		for _, x := range resp.Events {
+			got += fmt.Sprint(x.Type, " ")
+			if x.Type == want.Type && !proto.Equal(x, want) {
+				t.Errorf("got event %v, want %v", x, want)
 			}
 		}
 		if got != tt.want {
-			t.Errorf("%v is told %q, want %q", tt.req, got, tt.want)
+			t.Errorf("filter %v: got %q, want %q", tt.req, got, tt.want)
 		}
 	}
 }
 
 // In a snapshot, only the blocks created by crash loops represent throttled retries.
-func TestStateScan_BlocksOfCrashLoops_StandForWhatIsHeldBack(t *testing.T) {
+func TestStateScan_CrashLoopBlocks(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	put := func(by string, s snapshot.Subject) {
 		if err := e.PutBlock(snapshot.Block{Subject: s, By: by, Since: 1, Until: 2000}); err != nil {
@@ -109,7 +110,7 @@ func TestStateScan_BlocksOfCrashLoops_StandForWhatIsHeldBack(t *testing.T) {
 			}
 		}
 		if got != tt.want {
-			t.Errorf("%v is given %q, want %q", tt.req, got, tt.want)
+			t.Errorf("filter %v: got %q, want %q", tt.req, got, tt.want)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // After a disk stall, thousands of callers time out together. Lease renewals need the same mutex,
 // so withdrawing one call must not scan the others.
-func TestBatcher_GivenUp_TakesNoLongerForOthersThatWait(t *testing.T) {
+func TestBatcher_WithdrawInConstantTime(t *testing.T) {
 	took := func(others int) time.Duration {
 		b := &batcher{work: make(chan struct{}, batchesInFlight), tenure: &Tenure{Term: 1}, paused: true}
 		submit := func() *call {
@@ -43,6 +43,6 @@ func TestBatcher_GivenUp_TakesNoLongerForOthersThatWait(t *testing.T) {
 		return least
 	}
 	if none, many := took(0), took(20_000); many > 50*none {
-		t.Errorf("it takes %v, and %v when 20,000 others wait", none, many)
+		t.Errorf("withdrawing takes %v alone and %v with 20,000 waiters, want at most 50 times as long", none, many)
 	}
 }
