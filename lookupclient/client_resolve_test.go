@@ -20,7 +20,7 @@ func reachOwner(ctx context.Context, c *lookupclient.Client, n int) error {
 
 func TestReach_WaitsForMember(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
-		m, c := w.member("m", nil), w.caching("client", nil)
+		m, c := w.member("m", nil), w.cachingClient("client", nil)
 		if err := errors.Join(reachOwner(t.Context(), c, 1), m.Leave(t.Context())); err != nil {
 			t.Fatal(err)
 		}
@@ -30,7 +30,7 @@ func TestReach_WaitsForMember(t *testing.T) {
 		w.member("m", nil)
 		joined := time.Now()
 		if err := <-done; err != nil || time.Since(joined) > time.Second {
-			t.Errorf("%v after %v", err, time.Since(joined))
+			t.Errorf("Reach = %v, %v after the join; want nil within 1s", err, time.Since(joined))
 		}
 	})
 }
@@ -49,7 +49,7 @@ func TestReach_NoMember_Limits(t *testing.T) {
 			err := reachOwner(ctx, c, 1)
 			if took := time.Since(begin); !errors.Is(err, lookupclient.ErrNoMember) || took < tt.takes || took > tt.takes+time.Second ||
 				errors.Is(err, context.DeadlineExceeded) != (tt.timeout == tt.takes) {
-				t.Errorf("%s: %v after %v", tt.name, err, took)
+				t.Errorf("%s: Reach = %v after %v, want ErrNoMember after %v", tt.name, err, took, tt.takes)
 			}
 			cancel()
 		}
@@ -57,7 +57,7 @@ func TestReach_NoMember_Limits(t *testing.T) {
 }
 
 // Reach neither repeats a failed activation nor waits for a full member.
-func TestReach_MemberCannotTake(t *testing.T) {
+func TestReach_FailedOrFullMember(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		var failures atomic.Int64
 		w.member("m", func(c *lookupclient.MemberConfig) {
@@ -73,7 +73,7 @@ func TestReach_MemberCannotTake(t *testing.T) {
 		c, begin := w.client("client"), time.Now()
 		failed, placed, full := reachOwner(t.Context(), c, 1), reachOwner(t.Context(), c, 2), reachOwner(t.Context(), c, 3)
 		if !errors.Is(failed, lookupclient.ErrNoMember) || placed != nil || !errors.Is(full, lookupclient.ErrNoMember) || failures.Load() != 1 || time.Since(begin) > time.Second {
-			t.Errorf("%v; %v; %v; %d activations failed in %v", failed, placed, full, failures.Load(), time.Since(begin))
+			t.Errorf("Reach = %v; %v; %v, with %d failed activations in %v; want ErrNoMember; nil; ErrNoMember, with 1 in at most 1s", failed, placed, full, failures.Load(), time.Since(begin))
 		}
 	})
 }
@@ -82,18 +82,18 @@ func TestResolveAfter(t *testing.T) {
 	for cache, delayMax := range map[int]time.Duration{0: time.Second, 100: 50 * time.Millisecond} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			w.member("m", nil)
-			c, other := w.caching("client", func(c *lookupclient.Config) { c.Cache = cache }), w.client("other")
+			c, other := w.cachingClient("client", func(c *lookupclient.Config) { c.Cache = cache }), w.client("other")
 			old, err := c.Resolve(t.Context(), cart(1))
 			if err != nil || old.Member != "m" || old.Cached {
-				t.Fatalf("new: %+v, %v", old, err)
+				t.Fatalf("Resolve = %+v, %v; want an uncached placement on m", old, err)
 			}
 			if p, err := c.ResolveAfter(t.Context(), cart(1), old.Epoch-1); err != nil || p.Epoch != old.Epoch || p.Cached != (cache > 0) {
-				t.Errorf("after an earlier epoch: %+v, %v", p, err)
+				t.Errorf("after an earlier epoch: %+v, %v; want epoch %d, cached if there is a cache", p, err, old.Epoch)
 			}
 			begin := time.Now()
 			if _, err := c.ResolveAfter(t.Context(), cart(1), old.Epoch); !errors.Is(err, context.DeadlineExceeded) ||
 				!strings.Contains(err.Error(), "still placed on m") || time.Since(begin) != 15*time.Second {
-				t.Errorf("the placement stays: %v after %v", err, time.Since(begin))
+				t.Errorf("ResolveAfter of the current epoch = %v after %v, want DeadlineExceeded that names m after 15s", err, time.Since(begin))
 			}
 			for range 5 { // by chance, one poll may directly follow the removal
 				var waiter sync.WaitGroup
@@ -104,8 +104,9 @@ func TestResolveAfter(t *testing.T) {
 				if err := other.Remove(t.Context(), cart(1), old.Epoch, nil); err != nil {
 					t.Error(err)
 				}
-				if waiter.Wait(); err != nil || p.Epoch <= old.Epoch || time.Since(begin) > delayMax {
-					t.Fatalf("cache %d: %+v, %v after %v", cache, p, err, time.Since(begin))
+				waiter.Wait()
+				if err != nil || p.Epoch <= old.Epoch || time.Since(begin) > delayMax {
+					t.Fatalf("cache %d: %+v, %v after %v; want a later epoch within %v", cache, p, err, time.Since(begin), delayMax)
 				}
 				old = p
 			}
@@ -119,7 +120,7 @@ func TestHooks_Invalidate(t *testing.T) {
 		var mu sync.Mutex
 		var got []string
 		var c *lookupclient.Client
-		c = w.caching("client", func(config *lookupclient.Config) {
+		c = w.cachingClient("client", func(config *lookupclient.Config) {
 			config.Cache = 1
 			config.Hooks.Invalidate = func(p lookupclient.Placement, why lookupclient.Invalidation) {
 				mu.Lock()

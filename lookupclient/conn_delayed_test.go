@@ -18,11 +18,11 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// answeredElsewhere sends a call to a server that does not respond, so that another server serves
-// it. The first attempt is held up in the network if onItsWay is true, and otherwise in the
+// delayFirstAttempt sends a call to a server that does not respond, so that another server serves
+// it. The first attempt is held up in the network if inNetwork is true, and otherwise in the
 // partitioned server. It returns the call's error, and a function that lets the first attempt
 // continue.
-func (w *world) answeredElsewhere(onItsWay bool, call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
+func (w *world) delayFirstAttempt(inNetwork bool, call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
 	leader := w.c.Leader(nil)
 	first := w.c.Others(leader)[1].Host
 	var others atomic.Bool
@@ -43,7 +43,7 @@ func (w *world) answeredElsewhere(onItsWay bool, call func(ctx context.Context, 
 	})
 	_, _ = c.LookupAll(context.Background(), []placement.Identity{cart(99)}) // connect, and observe a log index
 	cut := func(yes bool) {
-		if onItsWay {
+		if inNetwork {
 			w.c.Network.Isolate("late", yes, first)
 			return
 		}
@@ -61,16 +61,16 @@ func (w *world) answeredElsewhere(onItsWay bool, call func(ctx context.Context, 
 		done <- call(ctx, c)
 	}()
 	time.Sleep(100 * time.Millisecond)
-	if !onItsWay {
+	if !inNetwork {
 		w.c.Network.Isolate("late", true, first)
 	}
 	others.Store(true)
 	return func() { cut(false) }, <-done
 }
 
-// changeMuch makes enough writes to evict all retained request results, as a busy cluster does in a
-// second.
-func (w *world) changeMuch() {
+// evictResults makes enough writes to evict all retained request results, as a busy cluster does in
+// a second.
+func (w *world) evictResults() {
 	w.t.Helper()
 	c := w.client("others")
 	if _, err := apiv1.NewKindsClient(c.Conn()).SetKind(w.t.Context(), &apiv1.SetKindRequest{Name: "file", Settle: "on-place"}); err != nil {
@@ -85,29 +85,29 @@ func (w *world) changeMuch() {
 	}
 }
 
-// scene is a scenario in which an attempt arrives late.
-type scene struct {
+// delayScenario is a test case in which an attempt arrives late.
+type delayScenario struct {
 	*world
-	onItsWay bool
-	// meanwhile is a no-op, or changeMuch.
+	inNetwork bool
+	// meanwhile is a no-op, or evictResults.
 	meanwhile func()
 }
 
-// elsewhere calls answeredElsewhere.
-func (s *scene) elsewhere(call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
-	return s.answeredElsewhere(s.onItsWay, call)
+// delayed calls delayFirstAttempt.
+func (s *delayScenario) delayed(call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
+	return s.delayFirstAttempt(s.inNetwork, call)
 }
 
-// late runs play in every variant of a scene.
-func late(t *testing.T, play func(t *testing.T, s *scene)) {
-	for _, onItsWay := range []bool{false, true} {
+// forEachDelayScenario runs play in every variant of a delayScenario.
+func forEachDelayScenario(t *testing.T, play func(t *testing.T, s *delayScenario)) {
+	for _, inNetwork := range []bool{false, true} {
 		for _, busy := range []bool{false, true} {
-			t.Run(fmt.Sprintf("onItsWay=%t,busy=%t", onItsWay, busy), func(t *testing.T) {
+			t.Run(fmt.Sprintf("onItsWay=%t,busy=%t", inNetwork, busy), func(t *testing.T) {
 				bubble(t, 3, func(t *testing.T, w *world) {
 					w.member("m", func(m *lookupclient.MemberConfig) { m.Kinds["file"] = lookupclient.Kind{} })
-					play(t, &scene{w, onItsWay, func() {
+					play(t, &delayScenario{w, inNetwork, func() {
 						if busy {
-							w.changeMuch()
+							w.evictResults()
 						}
 					}})
 				})
@@ -118,19 +118,19 @@ func late(t *testing.T, play func(t *testing.T, s *scene)) {
 
 // A retry of a Place is served by another server, and the placement is later removed. When the
 // first attempt finally reaches the leader, it must not place the identity again.
-func TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved(t *testing.T) {
+func TestDelayedAttempt_Place(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	late(t, func(t *testing.T, s *scene) {
+	forEachDelayScenario(t, func(t *testing.T, s *delayScenario) {
 		b, ctx := s.client("b"), context.Background()
 		if _, _, err := b.Place(ctx, cart(1)); err != nil {
 			t.Fatal(err)
 		}
-		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error {
+		heal, err := s.delayed(func(ctx context.Context, c *lookupclient.Client) error {
 			_, created, err := c.Place(ctx, cart(1))
 			if created {
-				err = errors.New("the call made the placement")
+				err = errors.New("got created, want the existing placement")
 			}
 			return err
 		})
@@ -144,44 +144,44 @@ func TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved(t *testing.T) {
 		heal()
 		time.Sleep(time.Minute)
 		if p, err := b.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("removed, and not requested since: %+v, %v", p, err)
+			t.Errorf("Lookup after the delayed attempt = %+v, %v; want ErrNotPlaced", p, err)
 		}
 	})
 }
 
 // Likewise, a delayed attempt of a Remove that found nothing must not remove a later placement.
-func TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced(t *testing.T) {
+func TestDelayedAttempt_Remove(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	late(t, func(t *testing.T, s *scene) {
+	forEachDelayScenario(t, func(t *testing.T, s *delayScenario) {
 		b, ctx := s.client("b"), context.Background()
-		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error { return c.Remove(ctx, cart(1), 0, nil) })
+		heal, err := s.delayed(func(ctx context.Context, c *lookupclient.Client) error { return c.Remove(ctx, cart(1), 0, nil) })
 		if !errors.Is(err, lookupclient.ErrNotPlaced) {
 			t.Fatal(err)
 		}
 		p, created, err := b.Place(ctx, cart(1))
 		if err != nil || !created {
-			t.Fatal(created, err)
+			t.Fatalf("Place: created %t, %v; want it created", created, err)
 		}
 		s.meanwhile()
 		heal()
 		time.Sleep(time.Minute)
 		if x, err := b.Lookup(ctx, cart(1)); err != nil || x.Epoch != p.Epoch {
-			t.Errorf("placed under epoch %d, and not removed since: %+v, %v", p.Epoch, x, err)
+			t.Errorf("Lookup of epoch %d after the delayed attempt = %+v, %v; want it unchanged", p.Epoch, x, err)
 		}
 	})
 }
 
 // A session cancels its claim to a lock, as Acquire does when its context is done, and then
 // acquires the lock again. A delayed attempt of the cancellation must not release it.
-func TestClient_ReleaseWasAnsweredElsewhere_LockHasOneHolder(t *testing.T) {
+func TestDelayedAttempt_ReleaseLock(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	late(t, func(t *testing.T, s *scene) {
+	forEachDelayScenario(t, func(t *testing.T, s *delayScenario) {
 		a, b := s.session("a", time.Minute), s.session("b", time.Minute)
-		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error {
+		heal, err := s.delayed(func(ctx context.Context, c *lookupclient.Client) error {
 			_, err := apiv1.NewLocksClient(c.Conn()).ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "lock", Session: uint64(a.ID())})
 			return err
 		})
@@ -193,26 +193,26 @@ func TestClient_ReleaseWasAnsweredElsewhere_LockHasOneHolder(t *testing.T) {
 		heal()
 		time.Sleep(30 * time.Second)
 		if other, err := b.TryAcquire(t.Context(), "lock", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockHeld) {
-			t.Errorf("the lock is held under token %d (%v), and was given to another: %+v, %v", held.Token, held.Check(), other, err)
+			t.Errorf("while token %d is held (%v), TryAcquire = %+v, %v; want ErrLockHeld", held.Token, held.Check(), other, err)
 		}
 	})
 }
 
 // A client is idle while others write a lot, so its known index is old. Its next write goes to an
 // unresponsive server, and must succeed on another.
-func TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade(t *testing.T) {
+func TestPlace_FailsOverAfterIdle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	late(t, func(t *testing.T, s *scene) {
+	forEachDelayScenario(t, func(t *testing.T, s *delayScenario) {
 		s.meanwhile()
 		time.Sleep(time.Minute)
-		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error {
+		heal, err := s.delayed(func(ctx context.Context, c *lookupclient.Client) error {
 			_, _, err := c.Place(ctx, cart(1))
 			return err
 		})
 		if err != nil {
-			t.Errorf("two servers of three are healthy: %v", err)
+			t.Errorf("Place with two healthy servers: %v", err)
 		}
 		heal()
 	})
@@ -220,7 +220,7 @@ func TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade(t *testing.T) {
 
 // A follower forwards a call that has no request ID. The forwarded call is delayed, and a new
 // leader serves the retry. The first leader is the leader again when the delayed call arrives.
-func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
+func TestDelayedAttempt_ForwardedPlace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -240,7 +240,7 @@ func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
 				}
 				time.Sleep(200 * time.Millisecond)
 			}
-			t.Fatal("no transfer")
+			t.Fatal("the leadership transfer failed 20 times")
 		}
 		w.c.Network.Cut(follower.Host, first.Host, true)
 		done := make(chan error, 1)
@@ -258,19 +258,19 @@ func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
 		if err := b.Remove(ctx, cart(1), 0, nil); err != nil {
 			t.Fatal(err)
 		}
-		w.changeMuch()
+		w.evictResults()
 		lead(first.Name)
 		time.Sleep(time.Second)
 		w.c.Network.Cut(follower.Host, first.Host, false)
 		time.Sleep(time.Minute)
 		if p, err := b.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("removed, and not requested since: %+v, %v", p, err)
+			t.Errorf("Lookup after the delayed attempt = %+v, %v; want ErrNotPlaced", p, err)
 		}
 	})
 }
 
 // A client sends a PlaceAll to a server that has restarted and is lagging.
-func TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced(t *testing.T) {
+func TestPlaceAll_ThroughLaggingServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -291,7 +291,7 @@ func TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.Stop()
-		w.changeMuch()
+		w.evictResults()
 		w.c.Network.Delay(leader.Host, f.Host, 20*time.Millisecond)
 		f.Start()
 		placed, err := c.PlaceAll(context.Background(), []placement.Identity{cart(2), cart(3)})
@@ -308,7 +308,7 @@ func TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced(t *testing.T) {
 
 // One call places two identities. The first takes seconds to activate, and a removal of the second
 // is still completing.
-func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
+func TestPlaceAll_OutlastsResultEviction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -368,22 +368,22 @@ func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
 				w.c.Network.Isolate(f.Host, false, s.Host)
 			}
 		}
-		w.changeMuch()
+		w.evictResults()
 		if s := <-placed; s != "<nil> <nil>" {
-			t.Errorf("members are there, and can take both: %s", s)
+			t.Errorf("PlaceAll errors = %s, want none", s)
 		}
 	})
 }
 
 // A member whose first Join failed joins once the cluster is reachable, even after many writes and
 // with a server down.
-func TestMember_FirstJoinIsForgotten_AServerIsDown_Joins(t *testing.T) {
+func TestJoin_RetriesAfterResultEviction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", func(m *lookupclient.MemberConfig) { m.Kinds["file"] = lookupclient.Kind{} })
-		w.changeMuch()
+		w.evictResults()
 		c := w.client("late")
 		w.isolate("late", true)
 		joined := make(chan error, 1)

@@ -19,21 +19,21 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-var errFound = errors.New("it was found")
+var errFound = errors.New("got a placement, want ErrNotPlaced")
 
-// pause is the delay between the calls of a client that calls continuously.
-var pause = time.Duration(longtest.Rounds(20, 50)) * time.Millisecond
+// callInterval is the delay between the calls of a client that calls continuously.
+var callInterval = time.Duration(longtest.Rounds(20, 50)) * time.Millisecond
 
 // longestGap makes calls for the given duration, and returns how long the slowest one took.
 func longestGap(t *testing.T, lasts time.Duration, call func(n int) error) (longest time.Duration) {
 	t.Helper()
 	for begin, n := time.Now(), 0; time.Since(begin) < lasts; n++ {
-		asked := time.Now()
+		start := time.Now()
 		if err := call(n); err != nil {
 			t.Errorf("call %d: %v", n, err)
 		}
-		longest = max(longest, time.Since(asked))
-		time.Sleep(pause)
+		longest = max(longest, time.Since(start))
+		time.Sleep(callInterval)
 	}
 	return longest
 }
@@ -45,7 +45,7 @@ func lookupPlaced(c *lookupclient.Client, n int) error {
 
 // A server vanishes silently, which gRPC would take over ten seconds to notice. Lookups are hedged,
 // and writes fail over after an unanswered probe.
-func TestClient_ServerVanishes_CallsGoOn(t *testing.T) {
+func TestFailover_VanishedServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -56,12 +56,12 @@ func TestClient_ServerVanishes_CallsGoOn(t *testing.T) {
 		call   func(c *lookupclient.Client, n int) error
 	}{
 		{"lookup", 100 * time.Millisecond, nil, lookupPlaced},
-		{"lookup that is asked for once", 2200 * time.Millisecond, func(c *lookupclient.Config) { c.HedgeAfter = -1 }, lookupPlaced},
-		{"lookup of many", 100 * time.Millisecond, nil, func(c *lookupclient.Client, _ int) error {
+		{"unhedged lookup", 2200 * time.Millisecond, func(c *lookupclient.Config) { c.HedgeAfter = -1 }, lookupPlaced},
+		{"batch lookup", 100 * time.Millisecond, nil, func(c *lookupclient.Client, _ int) error {
 			_, err := c.LookupAll(context.Background(), carts(10))
 			return err
 		}},
-		{"lookup of what is not there", 100 * time.Millisecond, nil, func(c *lookupclient.Client, _ int) error {
+		{"lookup of an unplaced identity", 100 * time.Millisecond, nil, func(c *lookupclient.Client, _ int) error {
 			if _, err := c.Lookup(context.Background(), placement.Identity{Kind: "cart", Key: "nobody"}); err == nil {
 				return errFound
 			} else if !errors.Is(err, lookupclient.ErrNotPlaced) {
@@ -99,7 +99,7 @@ func TestClient_ServerVanishes_CallsGoOn(t *testing.T) {
 
 // If a server vanishes at any point during a long call, the client notices within about two
 // seconds.
-func TestClient_ServerVanishesUnderAWaitingCall_IsNoticed(t *testing.T) {
+func TestFailover_DuringLongCall(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		holder := w.session("holder", time.Minute)
 		rng := rand.New(rand.NewPCG(7, 7))
@@ -122,7 +122,7 @@ func TestClient_ServerVanishesUnderAWaitingCall_IsNoticed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			w.locking = append(w.locking, s)
+			w.sessions = append(w.sessions, s)
 			held, granted := acquire(t, holder, lock, lookupclient.LockOptions{}), make(chan struct{})
 			go func() {
 				defer close(granted)
@@ -140,16 +140,16 @@ func TestClient_ServerVanishesUnderAWaitingCall_IsNoticed(t *testing.T) {
 			w.c.Network.Isolate(host, false, w.c.Servers[n%3].Host)
 		}
 		slices.Sort(noticed)
-		t.Logf("%d times: the call went on %v to %v after the server vanished, %v in the middle", len(noticed), noticed[0], noticed[len(noticed)-1], noticed[len(noticed)/2])
+		t.Logf("%d calls resumed %v to %v after the server vanished, median %v", len(noticed), noticed[0], noticed[len(noticed)-1], noticed[len(noticed)/2])
 		if most := noticed[len(noticed)-1]; most > 3500*time.Millisecond {
-			t.Errorf("it took %v", most)
+			t.Errorf("the slowest failover took %v, want at most 3.5s", most)
 		}
 	})
 }
 
 // If a reachable server is partitioned from its peers, calls go to the other servers as soon as its
 // read lease has expired.
-func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
+func TestFailover_PartitionedServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -180,7 +180,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 			then := longestGap(t, 10*time.Second, func(n int) error { return x.call(c, 2000+n) })
 			t.Logf("%s: longest %v while its lease ends, then %v", x.name, first, then)
 			if first > x.most || then > 100*time.Millisecond {
-				t.Errorf("%s: %s is cut off: calls took %v and then %v", x.name, follower.Name, first, then)
+				t.Errorf("%s: with %s partitioned, calls took %v and then %v; want at most %v and 100ms", x.name, follower.Name, first, then, x.most)
 			}
 			served := func() (by map[string]int) {
 				by = map[string]int{}
@@ -195,7 +195,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 				return by
 			}
 			if by := served(); by[follower.Name] > 0 || len(by) != 2 {
-				t.Errorf("%s: %s is cut off: lookups were served by %v", x.name, follower.Name, by)
+				t.Errorf("%s: with %s partitioned, lookups were served by %v, want the other two", x.name, follower.Name, by)
 			}
 			follower.Isolate(false)
 			time.Sleep(2 * time.Second)
@@ -203,7 +203,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 				served() // it serves its probation
 			}
 			if by := served(); by[follower.Name] < 40 {
-				t.Errorf("%s: %s has recovered: lookups were served by %v", x.name, follower.Name, by)
+				t.Errorf("%s: %s has recovered: lookups were served by %v, want at least 40 by it", x.name, follower.Name, by)
 			}
 		})
 	}
@@ -211,7 +211,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 
 // A watch does not start on a server that is known to be partitioned from its peers, where it would
 // wait for ten seconds.
-func TestWatch_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
+func TestWatch_SkipsPartitionedServer(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c := w.client("client")
@@ -224,7 +224,7 @@ func TestWatch_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 			begin := time.Now()
 			for u, err := range c.Watch(t.Context(), lookupclient.WatchConfig{}) {
 				if took := time.Since(begin); err != nil || took > 100*time.Millisecond {
-					t.Errorf("%s has answered after %v: %v", u.ServedBy, took, err)
+					t.Errorf("first update from %s after %v: %v; want it within 100ms", u.ServedBy, took, err)
 				}
 				break
 			}
@@ -234,7 +234,7 @@ func TestWatch_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 
 // Lookups go to the nearest server, and occasionally to the others, so that the client notices when
 // another one becomes nearer.
-func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
+func TestLookup_PrefersNearestServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -265,34 +265,34 @@ func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
 			for range 1000 {
 				q := lookup(t, c, cart(1))
 				if q.Epoch != p.Epoch || q.Cached {
-					t.Fatalf("%+v", q)
+					t.Fatalf("Lookup = %+v, want epoch %d from a server", q, p.Epoch)
 				}
 				served[q.ServedBy]++
 				time.Sleep(time.Millisecond)
 			}
 			t.Logf("%s is near: %v", near.Name, served)
 			if served[near.Name] < 950 || len(served) != 3 {
-				t.Errorf("%s is near, and lookups were served by %v", near.Name, served)
+				t.Errorf("%s is near, and lookups were served by %v; want at least 950 by it, and some by each other", near.Name, served)
 			}
 		}
 	})
 }
 
-// busy is a health service that never responds.
-type busy struct {
+// hangingHealth is a health service that never responds.
+type hangingHealth struct {
 	healthpb.UnimplementedHealthServer
 }
 
-func (busy) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+func (hangingHealth) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
 // A server that does not respond to probes keeps its connection as long as it sends other
 // responses.
-func TestClient_ServerIsBusy_IsNotLeft(t *testing.T) {
+func TestFailover_KeepsBusyServer(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		toldWith(t, busy{}, func(c *lookupclient.Config) { c.Timeout = 20 * time.Second }, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		withFakeHealthServers(t, hangingHealth{}, func(c *lookupclient.Config) { c.Timeout = 20 * time.Second }, []lookupHandler{respondAs("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 			connectAll(t, c, servers)
 			servers[0].takes = 8 * time.Second
 			done := make(chan error, 1)
@@ -310,38 +310,38 @@ func TestClient_ServerIsBusy_IsNotLeft(t *testing.T) {
 				}
 			}
 			err := <-done
-			if _, placed := times(servers); (placed > 1) != silent || err != nil && !silent {
-				t.Errorf("silent: %t: %v, it was asked %d times", silent, err, placed)
+			if _, placed := totalCalls(servers); (placed > 1) != silent || err != nil && !silent {
+				t.Errorf("silent %t: %v after %d Place calls, want a retry only if the server is silent", silent, err, placed)
 			}
 			time.Sleep(9 * time.Second) // let its calls finish
 		})
 	}
 }
 
-// unready is a health service that reports the first probed server as not ready.
-type unready struct {
+// unreadyHealth is a health service that reports the first probed server as not ready.
+type unreadyHealth struct {
 	healthpb.UnimplementedHealthServer
-	asked atomic.Int64
+	checks atomic.Int64
 }
 
-func (u *unready) Check(context.Context, *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
-	if u.asked.Add(1)%2 == 1 {
+func (u *unreadyHealth) Check(context.Context, *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+	if u.checks.Add(1)%2 == 1 {
 		return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_NOT_SERVING}, nil
 	}
 	return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVING}, nil
 }
 
 // A call fails over from a server that is not ready, unless this is its last attempt.
-func TestClient_ServerIsNotReady_LastAttemptWaitsThere(t *testing.T) {
+func TestFailover_NotOnLastAttempt(t *testing.T) {
 	for attempts, want := range map[int]int{1: 1, 2: 2} {
-		toldWith(t, &unready{}, func(c *lookupclient.Config) { c.Attempts = attempts }, []answer{found("s1", 0), found("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		withFakeHealthServers(t, &unreadyHealth{}, func(c *lookupclient.Config) { c.Attempts = attempts }, []lookupHandler{respondAs("s1", 0), respondAs("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 			connectAll(t, c, servers)
 			for _, s := range servers {
 				s.takes = 3 * time.Second
 			}
 			_, _, err := c.Place(context.Background(), cart(1))
-			if _, placed := times(servers); err != nil || placed != want {
-				t.Errorf("%d attempts: %v, servers were asked %d times, want %d", attempts, err, placed, want)
+			if _, placed := totalCalls(servers); err != nil || placed != want {
+				t.Errorf("%d attempts: %v after %d Place calls, want nil after %d", attempts, err, placed, want)
 			}
 			time.Sleep(3 * time.Second) // let their calls finish
 		})
@@ -349,7 +349,7 @@ func TestClient_ServerIsNotReady_LastAttemptWaitsThere(t *testing.T) {
 }
 
 // If all links are temporarily slower than the probe timeout, calls still succeed.
-func TestClient_LinksAreSlow_CallsAreAnswered(t *testing.T) {
+func TestFailover_NotOnSlowLinks(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		var mu sync.Mutex
@@ -377,14 +377,14 @@ func TestClient_LinksAreSlow_CallsAreAnswered(t *testing.T) {
 		}
 		for _, x := range calls {
 			if x.Attempts != 1 || x.Took < 1400*time.Millisecond {
-				t.Errorf("%+v", x)
+				t.Errorf("call = %+v, want one attempt of at least 1.4s", x)
 			}
 		}
 	})
 }
 
 // Close cancels calls in flight immediately, even on partitioned connections, and leaks nothing.
-func TestClient_Close_CutOff_IsAtOnce(t *testing.T) {
+func TestClose_WhilePartitioned(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c := w.client("client")
@@ -395,8 +395,9 @@ func TestClient_Close_CutOff_IsAtOnce(t *testing.T) {
 		w.isolate("leaves", true)
 		time.Sleep(10 * time.Millisecond)
 		begin := time.Now()
-		if m.Close(); time.Since(begin) > 10*time.Millisecond {
-			t.Errorf("Close of a member took %v", time.Since(begin))
+		m.Close()
+		if time.Since(begin) > 10*time.Millisecond {
+			t.Errorf("Close of a member took %v, want at most 10ms", time.Since(begin))
 		}
 		for _, wait := range []time.Duration{10, 100, 1500} {
 			c := w.client(fmt.Sprint("client-", int(wait)))
@@ -417,7 +418,7 @@ func TestClient_Close_CutOff_IsAtOnce(t *testing.T) {
 			} {
 				tasks.Go(func() {
 					if err := x.call(); !errors.Is(err, x.want) || time.Since(closed) > 10*time.Millisecond {
-						t.Errorf("after %v ms: %v, %v after Close", int(wait), err, time.Since(closed))
+						t.Errorf("after %v ms: %v, %v after Close; want %v within 10ms", int(wait), err, time.Since(closed), x.want)
 					}
 				})
 			}
@@ -427,23 +428,23 @@ func TestClient_Close_CutOff_IsAtOnce(t *testing.T) {
 				t.Error(err)
 			}
 			if took := time.Since(closed); took > 10*time.Millisecond {
-				t.Errorf("after %v ms: Close took %v", int(wait), took)
+				t.Errorf("after %v ms: Close took %v, want at most 10ms", int(wait), took)
 			}
 			tasks.Wait()
 		}
 	})
 }
 
-// stuck is a connection whose writes block, like one to a vanished machine once the send buffer is
-// full.
-type stuck struct {
+// stuckConn is a connection whose writes block, like one to a vanished machine once the send buffer
+// is full.
+type stuckConn struct {
 	net.Conn
 	stuck  *atomic.Bool
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (c *stuck) Write(b []byte) (int, error) {
+func (c *stuckConn) Write(b []byte) (int, error) {
 	if c.stuck.Load() {
 		<-c.closed
 		return 0, net.ErrClosed
@@ -451,14 +452,14 @@ func (c *stuck) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-func (c *stuck) Close() error {
+func (c *stuckConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
 // gRPC transparently moves a call that it could not send to another server. That server must be
 // probed too.
-func TestClient_CallMovesToAServerThatVanished_IsNoticed(t *testing.T) {
+func TestFailover_AfterTransparentRetry(t *testing.T) {
 	var vanished atomic.Bool
 	change := func(c *lookupclient.Config) {
 		dial := c.Dial
@@ -468,10 +469,10 @@ func TestClient_CallMovesToAServerThatVanished_IsNoticed(t *testing.T) {
 			if err != nil || vanished.Load() {
 				return conn, err // the server is back
 			}
-			return &stuck{Conn: conn, stuck: &vanished, closed: make(chan struct{})}, nil
+			return &stuckConn{Conn: conn, stuck: &vanished, closed: make(chan struct{})}, nil
 		}
 	}
-	told(t, change, []answer{found("s1", 0), found("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	withFakeServers(t, change, []lookupHandler{respondAs("s1", 0), respondAs("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*fakeServer) {
 		connectAll(t, c, servers)
 		vanished.Store(true)
 		for range 10 { // from the second call on, nothing can be written to the stuck connection
@@ -484,7 +485,7 @@ func TestClient_CallMovesToAServerThatVanished_IsNoticed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(begin); took > 11*time.Second {
-			t.Errorf("it took %v: five seconds are for each of two servers", took)
+			t.Errorf("Lookup took %v, want at most 5s for each of two servers", took)
 		}
 	})
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// settledByPlacing makes carts settle on placement, so that their owner activates them on first
+// setSettleOnPlace makes carts settle on placement, so that their owner activates them on first
 // use.
-func settledByPlacing(t *testing.T, c *lookupclient.Client) {
+func setSettleOnPlace(t *testing.T, c *lookupclient.Client) {
 	t.Helper()
 	if _, err := apiv1.NewKindsClient(c.Conn()).SetKind(t.Context(), &apiv1.SetKindRequest{Name: "cart", Settle: "on-place", Strategy: "random-by-index"}); err != nil {
 		t.Fatal(err)
@@ -25,11 +25,11 @@ func settledByPlacing(t *testing.T, c *lookupclient.Client) {
 
 // A removal races with the owner's first use of an identity. In either order, no member acts on a
 // released placement.
-func TestActivate_MeetsARemoval_NobodyActsOnWhatWasReleased(t *testing.T) {
+func TestActivate_RacesWithRemove(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		members := map[placement.MemberID]*lookupclient.Member{"a": w.member("a", nil), "b": w.member("b", nil)}
 		c := w.client("client")
-		settledByPlacing(t, c)
+		setSettleOnPlace(t, c)
 		for _, h := range []string{"a", "b", "client"} {
 			w.c.Network.Delay(h, "s1", time.Millisecond)
 			w.c.Network.Delay("s1", h, time.Millisecond)
@@ -61,7 +61,7 @@ func TestActivate_MeetsARemoval_NobodyActsOnWhatWasReleased(t *testing.T) {
 				t.Fatal(err)
 			}
 			if a, err := members[q.Member].Activate(t.Context(), cart(i)); err != nil || a.Epoch != q.Epoch {
-				t.Fatalf("activate again: %+v, %v", a, err)
+				t.Fatalf("Activate of the next owner = %+v, %v; want epoch %d", a, err, q.Epoch)
 			}
 		}
 	})
@@ -69,7 +69,7 @@ func TestActivate_MeetsARemoval_NobodyActsOnWhatWasReleased(t *testing.T) {
 
 // If a member leaves during Activate, the caller gets ErrLeaving, not the error of the interrupted
 // callback.
-func TestActivate_MemberLeaves_SaysSo(t *testing.T) {
+func TestActivate_DuringLeave(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
@@ -77,11 +77,11 @@ func TestActivate_MemberLeaves_SaysSo(t *testing.T) {
 				return errors.New("the connection to the database was lost")
 			}}
 		})
-		settledByPlacing(t, w.client("client"))
+		setSettleOnPlace(t, w.client("client"))
 		left := make(chan error, 1)
 		time.AfterFunc(time.Second, func() { left <- a.Leave(context.Background()) })
 		if _, err := a.Activate(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrLeaving) && !errors.Is(err, lookupclient.ErrClosed) { // it may have left by now
-			t.Errorf("activate: %v", err)
+			t.Errorf("activate: %v, want ErrLeaving or ErrClosed", err)
 		}
 		if err := <-left; err != nil {
 			t.Errorf("leave: %v", err)
@@ -91,7 +91,7 @@ func TestActivate_MemberLeaves_SaysSo(t *testing.T) {
 
 // An identity whose activation failed is requested again before the cluster has the failure report.
 // It is placed again.
-func TestActivate_FailedJustBefore_IsPlacedAnew(t *testing.T) {
+func TestActivate_AfterFailure(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -106,28 +106,28 @@ func TestActivate_FailedJustBefore_IsPlacedAnew(t *testing.T) {
 			}}
 		})
 		c := w.client("client")
-		settledByPlacing(t, c)
+		setSettleOnPlace(t, c)
 		p, _, err := c.Place(t.Context(), cart(1))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := a.Activate(t.Context(), cart(1)); err == nil || err.Error() != "no disk" {
-			t.Fatalf("activate: %v", err)
+			t.Fatalf("activate: %v, want the callback's error", err)
 		}
 		x, err := a.Activate(t.Context(), cart(1))
 		if err != nil || x.Epoch <= p.Epoch {
-			t.Fatalf("activate again: %+v, %v; it failed under epoch %d", x, err, p.Epoch)
+			t.Fatalf("second Activate = %+v, %v; want an epoch after %d", x, err, p.Epoch)
 		}
 		time.Sleep(time.Minute)
 		if q, err := c.Lookup(t.Context(), cart(1)); err != nil || q.Epoch != x.Epoch || x.Check() != nil {
-			t.Errorf("a minute later it is placed as %+v, %v, and acts under %d: %v", q, err, x.Epoch, x.Check())
+			t.Errorf("a minute later, Lookup = %+v, %v; want epoch %d, whose Check = %v", q, err, x.Epoch, x.Check())
 		}
 	})
 }
 
 // If Activate is called while the activation is stopping, the identity is placed again after it has
 // stopped.
-func TestActivate_WhileItStops_IsPlacedAnew(t *testing.T) {
+func TestActivate_DuringStop(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
 			run := w.run("a")
@@ -137,7 +137,7 @@ func TestActivate_WhileItStops_IsPlacedAnew(t *testing.T) {
 			}}
 		})
 		c := w.client("client")
-		settledByPlacing(t, c)
+		setSettleOnPlace(t, c)
 		x, err := a.Activate(t.Context(), cart(1))
 		if err != nil {
 			t.Fatal(err)
@@ -149,7 +149,7 @@ func TestActivate_WhileItStops_IsPlacedAnew(t *testing.T) {
 		begin := time.Now()
 		y, err := a.Activate(t.Context(), cart(1))
 		if took := time.Since(begin); err != nil || y.Epoch <= x.Epoch || y.Check() != nil || took > time.Second {
-			t.Errorf("activate again: %+v, %v after %v", y, err, took)
+			t.Errorf("second Activate = %+v, %v after %v; want a later epoch within 1s", y, err, took)
 		}
 		if err := <-removed; err != nil {
 			t.Errorf("remove: %v", err)
@@ -158,7 +158,7 @@ func TestActivate_WhileItStops_IsPlacedAnew(t *testing.T) {
 }
 
 // Activate is called after the activation has ended on its own, while its release is in flight.
-func TestActivate_WhileItIsReleased_IsPlacedAnew(t *testing.T) {
+func TestActivate_DuringRelease(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		idle := make(chan struct{})
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
@@ -169,7 +169,7 @@ func TestActivate_WhileItIsReleased_IsPlacedAnew(t *testing.T) {
 				}
 			}}
 		})
-		settledByPlacing(t, w.client("client"))
+		setSettleOnPlace(t, w.client("client"))
 		x, err := a.Activate(t.Context(), cart(1))
 		if err != nil {
 			t.Fatal(err)
@@ -186,14 +186,14 @@ func TestActivate_WhileItIsReleased_IsPlacedAnew(t *testing.T) {
 			y, err = a.Activate(t.Context(), cart(1))
 		}
 		if took := time.Since(begin); err != nil || y.Epoch <= x.Epoch || took > time.Second {
-			t.Errorf("activate again: %+v, %v after %v", y, err, took)
+			t.Errorf("second Activate = %+v, %v after %v; want a later epoch within 1s", y, err, took)
 		}
 	})
 }
 
 // A member is partitioned while it prepares an activation, and another member is chosen. Check
 // never succeeds on both concurrently. A released activation has no lease left.
-func TestActivation_Check_NotBeforeTheClusterHasAgreed(t *testing.T) {
+func TestActivation_CheckFailsUntilConfirmed(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		begun, acts := make(chan *lookupclient.Activation, 2), make(chan *lookupclient.Activation, 2)
 		names := make(chan string, 2)
@@ -202,7 +202,8 @@ func TestActivation_Check_NotBeforeTheClusterHasAgreed(t *testing.T) {
 				c.Kinds["cart"] = lookupclient.Kind{
 					Activate: func(_ context.Context, a *lookupclient.Activation) error {
 						names <- name
-						if begun <- a; len(begun) == 1 {
+						begun <- a
+						if len(begun) == 1 {
 							time.Sleep(4 * time.Second)
 						}
 						return nil
@@ -211,7 +212,7 @@ func TestActivation_Check_NotBeforeTheClusterHasAgreed(t *testing.T) {
 						acts <- a
 						<-a.Context().Done()
 						if a.LeaseLeft() <= 0 {
-							t.Error("an activation that was asked to stop has no time to write down what it has")
+							t.Error("a stopping activation has no lease left to save its state")
 						}
 					},
 				}
@@ -224,19 +225,19 @@ func TestActivation_Check_NotBeforeTheClusterHasAgreed(t *testing.T) {
 		w.isolate(name, true)
 		x, old := <-acts, <-begun
 		if x.Epoch <= old.Epoch || x.Check() != nil || x.LeaseLeft() <= 0 {
-			t.Errorf("the next one, %d after %d, may not act: %v, %v left", x.Epoch, old.Epoch, x.Check(), x.LeaseLeft())
+			t.Errorf("the next activation has epoch %d after %d, Check = %v, %v left; want a valid later one", x.Epoch, old.Epoch, x.Check(), x.LeaseLeft())
 		}
 		if old.Context().Err() != nil {
-			t.Errorf("the member that is cut off has lost its lease already: nothing is tested")
+			t.Errorf("the partitioned member lost its lease too early for this test")
 		}
 		if old.Check() == nil || old.LeaseLeft() != 0 {
-			t.Errorf("so may the one that was not agreed to, for %v", old.LeaseLeft())
+			t.Errorf("the unconfirmed activation may act for %v, want Check to fail", old.LeaseLeft())
 		}
 		if err := c.Remove(t.Context(), cart(1), 0, nil); err != nil {
 			t.Error(err)
 		}
 		if x.Check() == nil || x.LeaseLeft() != 0 {
-			t.Errorf("it was removed: %v, %v left", x.Check(), x.LeaseLeft())
+			t.Errorf("after the removal: Check = %v, %v left; want an error and 0", x.Check(), x.LeaseLeft())
 		}
 		w.isolate(name, false)
 		time.Sleep(10 * time.Second)

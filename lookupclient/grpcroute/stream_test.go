@@ -140,7 +140,7 @@ func TestStream_EndsWithStop(t *testing.T) {
 				// Only a subscriber leaves the turn to others.
 				_, err := r.stub.EmptyCall(t.Context(), &pb.Empty{})
 				if (name == "subscriber") != (err == nil) || err != nil && !errors.Is(err, lookupclient.ErrBusy) {
-					t.Errorf("another call returned %v", err)
+					t.Errorf("another call returned %v, want ErrBusy unless the stream is a subscriber", err)
 				}
 				if took := <-r.leave(t); took >= time.Second {
 					t.Errorf("Leave took %v, want less than 1s", took)
@@ -191,7 +191,8 @@ func TestStream_TransfersFinish(t *testing.T) {
 		for err == nil {
 			_, err = s.Recv()
 		}
-		if <-left; err != io.EOF {
+		<-left
+		if err != io.EOF {
 			t.Errorf("download: got %v, want EOF", err)
 		}
 	})
@@ -209,11 +210,13 @@ func TestFrozenOwner(t *testing.T) {
 		defer cancel()
 		go func() { errs <- s.RecvMsg(&pb.Empty{}) }()
 		go func() { _, err := r.stub.EmptyCall(ctx, &pb.Empty{}); errs <- err }()
-		if time.Sleep(10 * time.Second); len(errs) > 0 {
+		time.Sleep(10 * time.Second)
+		if len(errs) > 0 {
 			t.Fatalf("a call left an owner that is alive: %v", <-errs)
 		}
 		r.cluster.CutMember("m")
-		if time.Sleep(9 * time.Second); len(errs) != 2 {
+		time.Sleep(9 * time.Second)
+		if len(errs) != 2 {
 			t.Fatalf("%d calls have ended, want 2", len(errs))
 		}
 		for range 2 {
@@ -235,7 +238,7 @@ func TestUnmarkedResponse(t *testing.T) {
 			}
 			_, err := r.stub.EmptyCall(t.Context(), &pb.Empty{})
 			if dead != errors.Is(err, grpcroute.ErrOutcomeUnknown) || dead == (status.Code(err) == codes.Unimplemented) {
-				t.Errorf("member dead %t: got %v", dead, err)
+				t.Errorf("member dead %t: got %v; want ErrOutcomeUnknown if it is dead, otherwise Unimplemented", dead, err)
 			}
 		})
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // The handler does not clean paths, which could turn one key into another.
-func TestHost_KeysLikePaths_AreNotCleaned(t *testing.T) {
+func TestHost_DoesNotCleanPaths(t *testing.T) {
 	h := &hostCmd{}
 	h.member.Store(&lookupclient.Member{})
 	server := httptest.NewServer(h.handler())
@@ -21,9 +21,9 @@ func TestHost_KeysLikePaths_AreNotCleaned(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		said, err := io.ReadAll(resp.Body)
-		if want := strings.ReplaceAll(id, "%2F", "/") + " is not active"; err != nil || !strings.Contains(string(said), " "+want) {
-			t.Errorf("%s: %q, %v", id, said, err)
+		body, err := io.ReadAll(resp.Body)
+		if want := strings.ReplaceAll(id, "%2F", "/") + " is not active"; err != nil || !strings.Contains(string(body), " "+want) {
+			t.Errorf("%s: got %q, %v; want %q", id, body, err, want)
 		}
 		_ = resp.Body.Close()
 	}
