@@ -80,7 +80,7 @@ func checkBlocksAtIndex(list []*history.Timed[history.Watch], blocked map[string
 }
 
 // checkBlocksInResults compares observed placements with acknowledged blocks. An epoch encodes the
-// log index that created the placement. A block is known to be in effect from the index in its
+// log index at which the owner was chosen. A block is known to be in effect from the index in its
 // result up to the highest index that any client had seen when the first Unblock was invoked.
 func checkBlocksInResults(h *history.History, f *findings) {
 	type seen struct {

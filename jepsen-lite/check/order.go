@@ -83,19 +83,27 @@ func (v epochList) after(epoch uint64) int {
 	return 2 * i
 }
 
-// absentAt returns the position of an absence observed at a log index: after all epochs created up
-// to that index.
-func (v epochList) absentAt(index uint64) (position int, known bool) {
+// absentAt returns the first position at or after low, if there is one, of an absence observed at a
+// log index: after all epochs created up to that index. The last of them may be an offer's, and be
+// committed later. seenAt decides that: it has a log index at which each epoch was settled.
+func (v epochList) absentAt(index uint64, low int, seenAt map[uint64]uint64) (position int, known bool) {
 	// An epoch's offset is a log index only in the first generation, which has no base offset.
 	if len(v) > 0 && placement.Epoch(v[len(v)-1]).Generation() != 0 || index >= placement.GenerationIndexes {
 		return 0, false
 	}
-	return v.after(uint64(placement.MakeEpoch(0, index, placement.BatchCommandsMax-1))), true
+	position = v.after(uint64(placement.MakeEpoch(0, index, placement.BatchCommandsMax-1)))
+	if position == 0 {
+		return 0, true
+	}
+	if at, seen := seenAt[v[position/2-1]]; at > index || !seen && low <= position-2 {
+		position -= 2
+	}
+	return position, true
 }
 
 // earliestPosition returns the first position at or after low that op's result allows. ok reports
 // whether there is one, and informative whether the result constrains the position at all.
-func (v epochList) earliestPosition(op *history.Op, low int) (position int, informative, ok bool) {
+func (v epochList) earliestPosition(op *history.Op, low int, seenAt map[uint64]uint64) (position int, informative, ok bool) {
 	if op.F == history.Remove {
 		if foundNothing(op) && op.Epoch != 0 { // the named placement has ended
 			return max(low, v.after(op.Epoch)), true, true
@@ -120,7 +128,7 @@ func (v epochList) earliestPosition(op *history.Op, low int) (position int, info
 		return p, true, low <= p
 	}
 	if op.Answer.Read != nil {
-		if p, known := v.absentAt(op.Answer.Read.Index); known {
+		if p, known := v.absentAt(op.Answer.Read.Index, low, seenAt); known {
 			return p, true, low <= p
 		}
 	}
@@ -158,9 +166,13 @@ func checkIdentityOrder(name string, list []*history.Op, f *findings) {
 	low := positionedOp{position: math.MinInt}
 	made := map[uint64]*history.Op{}  // by epoch: the Place that reported creating it
 	first := map[uint64]*history.Op{} // by epoch: the first operation that returned it
+	seenAt := map[uint64]uint64{}  // by epoch: the log index of that operation, if it has one
 	for _, op := range list {
 		if e, _, informative := observation(op); informative && e != 0 && (first[e] == nil || op.End < first[e].End) {
 			first[e] = op
+			if op.Answer.Read != nil {
+				seenAt[e] = op.Answer.Read.Index
+			}
 		}
 	}
 	for _, op := range list { // sorted by Begin
@@ -178,7 +190,7 @@ func checkIdentityOrder(name string, list []*history.Op, f *findings) {
 				low = p
 			}
 		}
-		position, informative, ok := v.earliestPosition(op, max(low.position, 0))
+		position, informative, ok := v.earliestPosition(op, max(low.position, 0), seenAt)
 		if !informative {
 			continue
 		}

@@ -7,7 +7,7 @@ func All() []Mutant {
 	var simulated, others []Mutant
 	for _, m := range slices.Concat(
 		leaseMutants(), nodeMutants(), clientMutants(), stateMutants(), apiMutants(), groupMutants(),
-		libraryMutants(), storageMutants(), overloadMutants(), recoveryMutants(),
+		libraryMutants(), storageMutants(), overloadMutants(), recoveryMutants(), offerMutants(),
 	) {
 		if m.Scenario == "" {
 			simulated = append(simulated, m)

@@ -29,18 +29,18 @@ type reportQueue struct {
 
 // add queues a report, unless the queue is full. It reports whether the caller must start a
 // worker, which then calls take until that returns nothing.
-func (q *reportQueue) add(r memberReport) (startWorker bool) {
+func (q *reportQueue) add(r memberReport) (queued, startWorker bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(r.held) == 0 || q.size+len(r.held) > reportsWaitingMax {
-		return false
+		return false, false
 	}
 	q.reports, q.size = append(q.reports, r), q.size+len(r.held)
 	if q.workers == reportsInFlight {
-		return false
+		return true, false
 	}
 	q.workers++
-	return true
+	return true, true
 }
 
 // take removes the oldest reports that fit into one proposal. If there is none, the worker must

@@ -13,7 +13,7 @@ func TestReportQueue(t *testing.T) {
 	var q reportQueue
 	workers := 0
 	for range reportsWaitingMax { // ten times what fits
-		if q.add(memberReport{held: make([]*apiv1.Held, 10)}) {
+		if _, start := q.add(memberReport{held: make([]*apiv1.Held, 10)}); start {
 			workers++
 		}
 	}
@@ -30,7 +30,7 @@ func TestReportQueue(t *testing.T) {
 			t.Fatalf("%d reports beyond the limit were kept", n)
 		}
 	}
-	if !q.add(memberReport{held: make([]*apiv1.Held, 1)}) {
+	if _, start := q.add(memberReport{held: make([]*apiv1.Held, 1)}); !start {
 		t.Error("no worker is started after all have stopped")
 	}
 }

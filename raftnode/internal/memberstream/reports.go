@@ -123,7 +123,11 @@ func (m *memberStream) enqueueReport(list []*apiv1.Held, body func(int, placemen
 		}
 		commands = append(commands, c)
 	}
-	if m.reports.add(memberReport{list, commands}) {
+	queued, startWorker := m.reports.add(memberReport{list, commands})
+	if queued && !startWorker {
+		m.Driver.Offers.Expect(m.session.Incarnation, commands)
+	}
+	if startWorker {
 		m.tasks.Go(func() {
 			for reports := m.reports.take(); len(reports) > 0; reports = m.reports.take() {
 				m.proposeReports(reports)

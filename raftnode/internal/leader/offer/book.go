@@ -59,7 +59,7 @@ type Book struct {
 	offerer    *fsm.Offerer
 }
 
-// offer is a Place whose activation has been ordered. The book's mutex guards committed and waiters.
+// offer is a Place whose activation has been ordered. The book's mutex guards what changes.
 type offer struct {
 	item
 	command fsm.Command // with the owner and the epoch; its body is place
@@ -67,6 +67,7 @@ type offer struct {
 	// committed is nil while the offer is open. The goroutine that sets it commits the offer, and
 	// closes it afterwards.
 	committed chan struct{}
+	expected  bool   // a report on it is about to be passed to Report
 	waiters   []item // other Place commands for the identity
 }
 

@@ -263,6 +263,17 @@ func TestReport_DuringCommit(t *testing.T) {
 	})
 }
 
+func TestReport_Expected(t *testing.T) {
+	run(t, func(f *fixture) {
+		p := f.start(f.ctx, place(1), place(2))
+		f.Expect(f.member, []fsm.Body{&fsm.Confirm{Identity: cart(1), Incarnation: f.member, Epoch: f.sent[0].Epoch}})
+		time.Sleep(Timeout)
+		p.want("none", "new pending")
+		f.confirm(f.sent[0])
+		p.want("new settled")
+	})
+}
+
 func TestReport_OtherMember(t *testing.T) {
 	run(t, func(f *fixture) {
 		p := f.start(f.ctx, place(1))

@@ -28,7 +28,7 @@ func (b *Book) CommitPending(orders []Order) {
 	var c commit
 	b.mu.Lock()
 	for _, order := range orders {
-		if o := b.findLocked(order); o != nil && o.committed == nil {
+		if o := b.findLocked(order); o != nil && o.committed == nil && !o.expected {
 			c.add(o, false)
 		}
 	}

@@ -66,6 +66,20 @@ func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports 
 	return outcomes
 }
 
+// Expect announces reports that have arrived and wait for their turn. Their offers are no longer
+// committed as pending, which would double the work of a log that is already behind. The caller must
+// pass the reports to [Book.Report].
+func (b *Book) Expect(owner placement.Incarnation, reports []fsm.Body) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, r := range reports {
+		order, _ := orderOf(owner, r)
+		if o := b.findLocked(order); o != nil {
+			o.expected = true
+		}
+	}
+}
+
 // orderOf returns the order that a report responds to.
 func orderOf(owner placement.Incarnation, report fsm.Body) (order Order, confirms bool) {
 	switch r := report.(type) {

@@ -1,0 +1,45 @@
+package mutants
+
+// offerMutants returns the mutants that break the rules of offers.
+func offerMutants() []Mutant {
+	const book, offers = "raftnode/internal/leader/offer/book.go", "raftnode/internal/leader/offer"
+	const tenureLog, groups = "raftnode/internal/group/tenurelog.go", "raftnode/internal/group"
+	const overtaken = "another placement has to start and end between an offer and its commit"
+	return []Mutant{
+		{
+			Name: "place-overtakes-offer", About: "a Place does not wait for the offer of its identity (O1)", Checkers: wrongResult,
+			Package: offers, Test: "TestPlace_WaitsForOffer", Gap: overtaken,
+			patches: []patch{{book, "			o.waiters = append(o.waiters, item{c, i})\n", "			c.ready = append(c.ready, i)\n"}},
+		},
+		{
+			Name: "offer-overtakes-place", About: "an offer starts while a Place is in flight (O1)", Checkers: wrongResult,
+			Package: offers, Test: "TestPlace_InFlight", Gap: overtaken,
+			patches: []patch{{book, "mayOffer && b.places[id] == 0 && ", "mayOffer && "}},
+		},
+		{
+			Name: "offer-after-unknown", About: "an offer starts after a Place whose outcome is unknown (O1)", Checkers: wrongResult,
+			Package: offers, Test: "TestPlace_UnknownOutcome", Gap: overtaken,
+			patches: []patch{{book, "	if unknown := asUnknown(err); unknown != nil {\n", "	if unknown := asUnknown(nil); unknown != nil {\n"}},
+		},
+		{
+			Name: "offer-outlives-tenure", About: "an offer can be committed in the server's next tenure (O2)", Checkers: wrongResult,
+			Package: groups, Test: "TestTenure_Ended", Gap: "a call has to stall until the same server leads again",
+			patches: []patch{{tenureLog, "proposeAll(ctx, t, commands)", "proposeAll(ctx, nil, commands)"}},
+		},
+		{
+			Name: "offer-from-later-entry", About: "a deposed leader takes epochs from its successor's entries (O2)", Checkers: twoOwners,
+			Package: groups, Test: "TestTenure_Ended", Gap: "a call has to stall until the server follows the next leader",
+			patches: []patch{{tenureLog, "	if v.Term != t.Term || t.ctx.Err() != nil {\n", "	if false {\n"}},
+		},
+		{
+			Name: "offer-reuses-epoch", About: "an offer takes an epoch that a command has used (O2)", Checkers: twoOwners,
+			Package: groups, Test: "TestTenure_UnusedEpochs", Gap: "the identity has to be placed and removed within one entry",
+			patches: []patch{{tenureLog, "base + placement.Epoch(newest.commands), ", "base, "}},
+		},
+		{
+			Name: "offer-not-checked", About: "an offer is accepted although its owner is no longer eligible (O3)", Checkers: []string{"draining", "blocks"},
+			Package: "fsm", Test: "TestOffer_Outdated", Gap: "the member has to drain or be blocked between an offer and its commit",
+			patches: []patch{{"fsm/offer.go", "	if !m.mayPrefer(o.Owner, c.Identity) { // O3\n", "	if m.aliveMember(o.Owner) == nil {\n"}},
+		},
+	}
+}
