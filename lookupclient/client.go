@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/berth/berth/internal/callgroup"
 	"github.com/berth/berth/lookupclient/apiv1"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/lookupclient/internal/workpool"
@@ -147,13 +149,10 @@ func (c *Client) Lookup(ctx context.Context, id placement.Identity) (Placement, 
 }
 
 func (c *Client) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
-	fetch := func(ctx context.Context) (Placement, error) {
-		return c.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
+	if c.cache == nil {
+		return c.lookupRemote(ctx, id, nil)
 	}
-	if c.cache != nil {
-		return c.cache.getOrFetch(ctx, id, 0, &c.cache.lookups, fetch)
-	}
-	return fetch(ctx)
+	return c.cache.getOrFetch(ctx, id, 0, &c.cache.lookups, func(ctx context.Context) (Placement, error) { return c.lookupRemote(ctx, id, nil) })
 }
 
 // Forget invalidates the cached placement of id if its epoch is at most the given one. An epoch of
@@ -167,13 +166,30 @@ func (c *Client) Forget(id placement.Identity, epoch placement.Epoch) {
 	}
 }
 
-// lookupRemote sends a lookup to a server, and caches the result.
-func (c *Client) lookupRemote(ctx context.Context, req *apiv1.LookupRequest) (Placement, error) {
-	resp := &apiv1.LookupResponse{}
-	if err := c.conn.invokeOwned(ctx, apiv1.Placements_Lookup_FullMethodName, req, resp); err != nil {
+// lookupCall is the memory of one lookup. It is reused, because allocating and collecting it would be
+// a large part of the cost of a pipelined lookup.
+type lookupCall struct {
+	call
+	req       apiv1.LookupRequest
+	resp      apiv1.LookupResponse
+	placement apiv1.Placement
+}
+
+var lookupCalls = sync.Pool{New: func() any { return new(lookupCall) }}
+
+// lookupRemote sends a lookup to a server, and caches the result. r may be nil.
+func (c *Client) lookupRemote(ctx context.Context, id placement.Identity, r *Read) (Placement, error) {
+	x := lookupCalls.Get().(*lookupCall)
+	x.call = call{method: apiv1.Placements_Lookup_FullMethodName, args: &x.req, reply: &x.resp, scratch: &x.placement}
+	if x.req = (apiv1.LookupRequest{Kind: id.Kind, Key: id.Key}); r != nil {
+		r.apply(&x.req)
+	}
+	if err := c.conn.invoke(ctx, &x.call); err != nil {
 		return Placement{}, err
 	}
-	return c.addToCache(placementOf(resp.Placement, resp.Read)), nil
+	p := placementOf(x.resp.Placement, x.resp.Read)
+	lookupCalls.Put(x)
+	return c.addToCache(p), nil
 }
 
 // addToCache adds p to the cache, if there is one, and returns p.
@@ -315,25 +331,19 @@ func (c *Client) PlaceAllWith(ctx context.Context, ids []placement.Identity, o P
 // placeBatch places ids in one call. It retries the identities that the server rejected because the
 // request's known index was too old; nothing was applied for those.
 func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity, o PlaceOptions) (results []Result, err error) {
-	req, resp := &apiv1.BatchPlaceRequest{Identities: identities(ids), Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep}, &apiv1.BatchPlaceResponse{}
+	req, resp := &apiv1.BatchPlaceRequest{Identities: identities(ids), Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep, Compact: true}, &apiv1.BatchPlaceResponse{}
 	workpool.NotePlacing(ctx, ids...)
 	err = c.conn.invokeOwned(ctx, apiv1.Placements_BatchPlace_FullMethodName, req, resp)
 	if err != nil {
 		return nil, err
 	}
-	results = make([]Result, 0, len(ids))
-	var late []int
-	var retry []placement.Identity
-	for i, r := range resp.GetResults() {
-		p := placementOf(r.Placement, resp.Read)
-		p.Index = r.Index // the placement may have ended by the index of the whole response
-		results = append(results, Result{Placement: c.addToCache(p), Created: r.Created, Err: itemError(ids[i], r.Error)})
-		if apiv1.LateIndex(r.GetError().GetMetadata()) != 0 {
-			late, retry = append(late, i), append(retry, ids[i])
-		}
-	}
+	results, late, err := c.placeResults(ids, resp)
 	if len(late) == 0 || ctx.Err() != nil {
 		return results, err
+	}
+	retry := make([]placement.Identity, len(late))
+	for n, i := range late {
+		retry[n] = ids[i]
 	}
 	placed, err := c.placeBatch(ctx, retry, o)
 	for n, i := range late {
@@ -373,21 +383,59 @@ type Read struct {
 	MinIndex uint64
 }
 
-// LookupAt returns the settled placement of id, read with the given options. It bypasses the cache.
-// Besides the errors of [Client.Lookup], it returns [ErrUnavailable] if no server's state is recent
-// enough, and [ErrInvalid] if r is invalid.
-func (c *Client) LookupAt(ctx context.Context, id placement.Identity, r Read) (Placement, error) {
-	req := &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key, MinIndex: r.MinIndex, Level: -1}
+// apply sets the options of a request.
+func (r *Read) apply(req *apiv1.LookupRequest) {
+	req.MinIndex, req.Level = r.MinIndex, -1
 	if int(r.Level) < len(levels) {
 		req.Level = levels[r.Level]
 	}
 	if r.MaxStaleness != 0 {
 		req.MaxStaleness = durationpb.New(r.MaxStaleness)
 	}
+}
+
+// LookupAt returns the settled placement of id, read with the given options. It bypasses the cache.
+// Besides the errors of [Client.Lookup], it returns [ErrUnavailable] if no server's state is recent
+// enough, and [ErrInvalid] if r is invalid.
+func (c *Client) LookupAt(ctx context.Context, id placement.Identity, r Read) (Placement, error) {
 	begin := time.Now()
-	p, err := c.lookupRemote(ctx, req)
+	p, err := c.lookupRemote(ctx, id, &r)
 	if h := c.conn.config.Hooks.Lookup; h != nil {
 		h(p, err, time.Since(begin))
 	}
 	return p, err
+}
+
+// placeResults returns the results in a response for ids, and the positions of those that were late.
+func (c *Client) placeResults(ids []placement.Identity, resp *apiv1.BatchPlaceResponse) (results []Result, late []int, err error) {
+	malformed := func() error {
+		return &Error{Reason: apiv1.ReasonOutcomeUnknown, Message: "the response does not have one result for each identity"}
+	}
+	settled, others := resp.Settled, resp.Results
+	compact := len(settled.GetIds())
+	if !callgroup.WellFormed(settled) || len(settled.GetIndexes()) != compact || compact+len(others) != len(ids) {
+		return nil, nil, malformed()
+	}
+	results = make([]Result, len(ids))
+	n := 0 // in settled
+	for i, id := range ids {
+		// Each result has its own index: a placement may have ended by that of the whole response.
+		r := &results[i]
+		switch {
+		case n < compact && settled.Ids[n] == uint64(i):
+			r.Placement, r.Created = placementOf(settled.Templates[settled.TemplateIndexes[n]], resp.Read), settled.Created[n]
+			r.Placement.Identity, r.Placement.Epoch, r.Placement.Index = id, placement.Epoch(settled.Epochs[n]), settled.Indexes[n]
+			n++
+		case i-n < len(others):
+			x := others[i-n]
+			r.Placement, r.Created, r.Err = placementOf(x.Placement, resp.Read), x.Created, itemError(id, x.Error)
+			if r.Placement.Index = x.Index; apiv1.LateIndex(x.Error.GetMetadata()) != 0 {
+				late = append(late, i)
+			}
+		default:
+			return nil, nil, malformed()
+		}
+		c.addToCache(r.Placement)
+	}
+	return results, late, nil
 }

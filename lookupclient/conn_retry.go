@@ -60,8 +60,9 @@ type call struct {
 	method      string
 	args, reply any
 	opts        []grpc.CallOption
-	first       firstAttempt // zero for retries and hedges
-	last        bool         // the attempt will not be retried
+	scratch     *apiv1.Placement // if not nil, a pipeline may use it for the reply
+	first       firstAttempt     // zero for retries and hedges
+	last        bool             // the attempt will not be retried
 }
 
 // Invoke makes a unary call, with retries. If a write has no request ID, Invoke sends a copy with a
@@ -75,11 +76,14 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts 
 
 // invokeOwned is like Invoke, but modifies the Retry field of args.
 func (c *Conn) invokeOwned(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	rpc := &call{method: method, args: args, reply: reply, opts: opts}
+	return c.invoke(ctx, &call{method: method, args: args, reply: reply, opts: opts})
+}
+
+func (c *Conn) invoke(ctx context.Context, rpc *call) error {
 	if c.tracing == nil {
 		return c.call(ctx, rpc)
 	}
-	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, rpc) })
+	return c.tracing.call(ctx, rpc.method, rpc.args, rpc.reply, func(ctx context.Context) error { return c.call(ctx, rpc) })
 }
 
 // defaultTimeout returns the timeout of a request whose context has no deadline.
@@ -98,14 +102,22 @@ func (c *Conn) call(ctx context.Context, rpc *call) (err error) {
 		deadline = begin.Add(c.defaultTimeout(rpc.args))
 	}
 	now := begin
+	var retry *apiv1.Retry
 	if req, ok := rpc.args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {
-		r := apiv1.RetryOf(req)
-		r.RequestId, r.KnownIndex = ulid.Make().String(), c.freshIndex(ctx, begin)
-		now = time.Now() // freshIndex may have made a call
+		if retry = apiv1.RetryOf(req); looksUpFirst(req) {
+			// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
+			retry.KnownIndex = c.knownIndex()
+		} else {
+			retry.KnownIndex = c.freshIndex(ctx, begin)
+			now = time.Now() // freshIndex may have made a call
+		}
 	}
 	attempts := 1
 	rpc.first = c.startPipelined(ctx, now, deadline, rpc)
-	if rpc.first.call == nil || !c.succeedsQuickly(ctx, rpc) {
+	if retry != nil && retry.RequestId == "" { // a pipeline derives it from that of the call's group
+		retry.RequestId = ulid.Make().String()
+	}
+	if rpc.first.call == nil || !c.succeedsQuickly(rpc) {
 		attempts, err = c.callWithRetries(ctx, deadline, rpc)
 	}
 	if err == nil { // the server that was called may itself be too old to check this

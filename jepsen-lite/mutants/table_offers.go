@@ -9,7 +9,7 @@ func offerMutants() []Mutant {
 		{
 			Name: "place-overtakes-offer", About: "a Place does not wait for the offer of its identity (O1)", Checkers: wrongResult,
 			Package: offers, Test: "TestPlace_WaitsForOffer", Gap: overtaken,
-			patches: []patch{{book, "			o.waiters = append(o.waiters, item{c, i})\n", "			c.ready = append(c.ready, i)\n"}},
+			patches: []patch{{book, "			o.waiters = append(o.waiters, it)\n			it.wait()\n", "			ready = append(ready, i)\n"}},
 		},
 		{
 			Name: "offer-overtakes-place", About: "an offer starts while a Place is in flight (O1)", Checkers: wrongResult,

@@ -9,7 +9,6 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
-	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -98,32 +97,26 @@ type placeOp struct {
 	// applied is set once any command of the request has changed the state. From then on no error
 	// may say that nothing was changed.
 	applied bool
+	// invalid is the error of a request that must not be proposed.
+	invalid error
 }
 
-// propose proposes the command and handles its result.
-func (p *placeOp) propose(ctx context.Context) (err error) {
+// checkProposal returns an error if only the leader knows that the command must not be proposed.
+func (p *placeOp) checkProposal() error {
 	if err := p.checkSuspect(); err != nil {
 		return err
 	}
-	if err := p.checkOutage(); err != nil {
-		return err
-	}
-	if p.command.Caller, err = p.CommandCaller(ctx); err != nil {
-		return p.failed(err)
-	}
-	o := proposePlaces(ctx, p.Leader, []fsm.Command{p.command})[0]
-	return p.handleResult(o.Result, o.Err)
+	return p.checkOutage()
 }
 
-// proposePlaces proposes valid Place commands and returns their outcomes.
-func proposePlaces(ctx context.Context, t serving.Leader, commands []fsm.Command) []group.Outcome {
-	outcomes := make([]group.Outcome, len(commands))
-	t.Driver.Offers.Place(ctx, commands, func(results []offer.Result) {
-		for i := range results {
-			outcomes[results[i].Index] = results[i].Outcome
-		}
-	})
-	return outcomes
+// propose proposes a further command of the request, and handles its result.
+func (p *placeOp) propose(ctx context.Context) error {
+	if err := p.checkProposal(); err != nil {
+		return err
+	}
+	var o placeOutcome
+	proposePlacements(ctx, p.Leader, []fsm.Command{p.command}, func(outcomes []placeOutcome) { o = outcomes[0] })
+	return p.handleResult(o.Result, o.Err)
 }
 
 // handleResult moves to the state for the command's result, or returns the call's error.

@@ -150,6 +150,7 @@ func (d *Driver) Run(feed *group.Feed) {
 		}
 	}
 	d.endSessions()
+	d.Offers.Close()
 	d.tasks.Wait()
 }
 

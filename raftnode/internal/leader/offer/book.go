@@ -106,8 +106,8 @@ func (b *Book) findLocked(order Order) *offer {
 }
 
 // register makes an offer for each command of c that may have one, and returns their orders. It
-// counts the other commands, and queues those that need not wait for an offer.
-func (b *Book) register(c *call, commands []fsm.Command, mayOffer bool) (orders []Order) {
+// counts the other commands, and returns those that need not wait for an offer.
+func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.resolveLocked()
@@ -119,34 +119,36 @@ func (b *Book) register(c *call, commands []fsm.Command, mayOffer bool) (orders 
 	}
 	mayOffer = mayOffer && (b.placementsMax == 0 || v.RecordCount()+offersMax <= b.placementsMax)
 	var block []offer
-	for i := range commands {
-		place := commands[i].Body.(*fsm.Place)
+	for i, command := range c.commands {
+		it, place := item{c, i}, command.Body.(*fsm.Place)
 		id := place.Identity
 		if o := b.offers[id]; o != nil { // O1
 			b.places[id]++
-			o.waiters = append(o.waiters, item{c, i})
+			o.waiters = append(o.waiters, it)
+			it.wait()
 			continue
 		}
 		var terms fsm.Offer
 		ok := mayOffer && b.places[id] == 0 && b.nextEpoch < end && len(b.offers) < offersMax // O1, O2
 		if ok {
-			terms, ok = b.offerer.Offer(&commands[i], b.nextEpoch)
+			terms, ok = b.offerer.Offer(command, b.nextEpoch)
 		}
 		if !ok || place.Validate() != nil {
 			b.places[id]++
-			c.ready = append(c.ready, i)
+			ready = append(ready, i)
 			continue
 		}
 		if block == nil {
-			block, orders = make([]offer, 0, len(commands)-i), make([]Order, 0, len(commands)-i)
+			block, orders = make([]offer, 0, len(c.commands)-i), make([]Order, 0, len(c.commands)-i)
 		}
-		block = append(block, offer{item: item{c, i}, command: commands[i], place: *place})
+		block = append(block, offer{item: it, command: *command, place: *place})
 		o := &block[len(block)-1]
 		o.command.Body, o.command.Offer = &o.place, terms
 		b.offers[id], orders = o, append(orders, o.order())
 		b.nextEpoch++
+		it.wait()
 	}
-	return orders
+	return orders, ready
 }
 
 // finishPlaceLocked stops counting a Place command, as soon as it can no longer be applied (O1). err

@@ -147,11 +147,23 @@ type placing struct {
 // start calls Place, and returns when that call is blocked or has returned.
 func (f *fixture) start(ctx context.Context, commands ...fsm.Command) *placing {
 	p := &placing{f, map[int]group.Outcome{}}
-	go f.Place(ctx, commands, func(results []Result) {
-		for _, r := range results {
-			f.set(func() { p.outcomes[r.Index] = r.Outcome })
+	var pointers []*fsm.Command
+	for i := range commands {
+		pointers = append(pointers, &commands[i])
+	}
+	done := func(i int, o *group.Outcome) {
+		f.set(func() {
+			if _, twice := p.outcomes[i]; twice {
+				f.t.Errorf("command %d has a second outcome", i)
+			}
+			p.outcomes[i] = *o
+		})
+	}
+	go func() {
+		if err := f.Place(ctx, pointers, done); err != nil {
+			f.t.Errorf("Place = %v, want an outcome for each command", err)
 		}
-	})
+	}()
 	synctest.Wait()
 	return p
 }
@@ -370,6 +382,7 @@ func TestPlace_TenureEnds(t *testing.T) {
 	run(t, func(f *fixture) {
 		p := f.start(context.Background(), place(1))
 		f.cancel()
+		f.Close()
 		p.want(group.ErrNotLeader.Error())
 		if o := f.confirm(f.sent[0]); !errors.Is(o.Err, context.Canceled) || f.entries != 0 {
 			f.t.Errorf("got %+v after %d entries, want a rejection and none", o, f.entries)

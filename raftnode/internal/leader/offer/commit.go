@@ -38,11 +38,22 @@ func (b *Book) CommitPending(orders []Order) {
 	}
 }
 
+// Close rejects the open offers. Call it when the tenure has ended.
+func (b *Book) Close() {
+	var orders []Order
+	b.mu.Lock()
+	for _, o := range b.offers {
+		orders = append(orders, o.order())
+	}
+	b.mu.Unlock()
+	b.CommitPending(orders)
+}
+
 // commit proposes the offers of c and then other commands, and ends the offers. It returns the
 // outcomes in that order. No caller's context can interrupt it, because an offer's outcome must be known.
 func (b *Book) commit(c *commit, others []fsm.Command) []group.Outcome {
 	ctx := b.tenure.Context()
-	outcomes := b.propose(ctx, len(c.offers)+len(others), func(i int) fsm.Command {
+	outcomes, _ := b.propose(ctx, len(c.offers)+len(others), func(i int) fsm.Command {
 		if i < len(c.offers) {
 			return c.offers[i].command
 		}
@@ -61,39 +72,57 @@ func (b *Book) commit(c *commit, others []fsm.Command) []group.Outcome {
 			b.orders.Withdraw(o.order(), !o.command.Offer.Confirmed) // a confirmation has its own outcome
 		}
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for i, o := range c.offers {
-		b.endLocked(o, &outcomes[i])
-	}
+	awaited := b.end(c, outcomes)
 	close(c.done)
+	for _, i := range awaited {
+		o := c.offers[i]
+		o.call.done(o.index, &outcomes[i])
+	}
 	return outcomes
 }
 
-// endLocked passes the outcome of an offer to its call, and lets the commands proceed that waited.
-func (b *Book) endLocked(o *offer, outcome *group.Outcome) {
-	id := o.place.Identity
-	delete(b.offers, id)
-	if asUnknown(outcome.Err) != nil { // O1: it may have been applied
-		b.places[id]++
-		b.finishPlaceLocked(id, outcome.Err)
-	}
-	o.call.results = append(o.call.results, Result{o.index, *outcome})
-	o.call.notify()
-	for _, w := range o.waiters {
-		if w.call.left {
-			b.finishPlaceLocked(id, nil)
-		} else {
+// end removes the offers of c, and proposes the commands that waited for them. It returns the indexes
+// of the offers whose calls still need their outcomes.
+func (b *Book) end(c *commit, outcomes []group.Outcome) (awaited []int) {
+	awaited = make([]int, 0, len(c.offers))
+	var released []*call
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, o := range c.offers {
+		id := o.place.Identity
+		delete(b.offers, id)
+		if err := outcomes[i].Err; asUnknown(err) != nil { // O1: it may have been applied
+			b.places[id]++
+			b.finishPlaceLocked(id, err)
+		}
+		if o.endWait() {
+			awaited = append(awaited, i)
+		}
+		for _, w := range o.waiters {
+			if !w.endWait() {
+				b.finishPlaceLocked(id, nil)
+				continue
+			}
+			if w.call.ready == nil {
+				released = append(released, w.call)
+			}
 			w.call.ready = append(w.call.ready, w.index)
-			w.call.notify()
 		}
 	}
+	for _, call := range released {
+		ready := call.ready
+		call.ready = nil
+		go func() {
+			outcomes, _ := b.proposeReady(call, ready)
+			call.deliver(ready, outcomes)
+		}()
+	}
+	return awaited
 }
 
-// propose proposes n commands and returns an outcome for each. If one is invalid, it rejects all.
-func (b *Book) propose(ctx context.Context, n int, command func(int) fsm.Command) []group.Outcome {
-	var outcomes []group.Outcome
-	var err error
+// propose proposes n commands and returns an outcome for each. If all are rejected together, each
+// outcome repeats the error.
+func (b *Book) propose(ctx context.Context, n int, command func(int) fsm.Command) (outcomes []group.Outcome, err error) {
 	encoded := make([][]byte, n)
 	for i := 0; i < n && err == nil; i++ {
 		encoded[i], err = fsm.Encode(command(i))
@@ -107,5 +136,5 @@ func (b *Book) propose(ctx context.Context, n int, command func(int) fsm.Command
 			outcomes[i].Err = err
 		}
 	}
-	return outcomes
+	return outcomes, err
 }

@@ -12,7 +12,8 @@
 // # Goroutines
 //
 // A confirmed offer is committed on the goroutine that reports it. A call of [Book.Place] has one
-// timer, whose goroutine commits the offers that are late. All proposals end with the tenure.
+// timer, whose goroutine commits the offers that are late. The commands of a call that have waited
+// for a commit share a goroutine. All proposals end with the tenure.
 //
 // # Lock order
 //

@@ -59,8 +59,9 @@ func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports 
 		}
 	}
 	if len(later) > 0 {
-		for n, outcome := range b.propose(ctx, len(later), func(n int) fsm.Command { return fsm.Command{Body: reports[later[n]]} }) {
-			outcomes[later[n]] = outcome
+		second, _ := b.propose(ctx, len(later), func(n int) fsm.Command { return fsm.Command{Body: reports[later[n]]} })
+		for n, i := range later {
+			outcomes[i] = second[n]
 		}
 	}
 	return outcomes
