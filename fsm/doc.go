@@ -30,7 +30,8 @@
 //   - F5: a settled entry is removed only by its owner's Release or by the owner's end. Evict only
 //     sets a flag.
 //
-// In addition, epochs increase with the log position and are never reused, even after a restore.
+// In addition, epochs increase with the log position and are never reused, even after a restore. That
+// of an [Offer] is from an earlier entry, and the leader keeps it above the identity's previous ones.
 // The results of commands that changed the state are retained by request ID, so a retry is not
 // applied twice. Ending a member is a single small write, however many placements it owned.
 //

@@ -73,4 +73,6 @@
 // unmerged search of reads over two terms with drift or a second placement, or of members over three
 // terms. A collision of 64-bit fingerprints could hide a state, with a probability below 0.03% for
 // 100 million states.
+//
+// The model of offers (O1 to O3) runs none of this package's code. It checks the rules themselves.
 package lease

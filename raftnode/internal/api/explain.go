@@ -71,6 +71,7 @@ func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placem
 		switch {
 		case event.Epoch != e.Epoch:
 		case event.Type == events.Placed:
+			x.PlacedIndex = event.Index // an offer's epoch is from an earlier entry
 			x.PlacedFrom, x.PlacedTo = apimsg.Timestamp(event.Time), apimsg.Timestamp(event.Time)
 		case event.Type == events.Settled:
 			x.SettledIndex, x.Settled = event.Index, apimsg.Timestamp(event.Time)
