@@ -96,6 +96,7 @@ func TestOffer_Interrupted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withOffers(t, func(t *testing.T, c *offerCluster) {
+				time.Sleep(time.Minute) // the client discovers the other servers
 				var wg sync.WaitGroup
 				defer wg.Wait()
 				wg.Go(func() {

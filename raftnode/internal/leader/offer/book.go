@@ -62,8 +62,8 @@ type Book struct {
 // offer is a Place whose activation has been ordered. The book's mutex guards what changes.
 type offer struct {
 	item
-	command fsm.Command // with the owner and the epoch; its body is place
-	place   fsm.Place
+	id    placement.Identity
+	terms fsm.Offer
 	// committed is nil while the offer is open. The goroutine that sets it commits the offer, and
 	// closes it afterwards.
 	committed chan struct{}
@@ -71,8 +71,13 @@ type offer struct {
 	waiters   []item // other Place commands for the identity
 }
 
-func (o *offer) order() Order {
-	return Order{o.place.Identity, o.command.Offer.Owner, o.command.Offer.Epoch}
+func (o *offer) order() Order { return Order{o.id, o.terms.Owner, o.terms.Epoch} }
+
+// command returns the command that commits the offer.
+func (o *offer) command() fsm.Command {
+	c := o.call.commands[o.index]
+	c.Offer = o.terms
+	return c
 }
 
 // unresolvedPlace is a Place command that still counts as in flight, although its proposal has returned.
@@ -99,7 +104,7 @@ func (b *Book) Has(order Order) bool {
 }
 
 func (b *Book) findLocked(order Order) *offer {
-	if o := b.offers[order.Identity]; o != nil && o.command.Offer.Epoch == order.Epoch && o.command.Offer.Owner == order.Owner {
+	if o := b.offers[order.Identity]; o != nil && o.terms.Epoch == order.Epoch && o.terms.Owner == order.Owner {
 		return o
 	}
 	return nil
@@ -119,9 +124,8 @@ func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
 	}
 	mayOffer = mayOffer && (b.placementsMax == 0 || v.RecordCount()+offersMax <= b.placementsMax)
 	var block []offer
-	for i, command := range c.commands {
-		it, place := item{c, i}, command.Body.(*fsm.Place)
-		id := place.Identity
+	for i := range c.commands {
+		it, id := item{c, i}, c.commands[i].Body.(*fsm.Place).Identity
 		if o := b.offers[id]; o != nil { // O1
 			b.places[id]++
 			o.waiters = append(o.waiters, it)
@@ -131,9 +135,9 @@ func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
 		var terms fsm.Offer
 		ok := mayOffer && b.places[id] == 0 && b.nextEpoch < end && len(b.offers) < offersMax // O1, O2
 		if ok {
-			terms, ok = b.offerer.Offer(command, b.nextEpoch)
+			terms, ok = b.offerer.Offer(&c.commands[i], b.nextEpoch)
 		}
-		if !ok || place.Validate() != nil {
+		if !ok {
 			b.places[id]++
 			ready = append(ready, i)
 			continue
@@ -141,9 +145,8 @@ func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
 		if block == nil {
 			block, orders = make([]offer, 0, len(c.commands)-i), make([]Order, 0, len(c.commands)-i)
 		}
-		block = append(block, offer{item: it, command: *command, place: *place})
+		block = append(block, offer{item: it, id: id, terms: terms})
 		o := &block[len(block)-1]
-		o.command.Body, o.command.Offer = &o.place, terms
 		b.offers[id], orders = o, append(orders, o.order())
 		b.nextEpoch++
 		it.wait()

@@ -147,23 +147,16 @@ type placing struct {
 // start calls Place, and returns when that call is blocked or has returned.
 func (f *fixture) start(ctx context.Context, commands ...fsm.Command) *placing {
 	p := &placing{f, map[int]group.Outcome{}}
-	var pointers []*fsm.Command
-	for i := range commands {
-		pointers = append(pointers, &commands[i])
-	}
-	done := func(i int, o *group.Outcome) {
-		f.set(func() {
-			if _, twice := p.outcomes[i]; twice {
-				f.t.Errorf("command %d has a second outcome", i)
+	go f.Place(ctx, commands, func(results []Result) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for _, r := range results {
+			if _, twice := p.outcomes[r.Index]; twice {
+				f.t.Errorf("command %d has a second outcome", r.Index)
 			}
-			p.outcomes[i] = *o
-		})
-	}
-	go func() {
-		if err := f.Place(ctx, pointers, done); err != nil {
-			f.t.Errorf("Place = %v, want an outcome for each command", err)
+			p.outcomes[r.Index] = r.Outcome
 		}
-	}()
+	})
 	synctest.Wait()
 	return p
 }

@@ -18,7 +18,7 @@ func (c *commit) add(o *offer, confirmed bool) {
 	if c.done == nil {
 		c.done = make(chan struct{})
 	}
-	o.committed, o.command.Offer.Confirmed = c.done, confirmed
+	o.committed, o.terms.Confirmed = c.done, confirmed
 	c.offers = append(c.offers, o)
 }
 
@@ -53,9 +53,9 @@ func (b *Book) Close() {
 // outcomes in that order. No caller's context can interrupt it, because an offer's outcome must be known.
 func (b *Book) commit(c *commit, others []fsm.Command) []group.Outcome {
 	ctx := b.tenure.Context()
-	outcomes, _ := b.propose(ctx, len(c.offers)+len(others), func(i int) fsm.Command {
+	outcomes := b.propose(ctx, len(c.offers)+len(others), func(i int) fsm.Command {
 		if i < len(c.offers) {
-			return c.offers[i].command
+			return c.offers[i].command()
 		}
 		return others[i-len(c.offers)]
 	})
@@ -68,61 +68,72 @@ func (b *Book) commit(c *commit, others []fsm.Command) []group.Outcome {
 	}
 	for i, o := range c.offers {
 		// If the outcome is unknown, the tenure has ended, and the next leader decides.
-		if out := &outcomes[i]; out.Result.Entry.Epoch != o.command.Offer.Epoch && asUnknown(out.Err) == nil {
-			b.orders.Withdraw(o.order(), !o.command.Offer.Confirmed) // a confirmation has its own outcome
+		if out := &outcomes[i]; out.Result.Entry.Epoch != o.terms.Epoch && asUnknown(out.Err) == nil {
+			b.orders.Withdraw(o.order(), !o.terms.Confirmed) // a confirmation has its own outcome
 		}
 	}
-	awaited := b.end(c, outcomes)
+	parts := b.end(c, outcomes)
 	close(c.done)
-	for _, i := range awaited {
-		o := c.offers[i]
-		o.call.done(o.index, &outcomes[i])
+	for _, p := range parts {
+		if len(p.results) > 0 {
+			p.call.deliver(p.results)
+		}
+		if len(p.ready) > 0 {
+			go b.proposeReady(p.call, p.ready)
+		}
 	}
 	return outcomes
 }
 
-// end removes the offers of c, and proposes the commands that waited for them. It returns the indexes
-// of the offers whose calls still need their outcomes.
-func (b *Book) end(c *commit, outcomes []group.Outcome) (awaited []int) {
-	awaited = make([]int, 0, len(c.offers))
-	var released []*call
+// part is what a commit has done for one call.
+type part struct {
+	call    *call
+	results []Result // of its offers
+	ready   []int    // its commands that no longer wait for an offer
+}
+
+// end removes the offers of c, and returns what follows for the calls that still wait.
+func (b *Book) end(c *commit, outcomes []group.Outcome) (parts []*part) {
+	byCall := map[*call]*part{}
+	partOf := func(call *call) *part {
+		p := byCall[call]
+		if p == nil {
+			p = &part{call: call}
+			byCall[call], parts = p, append(parts, p)
+		}
+		return p
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, o := range c.offers {
-		id := o.place.Identity
-		delete(b.offers, id)
+		delete(b.offers, o.id)
 		if err := outcomes[i].Err; asUnknown(err) != nil { // O1: it may have been applied
-			b.places[id]++
-			b.finishPlaceLocked(id, err)
+			b.places[o.id]++
+			b.finishPlaceLocked(o.id, err)
 		}
 		if o.endWait() {
-			awaited = append(awaited, i)
+			p := partOf(o.call)
+			if p.results == nil {
+				p.results = make([]Result, 0, min(o.call.left+1, len(c.offers)-i))
+			}
+			p.results = append(p.results, Result{o.index, outcomes[i]})
 		}
 		for _, w := range o.waiters {
-			if !w.endWait() {
-				b.finishPlaceLocked(id, nil)
-				continue
+			if w.endWait() {
+				p := partOf(w.call)
+				p.ready = append(p.ready, w.index)
+			} else {
+				b.finishPlaceLocked(o.id, nil)
 			}
-			if w.call.ready == nil {
-				released = append(released, w.call)
-			}
-			w.call.ready = append(w.call.ready, w.index)
 		}
 	}
-	for _, call := range released {
-		ready := call.ready
-		call.ready = nil
-		go func() {
-			outcomes, _ := b.proposeReady(call, ready)
-			call.deliver(ready, outcomes)
-		}()
-	}
-	return awaited
+	return parts
 }
 
 // propose proposes n commands and returns an outcome for each. If all are rejected together, each
-// outcome repeats the error.
-func (b *Book) propose(ctx context.Context, n int, command func(int) fsm.Command) (outcomes []group.Outcome, err error) {
+// outcome has that error.
+func (b *Book) propose(ctx context.Context, n int, command func(int) fsm.Command) (outcomes []group.Outcome) {
+	var err error
 	encoded := make([][]byte, n)
 	for i := 0; i < n && err == nil; i++ {
 		encoded[i], err = fsm.Encode(command(i))
@@ -136,5 +147,5 @@ func (b *Book) propose(ctx context.Context, n int, command func(int) fsm.Command
 			outcomes[i].Err = err
 		}
 	}
-	return outcomes, err
+	return outcomes
 }

@@ -10,17 +10,22 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
+// Result is the outcome of the command at an index of a call.
+type Result struct {
+	Index int
+	group.Outcome
+}
+
 // call is one call of [Book.Place].
 type call struct {
 	ctx      context.Context
-	commands []*fsm.Command
-	done     func(int, *group.Outcome)
+	commands []fsm.Command
+	deliver  func([]Result)
 
 	// The book's mutex guards these.
-	waiting []bool // by command: it has an offer or waits for one, and done has not been called
+	waiting []bool // by command: it has an offer or waits for one, and has no outcome
 	left    int    // how many are waiting
 	stop    func() // cancels the call's timer and its watch of ctx; may be nil
-	ready   []int  // commands that have stopped waiting in the current commit
 }
 
 // item is one command of a call.
@@ -54,15 +59,15 @@ func (it item) endWait() bool {
 	return true
 }
 
-// Place proposes commands, whose bodies must be valid [fsm.Place] values. It either returns an error
-// that rejects all of them, or calls done once with the outcome of each. It may do that on any
-// goroutine, and after it has returned. A command must not change until then, and done must not block.
+// Place proposes commands, whose bodies must be valid [fsm.Place] values, and passes the outcome of
+// each to deliver, in any number of nonempty parts. It may do that on any goroutine, and after it has
+// returned. deliver owns the slice and must not block. The commands must not change.
 //
 // The outcomes are those of [group.Group.ProposeAll], except that a new placement may already be
 // settled, and may take [Timeout] longer. If ctx ends, the open offers are committed as pending, and
 // their outcomes are unknown.
-func (b *Book) Place(ctx context.Context, commands []*fsm.Command, done func(i int, o *group.Outcome)) error {
-	c := &call{ctx: ctx, commands: commands, done: done}
+func (b *Book) Place(ctx context.Context, commands []fsm.Command, deliver func([]Result)) {
+	c := &call{ctx: ctx, commands: commands, deliver: deliver}
 	// The spans of a traced call follow its own proposal, and an offer has none.
 	orders, ready := b.register(c, ctx.Err() == nil && !trace.SpanFromContext(ctx).IsRecording())
 	if len(orders) > 0 {
@@ -73,15 +78,9 @@ func (b *Book) Place(ctx context.Context, commands []*fsm.Command, done func(i i
 	if len(ready) < len(commands) {
 		b.limitWait(c, orders)
 	}
-	if len(ready) == 0 {
-		return nil
+	if len(ready) > 0 {
+		b.proposeReady(c, ready)
 	}
-	outcomes, err := b.proposeReady(c, ready)
-	if err != nil && len(ready) == len(commands) {
-		return err
-	}
-	c.deliver(ready, outcomes)
-	return nil
 }
 
 // limitWait starts the timer of c's offers, and watches its context.
@@ -109,33 +108,29 @@ func (b *Book) limitWait(c *call, orders []Order) {
 // interrupt gives an unknown outcome to each command of c that is waiting. One that waits for another
 // call's offer was never proposed, but that offer may be an earlier attempt of the same request.
 func (b *Book) interrupt(c *call) {
-	var interrupted []int
+	unknown := group.Outcome{Err: &group.UnknownError{Err: context.Cause(c.ctx)}}
+	var results []Result
 	b.mu.Lock()
 	for i := range c.waiting {
 		if (item{c, i}).endWait() {
-			interrupted = append(interrupted, i)
+			results = append(results, Result{i, unknown})
 		}
 	}
 	b.mu.Unlock()
-	unknown := &group.Outcome{Err: &group.UnknownError{Err: context.Cause(c.ctx)}}
-	for _, i := range interrupted {
-		c.done(i, unknown)
+	if len(results) > 0 {
+		c.deliver(results)
 	}
 }
 
 // proposeReady proposes the commands of c at the given indexes, which are counted and have no offers.
-func (b *Book) proposeReady(c *call, ready []int) ([]group.Outcome, error) {
-	outcomes, err := b.propose(c.ctx, len(ready), func(n int) fsm.Command { return *c.commands[ready[n]] })
+func (b *Book) proposeReady(c *call, ready []int) {
+	outcomes := b.propose(c.ctx, len(ready), func(n int) fsm.Command { return c.commands[ready[n]] })
+	results := make([]Result, len(ready))
 	b.mu.Lock()
-	defer b.mu.Unlock()
 	for n, i := range ready {
+		results[n] = Result{i, outcomes[n]}
 		b.finishPlaceLocked(c.commands[i].Body.(*fsm.Place).Identity, outcomes[n].Err)
 	}
-	return outcomes, err
-}
-
-func (c *call) deliver(indexes []int, outcomes []group.Outcome) {
-	for n, i := range indexes {
-		c.done(i, &outcomes[n])
-	}
+	b.mu.Unlock()
+	c.deliver(results)
 }

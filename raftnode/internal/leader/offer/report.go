@@ -48,7 +48,7 @@ func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports 
 		}
 		for n, i := range offered {
 			// The verdict of a Confirm that follows the Place. The Place may have made another placement.
-			r, terms := &outcomes[i].Result, &c.offers[n].command.Offer
+			r, terms := &outcomes[i].Result, &c.offers[n].terms
 			_, r.Verdict = r.Entry.Confirm(terms.Owner, terms.Epoch)
 		}
 	}
@@ -59,7 +59,7 @@ func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports 
 		}
 	}
 	if len(later) > 0 {
-		second, _ := b.propose(ctx, len(later), func(n int) fsm.Command { return fsm.Command{Body: reports[later[n]]} })
+		second := b.propose(ctx, len(later), func(n int) fsm.Command { return fsm.Command{Body: reports[later[n]]} })
 		for n, i := range later {
 			outcomes[i] = second[n]
 		}
