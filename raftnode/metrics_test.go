@@ -87,9 +87,9 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 				t.Errorf("%s is %v (%t), want %v", name, got, ok, want)
 			}
 		}
-		// Two placements take four commands, in addition to those of the servers and the member.
+		// Two placements take at least two commands, in addition to those of the servers and the member.
 		for name, least := range map[string]float64{
-			"berth_raft_term": 1, "berth_published_index": 5, "berth_barrier_index": 1, "berth_commands_applied_total": 8,
+			"berth_raft_term": 1, "berth_published_index": 5, "berth_barrier_index": 1, "berth_commands_applied_total": 6,
 			`berth_batches_proposed_total{kind="commands"}`: 4, `berth_batches_proposed_total{kind="pulse"}`: 1,
 			`berth_disk_write_duration_seconds_count{what="append to log"}`: 5, "go_goroutines": 1, "process_resident_memory_bytes": 1,
 		} {

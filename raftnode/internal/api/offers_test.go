@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -28,7 +29,9 @@ type offerCluster struct {
 func withOffers(t *testing.T, f func(*testing.T, *offerCluster)) {
 	nodetest.WithCluster(t, 3, nil, func(t *testing.T, cluster *raftnodetest.Cluster) {
 		c := &offerCluster{Cluster: cluster}
-		nodetest.AwaitConvergence(t, cluster, 3)
+		for cluster.Save().Cluster.FeatureLevel < fsm.FinalizedLevel {
+			time.Sleep(100 * time.Millisecond)
+		}
 		activate := func(_ context.Context, a *lookupclient.Activation) error {
 			c.mu.Lock()
 			c.started = append(c.started, a.Epoch)
@@ -96,7 +99,7 @@ func TestOffer_Interrupted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withOffers(t, func(t *testing.T, c *offerCluster) {
-				time.Sleep(time.Minute) // the client discovers the other servers
+				time.Sleep(15 * time.Second) // the client discovers the other servers
 				var wg sync.WaitGroup
 				defer wg.Wait()
 				wg.Go(func() {

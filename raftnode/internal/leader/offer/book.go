@@ -16,6 +16,9 @@ import (
 const (
 	// Timeout is how long an offer waits for its confirmation before it is committed as pending.
 	Timeout = 100 * time.Millisecond
+	// expectedTimeout is how much longer an offer waits for a report that has arrived. A member that does
+	// not read its stream can hold up its reports indefinitely.
+	expectedTimeout = time.Second
 	// offersMax is the maximum number of offers. Further placements take two commits.
 	offersMax = 1 << 14
 )

@@ -270,12 +270,15 @@ func TestReport_DuringCommit(t *testing.T) {
 
 func TestReport_Expected(t *testing.T) {
 	run(t, func(f *fixture) {
-		p := f.start(f.ctx, place(1), place(2))
-		f.Expect(f.member, []fsm.Body{&fsm.Confirm{Identity: cart(1), Incarnation: f.member, Epoch: f.sent[0].Epoch}})
+		p := f.start(f.ctx, place(1), place(2), place(3))
+		for _, o := range f.sent[:2] {
+			f.Expect(f.member, []fsm.Body{&fsm.Confirm{Identity: o.Identity, Incarnation: o.Owner, Epoch: o.Epoch}})
+		}
 		time.Sleep(Timeout)
-		p.want("none", "new pending")
+		p.want("none", "none", "new pending")
 		f.confirm(f.sent[0])
-		p.want("new settled")
+		time.Sleep(expectedTimeout)
+		p.want("new settled", "new pending")
 	})
 }
 

@@ -2,6 +2,7 @@ package offer
 
 import (
 	"context"
+	"time"
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/raftnode/internal/group"
@@ -24,15 +25,27 @@ func (c *commit) add(o *offer, confirmed bool) {
 
 // CommitPending commits those of the offers that are still open as pending placements. It returns
 // when they have ended.
-func (b *Book) CommitPending(orders []Order) {
+func (b *Book) CommitPending(orders []Order) { b.commitOpen(orders, false) }
+
+// commitOpen implements CommitPending. If spareExpected is set, the offers that [Book.Expect] has
+// marked get more time.
+func (b *Book) commitOpen(orders []Order, spareExpected bool) {
 	var c commit
+	var spared []Order
 	b.mu.Lock()
 	for _, order := range orders {
-		if o := b.findLocked(order); o != nil && o.committed == nil && !o.expected {
+		switch o := b.findLocked(order); {
+		case o == nil || o.committed != nil:
+		case o.expected && spareExpected:
+			spared = append(spared, order)
+		default:
 			c.add(o, false)
 		}
 	}
 	b.mu.Unlock()
+	if len(spared) > 0 {
+		time.AfterFunc(expectedTimeout, func() { b.CommitPending(spared) })
+	}
 	if len(c.offers) > 0 {
 		b.commit(&c, nil)
 	}

@@ -94,7 +94,7 @@ func (b *Book) limitWait(c *call, orders []Order) {
 	if c.left == 0 {
 		return
 	}
-	late := time.AfterFunc(timeout, func() { b.CommitPending(orders) })
+	late := time.AfterFunc(timeout, func() { b.commitOpen(orders, true) })
 	unwatch := context.AfterFunc(c.ctx, func() {
 		b.interrupt(c)
 		b.CommitPending(orders)

@@ -67,9 +67,8 @@ func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports 
 	return outcomes
 }
 
-// Expect announces reports that have arrived and wait for their turn. Their offers are no longer
-// committed as pending, which would double the work of a log that is already behind. The caller must
-// pass the reports to [Book.Report].
+// Expect announces reports that have arrived and wait for their turn. Their offers get more time,
+// because committing them as pending would double the work of a log that is already behind.
 func (b *Book) Expect(owner placement.Incarnation, reports []fsm.Body) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
