@@ -14,6 +14,9 @@ import (
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/internal/underrace"
+	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/replay"
+	"github.com/berth/berth/placement"
 )
 
 var (
@@ -49,6 +52,18 @@ func without(t *testing.T, p Plan, numbers string) Plan {
 	return p
 }
 
+// watchedOffers returns how many placements the watchers saw whose epoch is from an earlier entry.
+func watchedOffers(out *Outcome) int {
+	epochs := map[uint64]bool{}
+	for i := range out.History.Watches {
+		w := &out.History.Watches[i].V
+		if e := placement.Epoch(w.Epoch); w.What == history.WatchEvent && w.Type == replay.Placed && e.Generation() == 0 && e.Offset() < w.Index {
+			epochs[w.Epoch] = true
+		}
+	}
+	return len(epochs)
+}
+
 // TestSeeds runs seeds. make sim reruns a failing seed with fewer faults.
 func TestSeeds(t *testing.T) {
 	from := *first
@@ -67,7 +82,7 @@ func TestSeeds(t *testing.T) {
 		whole := PlanOf(seed).Until(lasts)
 		p := without(t, whole, *drop)
 		out := Run(t, p)
-		more := ""
+		more := fmt.Sprintf(", %d offers", watchedOffers(out))
 		if out.Slowest.Took >= 30*time.Second {
 			more = fmt.Sprintf(", %v until %s", out.Slowest.Took.Round(time.Second), out.Slowest.For)
 		}
