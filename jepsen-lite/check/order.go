@@ -166,7 +166,7 @@ func checkIdentityOrder(name string, list []*history.Op, f *findings) {
 	low := positionedOp{position: math.MinInt}
 	made := map[uint64]*history.Op{}  // by epoch: the Place that reported creating it
 	first := map[uint64]*history.Op{} // by epoch: the first operation that returned it
-	seenAt := map[uint64]uint64{}  // by epoch: the log index of that operation, if it has one
+	seenAt := map[uint64]uint64{}     // by epoch: the log index of that operation, if it has one
 	for _, op := range list {
 		if e, _, informative := observation(op); informative && e != 0 && (first[e] == nil || op.End < first[e].End) {
 			first[e] = op
