@@ -9,6 +9,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -114,8 +115,9 @@ func (p *placeOp) propose(ctx context.Context) error {
 	if err := p.checkProposal(); err != nil {
 		return err
 	}
-	var o placeOutcome
-	proposePlacements(ctx, p.Leader, []fsm.Command{p.command}, func(outcomes []placeOutcome) { o = outcomes[0] })
+	done := make(chan group.Outcome, 1)
+	p.Driver.Offers.Place(ctx, []fsm.Command{p.command}, func(results []offer.Result) { done <- results[0].Outcome })
+	o := <-done
 	return p.handleResult(o.Result, o.Err)
 }
 

@@ -10,43 +10,12 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/admission"
-	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
-
-// placeOutcome is the outcome of the command at an index.
-type placeOutcome struct {
-	Index int
-	group.Outcome
-}
-
-// proposePlacements is the only way in which the API proposes Place commands. It passes each one's
-// outcome to deliver before it returns, in any order and in any number of nonempty parts. deliver
-// does not block, and owns the slice.
-func proposePlacements(ctx context.Context, t serving.Leader, commands []fsm.Command, deliver func([]placeOutcome)) {
-	encoded := make([][]byte, len(commands))
-	var outcomes []group.Outcome
-	var err error
-	for i := 0; i < len(commands) && err == nil; i++ {
-		encoded[i], err = fsm.Encode(commands[i])
-	}
-	if err != nil {
-		err = apimsg.Invalid("%v", err)
-	} else {
-		outcomes, err = t.Group.ProposeAll(ctx, encoded)
-	}
-	results := make([]placeOutcome, len(commands))
-	for i := range results {
-		results[i].Index, results[i].Err = i, err
-		if err == nil {
-			results[i].Outcome = outcomes[i]
-		}
-	}
-	deliver(results)
-}
 
 // placeSink receives the outcomes of a [placeRun], by the index of the operation. The run calls one
 // of settled, failed and detach for each, on its own goroutine.
@@ -76,7 +45,7 @@ type placeRun struct {
 
 	ticket   *admission.Ticket
 	proposed []int // the operation of each command
-	outcomes chan []placeOutcome
+	outcomes chan []offer.Result
 	awaited  int              // commands without an outcome
 	watches  *leader.WatchSet // nil until an operation is pending
 	pending  []bool           // by operation: it waits for its owner to confirm
@@ -184,13 +153,8 @@ func (r *placeRun) propose(ctx context.Context, open []int) ([]int, error) {
 	if len(proposed) == 0 {
 		return nil, nil
 	}
-	r.proposed, r.awaited, r.outcomes = proposed, len(proposed), make(chan []placeOutcome, len(proposed))
-	deliver := func(outcomes []placeOutcome) { r.outcomes <- outcomes }
-	if len(commands) == 1 {
-		proposePlacements(ctx, r.Leader, commands, deliver)
-	} else {
-		go proposePlacements(ctx, r.Leader, commands, deliver) // so that the first outcomes need not wait for the last
-	}
+	r.proposed, r.awaited, r.outcomes = proposed, len(proposed), make(chan []offer.Result, len(proposed))
+	r.Driver.Offers.Place(ctx, commands, func(outcomes []offer.Result) { r.outcomes <- outcomes })
 	first := <-r.outcomes
 	if len(first) == len(proposed) && !slices.ContainsFunc(first, mayBeApplied) {
 		return proposed, r.ops[0].failed(first[0].Err)
@@ -199,7 +163,7 @@ func (r *placeRun) propose(ctx context.Context, open []int) ([]int, error) {
 	return nil, nil
 }
 
-func mayBeApplied(o placeOutcome) bool {
+func mayBeApplied(o offer.Result) bool {
 	if o.Err == nil {
 		return true
 	}
@@ -240,7 +204,7 @@ func (r *placeRun) settle(ctx context.Context) {
 	serving.EndSpan(r.span, nil)
 }
 
-func (r *placeRun) handleOutcomes(ctx context.Context, outcomes []placeOutcome) {
+func (r *placeRun) handleOutcomes(ctx context.Context, outcomes []offer.Result) {
 	r.awaited -= len(outcomes)
 	if r.awaited == 0 {
 		r.ticket.Committed(ctx)

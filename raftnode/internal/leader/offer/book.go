@@ -1,0 +1,190 @@
+package offer
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/snapshot"
+)
+
+const (
+	// Timeout is how long an offer waits for its confirmation before it is committed as pending.
+	Timeout = 100 * time.Millisecond
+	// expectedTimeout is how much longer an offer waits for a report that has arrived. A member that does
+	// not read its stream can hold up its reports indefinitely.
+	expectedTimeout = time.Second
+	// offersMax is the maximum number of offers. Further placements take two commits.
+	offersMax = 1 << 14
+)
+
+// Tenure is what a [Book] needs from a [group.Tenure].
+type Tenure interface {
+	Context() context.Context
+	ProposeAll(ctx context.Context, commands [][]byte) ([]group.Outcome, error)
+	UnusedEpochs() (v *snapshot.View, first, end placement.Epoch)
+}
+
+// Order identifies an offer, and the activation that its owner was ordered to start.
+type Order struct {
+	Identity placement.Identity
+	Owner    placement.Incarnation
+	Epoch    placement.Epoch
+}
+
+// Orders sends orders to members.
+type Orders interface {
+	// Send orders activations. It returns those that must not start before they are committed.
+	Send(orders []Order) (unsent []Order)
+	// Withdraw discards the order of an offer that has not become a placement. If stop is set, it also
+	// orders the owner to stop.
+	Withdraw(order Order, stop bool)
+}
+
+// Book holds the offers of one tenure, and counts the Place commands in progress. It is safe for
+// concurrent use.
+type Book struct {
+	tenure        Tenure
+	orders        Orders
+	placementsMax int
+
+	mu         sync.Mutex
+	offers     map[placement.Identity]*offer // until the outcome of the commit is known
+	places     map[placement.Identity]int    // other Place commands that are waiting or in flight
+	unresolved []unresolvedPlace
+	nextEpoch  placement.Epoch // no offer has had this epoch or a higher one
+	view       *snapshot.View  // of offerer
+	offerer    *fsm.Offerer
+}
+
+// offer is a Place whose activation has been ordered. The book's mutex guards what changes.
+type offer struct {
+	item
+	id    placement.Identity
+	terms fsm.Offer
+	// committed is nil while the offer is open. The goroutine that sets it commits the offer, and
+	// closes it afterwards.
+	committed chan struct{}
+	expected  bool   // a report on it is about to be passed to Report
+	waiters   []item // other Place commands for the identity
+}
+
+func (o *offer) order() Order { return Order{o.id, o.terms.Owner, o.terms.Epoch} }
+
+// command returns the command that commits the offer.
+func (o *offer) command() fsm.Command {
+	c := o.call.commands[o.index]
+	c.Offer = o.terms
+	return c
+}
+
+// unresolvedPlace is a Place command that still counts as in flight, although its proposal has returned.
+type unresolvedPlace struct {
+	id      placement.Identity
+	unknown *group.UnknownError
+}
+
+// NewBook returns the book of a tenure. placementsMax is the limit that the server checks against its
+// view, or zero. The view lacks offers, so the book makes none that could exceed that limit.
+func NewBook(t Tenure, orders Orders, placementsMax int) *Book {
+	return &Book{
+		tenure: t, orders: orders, placementsMax: placementsMax,
+		offers: map[placement.Identity]*offer{}, places: map[placement.Identity]int{},
+	}
+}
+
+// Has reports whether order belongs to an offer that is open or being committed. If it does not, a
+// view that is loaded afterwards includes the offer's commit, if there is one.
+func (b *Book) Has(order Order) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.findLocked(order) != nil
+}
+
+func (b *Book) findLocked(order Order) *offer {
+	if o := b.offers[order.Identity]; o != nil && o.terms.Epoch == order.Epoch && o.terms.Owner == order.Owner {
+		return o
+	}
+	return nil
+}
+
+// register makes an offer for each command of c that may have one, and returns their orders. It
+// counts the other commands, and returns those that need not wait for an offer.
+func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.resolveLocked()
+	// Invariant: the view is loaded under the lock, so it includes every Place that no longer counts.
+	v, first, end := b.tenure.UnusedEpochs()
+	b.nextEpoch = max(b.nextEpoch, first) // O2
+	if v != b.view {
+		b.view, b.offerer = v, fsm.NewOfferer(v)
+	}
+	mayOffer = mayOffer && (b.placementsMax == 0 || v.RecordCount()+offersMax <= b.placementsMax)
+	var block []offer
+	for i := range c.commands {
+		it, id := item{c, i}, c.commands[i].Body.(*fsm.Place).Identity
+		if o := b.offers[id]; o != nil { // O1
+			b.places[id]++
+			o.waiters = append(o.waiters, it)
+			it.wait()
+			continue
+		}
+		var terms fsm.Offer
+		ok := mayOffer && b.places[id] == 0 && b.nextEpoch < end && len(b.offers) < offersMax // O1, O2
+		if ok {
+			terms, ok = b.offerer.Offer(&c.commands[i], b.nextEpoch)
+		}
+		if !ok {
+			b.places[id]++
+			ready = append(ready, i)
+			continue
+		}
+		if block == nil {
+			block, orders = make([]offer, 0, len(c.commands)-i), make([]Order, 0, len(c.commands)-i)
+		}
+		block = append(block, offer{item: it, id: id, terms: terms})
+		o := &block[len(block)-1]
+		b.offers[id], orders = o, append(orders, o.order())
+		b.nextEpoch++
+		it.wait()
+	}
+	return orders, ready
+}
+
+// finishPlaceLocked stops counting a Place command, as soon as it can no longer be applied (O1). err
+// is the error of its outcome.
+func (b *Book) finishPlaceLocked(id placement.Identity, err error) {
+	if unknown := asUnknown(err); unknown != nil {
+		b.unresolved = append(b.unresolved, unresolvedPlace{id, unknown})
+	} else if n := b.places[id]; n > 1 {
+		b.places[id] = n - 1
+	} else {
+		delete(b.places, id)
+	}
+}
+
+// resolveLocked stops counting the commands that were applied or rejected after their callers had left.
+func (b *Book) resolveLocked() {
+	b.unresolved = slices.DeleteFunc(b.unresolved, func(p unresolvedPlace) bool {
+		resolved := p.unknown.Resolved != nil && p.unknown.Resolved()
+		if resolved {
+			b.finishPlaceLocked(p.id, nil)
+		}
+		return resolved
+	})
+}
+
+func asUnknown(err error) *group.UnknownError {
+	if err == nil {
+		return nil
+	}
+	var unknown *group.UnknownError
+	errors.As(err, &unknown)
+	return unknown
+}

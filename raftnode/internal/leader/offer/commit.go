@@ -1,0 +1,164 @@
+package offer
+
+import (
+	"context"
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/raftnode/internal/group"
+)
+
+// commit is a set of offers that one goroutine commits together.
+type commit struct {
+	offers []*offer
+	done   chan struct{} // closed when the offers have ended
+}
+
+// add takes an open offer. The caller must hold the book's mutex.
+func (c *commit) add(o *offer, confirmed bool) {
+	if c.done == nil {
+		c.done = make(chan struct{})
+	}
+	o.committed, o.terms.Confirmed = c.done, confirmed
+	c.offers = append(c.offers, o)
+}
+
+// CommitPending commits those of the offers that are still open as pending placements. It returns
+// when they have ended.
+func (b *Book) CommitPending(orders []Order) { b.commitOpen(orders, false) }
+
+// commitOpen implements CommitPending. If spareExpected is set, the offers that [Book.Expect] has
+// marked get more time.
+func (b *Book) commitOpen(orders []Order, spareExpected bool) {
+	var c commit
+	var spared []Order
+	b.mu.Lock()
+	for _, order := range orders {
+		switch o := b.findLocked(order); {
+		case o == nil || o.committed != nil:
+		case o.expected && spareExpected:
+			spared = append(spared, order)
+		default:
+			c.add(o, false)
+		}
+	}
+	b.mu.Unlock()
+	if len(spared) > 0 {
+		time.AfterFunc(expectedTimeout, func() { b.CommitPending(spared) })
+	}
+	if len(c.offers) > 0 {
+		b.commit(&c, nil)
+	}
+}
+
+// Close rejects the open offers. Call it when the tenure has ended.
+func (b *Book) Close() {
+	var orders []Order
+	b.mu.Lock()
+	for _, o := range b.offers {
+		orders = append(orders, o.order())
+	}
+	b.mu.Unlock()
+	b.CommitPending(orders)
+}
+
+// commit proposes the offers of c and then other commands, and ends the offers. It returns the
+// outcomes in that order. No caller's context can interrupt it, because an offer's outcome must be known.
+func (b *Book) commit(c *commit, others []fsm.Command) []group.Outcome {
+	ctx := b.tenure.Context()
+	outcomes := b.propose(ctx, len(c.offers)+len(others), func(i int) fsm.Command {
+		if i < len(c.offers) {
+			return c.offers[i].command()
+		}
+		return others[i-len(c.offers)]
+	})
+	if ctx.Err() != nil {
+		for i := range outcomes {
+			if err := outcomes[i].Err; err != nil && asUnknown(err) == nil {
+				outcomes[i].Err = group.ErrNotLeader
+			}
+		}
+	}
+	for i, o := range c.offers {
+		// If the outcome is unknown, the tenure has ended, and the next leader decides.
+		if out := &outcomes[i]; out.Result.Entry.Epoch != o.terms.Epoch && asUnknown(out.Err) == nil {
+			b.orders.Withdraw(o.order(), !o.terms.Confirmed) // a confirmation has its own outcome
+		}
+	}
+	parts := b.end(c, outcomes)
+	close(c.done)
+	for _, p := range parts {
+		if len(p.results) > 0 {
+			p.call.deliver(p.results)
+		}
+		if len(p.ready) > 0 {
+			go b.proposeReady(p.call, p.ready)
+		}
+	}
+	return outcomes
+}
+
+// part is what a commit has done for one call.
+type part struct {
+	call    *call
+	results []Result // of its offers
+	ready   []int    // its commands that no longer wait for an offer
+}
+
+// end removes the offers of c, and returns what follows for the calls that still wait.
+func (b *Book) end(c *commit, outcomes []group.Outcome) (parts []*part) {
+	byCall := map[*call]*part{}
+	partOf := func(call *call) *part {
+		p := byCall[call]
+		if p == nil {
+			p = &part{call: call}
+			byCall[call], parts = p, append(parts, p)
+		}
+		return p
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, o := range c.offers {
+		delete(b.offers, o.id)
+		if err := outcomes[i].Err; asUnknown(err) != nil { // O1: it may have been applied
+			b.places[o.id]++
+			b.finishPlaceLocked(o.id, err)
+		}
+		if o.endWait() {
+			p := partOf(o.call)
+			if p.results == nil {
+				p.results = make([]Result, 0, min(o.call.left+1, len(c.offers)-i))
+			}
+			p.results = append(p.results, Result{o.index, outcomes[i]})
+		}
+		for _, w := range o.waiters {
+			if w.endWait() {
+				p := partOf(w.call)
+				p.ready = append(p.ready, w.index)
+			} else {
+				b.finishPlaceLocked(o.id, nil)
+			}
+		}
+	}
+	return parts
+}
+
+// propose proposes n commands and returns an outcome for each. If all are rejected together, each
+// outcome has that error.
+func (b *Book) propose(ctx context.Context, n int, command func(int) fsm.Command) (outcomes []group.Outcome) {
+	var err error
+	encoded := make([][]byte, n)
+	for i := 0; i < n && err == nil; i++ {
+		encoded[i], err = fsm.Encode(command(i))
+	}
+	if err == nil {
+		outcomes, err = b.tenure.ProposeAll(ctx, encoded)
+	}
+	if err != nil {
+		outcomes = make([]group.Outcome, n)
+		for i := range outcomes {
+			outcomes[i].Err = err
+		}
+	}
+	return outcomes
+}

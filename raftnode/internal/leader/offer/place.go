@@ -1,0 +1,136 @@
+package offer
+
+import (
+	"context"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/raftnode/internal/group"
+)
+
+// Result is the outcome of the command at an index of a call.
+type Result struct {
+	Index int
+	group.Outcome
+}
+
+// call is one call of [Book.Place].
+type call struct {
+	ctx      context.Context
+	commands []fsm.Command
+	deliver  func([]Result)
+
+	// The book's mutex guards these.
+	waiting []bool // by command: it has an offer or waits for one, and has no outcome
+	left    int    // how many are waiting
+	stop    func() // cancels the call's timer and its watch of ctx; may be nil
+}
+
+// item is one command of a call.
+type item struct {
+	call  *call
+	index int
+}
+
+// wait records that the command depends on an offer. The caller must hold the book's mutex.
+func (it item) wait() {
+	c := it.call
+	if c.waiting == nil {
+		c.waiting = make([]bool, len(c.commands))
+	}
+	c.waiting[it.index] = true
+	c.left++
+}
+
+// endWait reports whether the command was still waiting. If so, the caller must see to its outcome.
+// The caller must hold the book's mutex.
+func (it item) endWait() bool {
+	c := it.call
+	if !c.waiting[it.index] {
+		return false
+	}
+	c.waiting[it.index] = false
+	c.left--
+	if c.left == 0 && c.stop != nil {
+		c.stop()
+	}
+	return true
+}
+
+// Place proposes commands, whose bodies must be valid [fsm.Place] values, and passes the outcome of
+// each to deliver, in any number of nonempty parts. It may do that on any goroutine, and after it has
+// returned. deliver owns the slice and must not block. The commands must not change.
+//
+// The outcomes are those of [group.Group.ProposeAll], except that a new placement may already be
+// settled, and may take [Timeout] longer. If ctx ends, the open offers are committed as pending, and
+// their outcomes are unknown.
+func (b *Book) Place(ctx context.Context, commands []fsm.Command, deliver func([]Result)) {
+	c := &call{ctx: ctx, commands: commands, deliver: deliver}
+	// The spans of a traced call follow its own proposal, and an offer has none.
+	orders, ready := b.register(c, ctx.Err() == nil && !trace.SpanFromContext(ctx).IsRecording())
+	if len(orders) > 0 {
+		if unsent := b.orders.Send(orders); len(unsent) > 0 {
+			go b.CommitPending(unsent)
+		}
+	}
+	if len(ready) < len(commands) {
+		b.limitWait(c, orders)
+	}
+	if len(ready) > 0 {
+		b.proposeReady(c, ready)
+	}
+}
+
+// limitWait starts the timer of c's offers, and watches its context.
+func (b *Book) limitWait(c *call, orders []Order) {
+	timeout := Timeout
+	if deadline, ok := c.ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2) // the rest is for learning that they are pending
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if c.left == 0 {
+		return
+	}
+	late := time.AfterFunc(timeout, func() { b.commitOpen(orders, true) })
+	unwatch := context.AfterFunc(c.ctx, func() {
+		b.interrupt(c)
+		b.CommitPending(orders)
+	})
+	c.stop = func() {
+		late.Stop()
+		unwatch()
+	}
+}
+
+// interrupt gives an unknown outcome to each command of c that is waiting. One that waits for another
+// call's offer was never proposed, but that offer may be an earlier attempt of the same request.
+func (b *Book) interrupt(c *call) {
+	unknown := group.Outcome{Err: &group.UnknownError{Err: context.Cause(c.ctx)}}
+	var results []Result
+	b.mu.Lock()
+	for i := range c.waiting {
+		if (item{c, i}).endWait() {
+			results = append(results, Result{i, unknown})
+		}
+	}
+	b.mu.Unlock()
+	if len(results) > 0 {
+		c.deliver(results)
+	}
+}
+
+// proposeReady proposes the commands of c at the given indexes, which are counted and have no offers.
+func (b *Book) proposeReady(c *call, ready []int) {
+	outcomes := b.propose(c.ctx, len(ready), func(n int) fsm.Command { return c.commands[ready[n]] })
+	results := make([]Result, len(ready))
+	b.mu.Lock()
+	for n, i := range ready {
+		results[n] = Result{i, outcomes[n]}
+		b.finishPlaceLocked(c.commands[i].Body.(*fsm.Place).Identity, outcomes[n].Err)
+	}
+	b.mu.Unlock()
+	c.deliver(results)
+}
