@@ -21,7 +21,7 @@ const (
 	onPlaceKind = "item"
 )
 
-// berth is a cluster whose members are `berth host` processes.
+// berth is a cluster whose members are processes.
 type berth struct {
 	*processes
 	servers []string // gRPC addresses
@@ -29,20 +29,25 @@ type berth struct {
 	session *lookupclient.Session
 }
 
-func startBerth(ctx context.Context, dir string, members int) (*berth, error) {
+// berthWith returns the function that starts a cluster with three such members.
+func berthWith(member memberCommand) func(context.Context, string, int) (system, error) {
+	return func(ctx context.Context, dir string, _ int) (system, error) { return startBerth(ctx, dir, 3, member) }
+}
+
+func startBerth(ctx context.Context, dir string, members int, member memberCommand) (*berth, error) {
 	p, err := newProcesses(dir)
 	if err != nil {
 		return nil, err
 	}
 	b := &berth{processes: p}
-	if err := b.startAll(ctx, members); err != nil {
+	if err := b.startAll(ctx, members, member); err != nil {
 		b.Close()
 		return nil, err
 	}
 	return b, nil
 }
 
-func (b *berth) startAll(ctx context.Context, members int) (err error) {
+func (b *berth) startAll(ctx context.Context, members int, member memberCommand) (err error) {
 	var join []string
 	for i := range 3 {
 		join, b.servers = append(join, b.address(i, 1)), append(b.servers, b.address(i, 0))
@@ -55,8 +60,8 @@ func (b *berth) startAll(ctx context.Context, members int) (err error) {
 	}
 	for i := range members {
 		name := fmt.Sprint("m", i+1)
-		err = errors.Join(err, b.start(name, binary("berth"), "host", "--name", name,
-			"--kinds", confirmedKind+","+onPlaceKind, "--server", servers))
+		program, args := member(name, servers)
+		err = errors.Join(err, b.start(name, program, args...))
 	}
 	if err != nil {
 		return err

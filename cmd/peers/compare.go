@@ -1,11 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -41,16 +41,29 @@ type contender struct {
 	name string
 	// start owns the empty directory dir until Close.
 	start func(ctx context.Context, dir string, callers int) (system, error)
-	// elects is true if start returns a consensusSystem.
-	elects bool
+	// failover is true if the failure of the leader is measured. start must then return a consensusSystem.
+	failover bool
+	// operations lists the rates that are measured, comma-separated. If it is empty, all are.
+	operations string
+	// lockDuration is the shortest measurement of locks.
+	lockDuration time.Duration
 }
 
 // systems lists what is compared.
 var systems = []contender{
-	{"berth", func(ctx context.Context, dir string, _ int) (system, error) { return startBerth(ctx, dir, 3) }, true},
-	{"etcd", startEtcd, true},
-	{"ZooKeeper", startZooKeeper, false},
-	{"Redis", startRedis, false},
+	{name: "berth", start: berthWith(demoMember), failover: true},
+	{name: "berth-activate", start: berthWith(activatingMember), operations: "place,place all"},
+	{name: "etcd", start: startEtcd, failover: true, lockDuration: etcdLockDuration},
+	{name: "etcd-leader", start: startEtcdAtLeader, operations: "place,place all,lookup,lock and unlock", lockDuration: etcdLockDuration},
+	{name: "ZooKeeper", start: startZooKeeper},
+	{name: "Redis", start: startRedis},
+}
+
+func systemNames() (names []string) {
+	for _, s := range systems {
+		names = append(names, s.name)
+	}
+	return names
 }
 
 // with calls f with a new cluster, and removes that afterwards.
@@ -93,30 +106,30 @@ type row struct {
 	system    string
 }
 
-func selected(list, name string) bool {
-	return list == "" || slices.Contains(strings.Split(list, ","), name)
+// measures reports whether the run includes the rate of an operation on a system.
+func (c *comparison) measures(of contender, operation string) bool {
+	return selected(c.operations, operation) && selected(of.operations, operation)
 }
 
 func (c *comparison) run(ctx context.Context) error {
-	known := append(slices.Clone(operationNames), "failover")
-	for name := range strings.SplitSeq(c.operations, ",") {
-		if c.operations != "" && !slices.Contains(known, name) {
-			return fmt.Errorf("invalid -operations %q: must be among %s", name, strings.Join(known, ", "))
-		}
+	operations := append(slices.Clone(operationNames), "failover")
+	if err := cmp.Or(checkSelection("-operations", c.operations, operations), checkSelection("-only", c.systems, systemNames())); err != nil {
+		return err
 	}
 	c.samples, c.failovers = map[row][]sample{}, failoverTimes{}
-	rates := slices.ContainsFunc(operationNames, func(name string) bool { return selected(c.operations, name) })
 	for round := range c.rounds {
 		for _, s := range systems {
-			if !selected(c.systems, s.name) || !rates && !s.elects {
+			rates := slices.ContainsFunc(operationNames, func(name string) bool { return c.measures(s, name) })
+			failover := s.failover && selected(c.operations, "failover")
+			if !selected(c.systems, s.name) || !rates && !failover {
 				continue
 			}
 			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", round+1, c.rounds, s.name)
 			var err error
 			if rates {
-				err = s.with(ctx, slices.Max(c.callers), func(running system) error { return c.measure(ctx, s.name, running) })
+				err = s.with(ctx, slices.Max(c.callers), func(running system) error { return c.measure(ctx, s, running) })
 			}
-			if err == nil && s.elects && selected(c.operations, "failover") {
+			if err == nil && failover {
 				err = c.failovers.measure(ctx, s)
 			}
 			if err != nil {
@@ -135,7 +148,7 @@ func (c *comparison) run(ctx context.Context) error {
 }
 
 // measure runs one round on one system.
-func (c *comparison) measure(ctx context.Context, name string, s system) error {
+func (c *comparison) measure(ctx context.Context, of contender, s system) error {
 	var keys keySource
 	if _, err := load(ctx, s.Processes(), 256, 1, 0, func(ctx context.Context, _ int) error {
 		if n := keys.used.Add(1); n <= preloaded {
@@ -147,14 +160,18 @@ func (c *comparison) measure(ctx context.Context, name string, s system) error {
 	}
 	var err error
 	run := func(operation string, callers, size int, op operation) {
-		if err != nil || !selected(c.operations, operation) {
+		if err != nil || !c.measures(of, operation) {
 			return
 		}
+		duration := c.duration
+		if operation == "lock and unlock" {
+			duration = max(duration, of.lockDuration)
+		}
 		var x sample
-		if x, err = load(ctx, s.Processes(), callers, size, c.duration, op); err != nil {
+		if x, err = load(ctx, s.Processes(), callers, size, duration, op); err != nil {
 			err = fmt.Errorf("%s, %d callers: %w", operation, callers, err)
 		}
-		r := row{operation, callers, name}
+		r := row{operation, callers, of.name}
 		c.samples[r] = append(c.samples[r], x)
 	}
 	consensus, _ := s.(consensusSystem)
@@ -197,7 +214,7 @@ func (c *comparison) printRows(operation string, callers int) {
 		if len(list) == 0 {
 			continue
 		}
-		rate, ratio := median(list, func(x sample) float64 { return x.perSecond }), ""
+		rate, ratio := median(list, sample.rate), ""
 		if s.name == "berth" {
 			berthRate = rate
 		} else if berthRate > 0 {

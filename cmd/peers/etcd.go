@@ -20,6 +20,26 @@ type etcd struct {
 	session *concurrency.Session
 }
 
+// etcdLockDuration is long enough for several calls of each caller: with 512, one takes up to 0.7 s.
+const etcdLockDuration = 5 * time.Second
+
+// startEtcdAtLeader starts etcd with a client that calls only the leader. By default, the client
+// spreads its calls over all servers.
+func startEtcdAtLeader(ctx context.Context, dir string, callers int) (system, error) {
+	s, err := startEtcd(ctx, dir, callers)
+	if err != nil {
+		return nil, err
+	}
+	e := s.(*etcd)
+	leader, err := e.leaderIndex(ctx)
+	if err != nil {
+		e.Close()
+		return nil, err
+	}
+	e.client.SetEndpoints("http://" + e.address(leader, 0))
+	return e, nil
+}
+
 func startEtcd(ctx context.Context, dir string, _ int) (system, error) {
 	s, err := newProcesses(dir)
 	if err != nil {
@@ -81,16 +101,21 @@ func (e *etcd) PlaceAll(ctx context.Context, keys []string) error {
 }
 
 func (e *etcd) Leader(ctx context.Context) (string, error) {
+	i, err := e.leaderIndex(ctx)
+	return fmt.Sprint("s", i+1), err
+}
+
+func (e *etcd) leaderIndex(ctx context.Context) (int, error) {
 	for i := range 3 {
 		s, err := e.client.Status(ctx, "http://"+e.address(i, 0))
 		if err != nil {
-			return "", err
+			return 0, err
 		}
 		if s.Leader == s.Header.MemberId {
-			return fmt.Sprint("s", i+1), nil
+			return i, nil
 		}
 	}
-	return "", errors.New("no server is the leader")
+	return 0, errors.New("no server is the leader")
 }
 
 func (e *etcd) Lookup(ctx context.Context, key string) error {

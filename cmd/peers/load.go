@@ -18,6 +18,8 @@ type sample struct {
 	cpu       time.Duration // of all processes, per operation
 }
 
+func (s sample) rate() float64 { return s.perSecond }
+
 // operation is one call. caller numbers the concurrent callers from 0.
 type operation func(ctx context.Context, caller int) error
 

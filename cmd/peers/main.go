@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -24,21 +25,30 @@ func main() {
 	callers := flag.String("callers", "1,64,512", "numbers of concurrent callers, comma-separated")
 	flag.DurationVar(&c.duration, "for", time.Second, "duration of each measurement")
 	flag.IntVar(&c.rounds, "rounds", 3, "number of rounds; the table shows their median")
-	flag.StringVar(&c.systems, "only", "", "systems to compare, comma-separated (default all)")
-	flag.StringVar(&c.operations, "operations", "", "operations to measure, such as lookup or failover, comma-separated (default all)")
+	flag.StringVar(&c.systems, "only", "", "systems to compare, comma-separated: "+strings.Join(systemNames(), ", ")+" (default all)")
+	flag.StringVar(&c.operations, "operations", "", "operations to measure, comma-separated: "+strings.Join(operationNames, ", ")+
+		", failover; with -growth: "+strings.Join(growthNames, ", ")+" (default all)")
 	growth := flag.Int("growth", 0, "measure how berth grows up to this many identities")
+	members := flag.String("members", "3,100,1000", "with -growth, numbers of members, comma-separated")
+	host := flag.String("host", "", "run as the member with this name; the benchmark starts these processes itself")
+	servers := flag.String("servers", "", "with -host, the servers' addresses, comma-separated")
 	overload := flag.Bool("overload", false, "measure berth under ten times the load that it can serve")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var err error
 	switch {
+	case *host != "":
+		err = runMember(ctx, *host, strings.Split(*servers, ","))
 	case *growth > 0:
-		err = measureGrowth(ctx, *growth)
+		var counts []int
+		if counts, err = parseCounts("-members", *members); err == nil {
+			err = measureGrowth(ctx, *growth, counts, c.operations)
+		}
 	case *overload:
 		err = measureOverload(ctx)
 	default:
-		if c.callers, err = parseCallers(*callers); err == nil {
+		if c.callers, err = parseCounts("-callers", *callers); err == nil {
 			err = c.run(ctx)
 		}
 	}
@@ -48,13 +58,28 @@ func main() {
 	}
 }
 
-func parseCallers(list string) (callers []int, err error) {
+func parseCounts(flag, list string) (counts []int, err error) {
 	for text := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(strings.TrimSpace(text))
 		if err != nil || n < 1 || n > 10_000 {
-			return nil, fmt.Errorf("invalid -callers %q: must be numbers from 1 to 10000", list)
+			return nil, fmt.Errorf("invalid %s %q: must be numbers from 1 to 10000", flag, list)
 		}
-		callers = append(callers, n)
+		counts = append(counts, n)
 	}
-	return callers, nil
+	return counts, nil
+}
+
+// selected reports whether a flag's comma-separated list has name. An empty list selects all.
+func selected(list, name string) bool {
+	return list == "" || slices.Contains(strings.Split(list, ","), name)
+}
+
+// checkSelection returns an error if a flag's list has an unknown name.
+func checkSelection(flag, list string, known []string) error {
+	for name := range strings.SplitSeq(list, ",") {
+		if list != "" && !slices.Contains(known, name) {
+			return fmt.Errorf("invalid %s %q: must be among %s", flag, name, strings.Join(known, ", "))
+		}
+	}
+	return nil
 }

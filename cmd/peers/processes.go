@@ -85,12 +85,17 @@ func (p *processes) Close() {
 
 // cpu returns the CPU time that this process and its running children have used.
 func (p *processes) cpu() time.Duration {
-	const userTime, systemTime, tick = 14, 15, 10 * time.Millisecond
-	ticks := stat(os.Getpid(), userTime, systemTime)
+	sum := cpuOf(os.Getpid())
 	for _, c := range p.running {
-		ticks += stat(c.PID(), userTime, systemTime)
+		sum += cpuOf(c.PID())
 	}
-	return time.Duration(ticks) * tick
+	return sum
+}
+
+// cpuOf returns the CPU time that a process has used.
+func cpuOf(pid int) time.Duration {
+	const userTime, systemTime, tick = 14, 15, 10 * time.Millisecond
+	return time.Duration(stat(pid, userTime, systemTime)) * tick
 }
 
 // resident returns the resident memory of a process in bytes.
