@@ -7643,8 +7643,10 @@ func (x *Keepalive) GetLoad() float64 {
 
 // Confirm reports that activations are ready. They must not act until the response arrives.
 type Confirm struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Held  []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
+	// The leader may list the items that it accepts in Outcome.accepted. Servers up to 0.2.0 ignore this.
+	NoncesSuffice bool `protobuf:"varint,2,opt,name=nonces_suffice,json=noncesSuffice,proto3" json:"nonces_suffice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7684,6 +7686,13 @@ func (x *Confirm) GetHeld() []*Held {
 		return x.Held
 	}
 	return nil
+}
+
+func (x *Confirm) GetNoncesSuffice() bool {
+	if x != nil {
+		return x.NoncesSuffice
+	}
+	return false
 }
 
 // Failed reports that activations could not be started.
@@ -8760,8 +8769,10 @@ func (x *Stop) GetHeld() []*Held {
 // whose result is not ok must not act. A released or failed activation has ended once its result
 // arrives, ok or not. Until then, the member must not confirm its epoch again.
 type Outcome struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Outcomes      []*HeldOutcome         `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Outcomes []*HeldOutcome         `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
+	// The nonces of further items whose result is ok. Only for a Confirm with nonces_suffice.
+	Accepted      []uint64 `protobuf:"varint,2,rep,packed,name=accepted,proto3" json:"accepted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8799,6 +8810,13 @@ func (*Outcome) Descriptor() ([]byte, []int) {
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
 	if x != nil {
 		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *Outcome) GetAccepted() []uint64 {
+	if x != nil {
+		return x.Accepted
 	}
 	return nil
 }
@@ -14626,9 +14644,10 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\tKeepalive\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x17\n" +
 	"\x04load\x18< \x01(\x01H\x00R\x04load\x88\x01\x01B\a\n" +
-	"\x05_load\"-\n" +
+	"\x05_load\"T\n" +
 	"\aConfirm\x12\"\n" +
-	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"7\n" +
+	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\x12%\n" +
+	"\x0enonces_suffice\x18\x02 \x01(\bR\rnoncesSuffice\"7\n" +
 	"\x06Failed\x12-\n" +
 	"\bfailures\x18\x01 \x03(\v2\x11.berth.v1.FailureR\bfailures\"w\n" +
 	"\aFailure\x12\"\n" +
@@ -14685,9 +14704,10 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05Owned\x12\"\n" +
 	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"*\n" +
 	"\x04Stop\x12\"\n" +
-	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"<\n" +
+	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"X\n" +
 	"\aOutcome\x121\n" +
-	"\boutcomes\x18\x01 \x03(\v2\x15.berth.v1.HeldOutcomeR\boutcomes\"Y\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x15.berth.v1.HeldOutcomeR\boutcomes\x12\x1a\n" +
+	"\baccepted\x18\x02 \x03(\x04R\baccepted\"Y\n" +
 	"\vHeldOutcome\x12\"\n" +
 	"\x04held\x18\x01 \x01(\v2\x0e.berth.v1.HeldR\x04held\x12\x0e\n" +
 	"\x02ok\x18\x02 \x01(\bR\x02ok\x12\x16\n" +

@@ -5,7 +5,7 @@
 // behind a backlog. It queues reports for up to 16,000 activations of a member and drops the rest,
 // which the member sends again.
 //
-// A stream has one goroutine that receives messages, one that sends orders, one that watches for the
-// end of the tenure, one that sends deferred outcomes, and one for each proposal in flight. All exit
-// with the stream.
+// A stream has one goroutine that receives and handles messages, one that sends orders, one that
+// watches for the end of the tenure, one that sends deferred outcomes, and one for each proposal in
+// flight. One of those that propose reports stays to wait for the next. All exit with the stream.
 package memberstream

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 )
 
@@ -33,10 +34,7 @@ func (m *memberStream) forwardOwned(first *apiv1.FromMember) {
 	}
 	for owned := range m.Driver.Owned(m.ctx, member.Incarnation, timeouts) {
 		for part := range slices.Chunk(owned, apimsg.HeldMax) {
-			held := make([]*apiv1.Held, len(part))
-			for i, o := range part {
-				held[i] = heldMessage(o.Identity, o.Epoch)
-			}
+			held := heldMessages(part, func(o placement.OwnedIdentity) (placement.Identity, placement.Epoch) { return o.Identity, o.Epoch })
 			if m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Owned{Owned: &apiv1.Owned{Held: held}}}, false) != nil {
 				return
 			}

@@ -13,6 +13,8 @@ const reportsWaitingMax = 16 * apimsg.HeldMax
 
 // memberReport is one message from a member about its activations, with a command for each.
 type memberReport struct {
+	noncesSuffice bool // the member needs only the nonces of the items that are accepted
+
 	held     []*apiv1.Held
 	commands [][]byte
 }
@@ -24,6 +26,8 @@ type reportQueue struct {
 	reports []memberReport
 	size    int // activations in reports
 	workers int
+	waiting bool          // one of the workers waits for wake
+	wake    chan struct{} // has capacity 1
 }
 
 // add queues a report, unless the queue is full. It reports whether the caller must start a
@@ -35,6 +39,13 @@ func (q *reportQueue) add(r memberReport) (startWorker bool) {
 		return false
 	}
 	q.reports, q.size = append(q.reports, r), q.size+len(r.held)
+	if q.waiting {
+		select {
+		case q.wake <- struct{}{}:
+			return false
+		default: // that worker has been woken for an earlier report
+		}
+	}
 	if q.workers == reportsInFlight {
 		return false
 	}
@@ -42,11 +53,18 @@ func (q *reportQueue) add(r memberReport) (startWorker bool) {
 	return true
 }
 
-// take removes the oldest reports that fit into one proposal. If there is none, the worker must
-// stop.
-func (q *reportQueue) take() (reports []memberReport) {
+// take removes the oldest reports that fit into one proposal. If there is none, one worker waits for
+// more until done is closed, so that a steady trickle starts no goroutines. If take returns nothing,
+// the worker must stop.
+func (q *reportQueue) take(done <-chan struct{}) (reports []memberReport) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	for len(q.reports) == 0 {
+		if q.waiting || !q.awaitLocked(done) {
+			q.workers--
+			return nil
+		}
+	}
 	n, size := 0, 0
 	for n < len(q.reports) && size+len(q.reports[n].held) <= apimsg.HeldMax {
 		n, size = n+1, size+len(q.reports[n].held)
@@ -55,8 +73,22 @@ func (q *reportQueue) take() (reports []memberReport) {
 	if len(q.reports) == 0 {
 		q.reports = nil
 	}
-	if n == 0 {
-		q.workers--
-	}
 	return reports
+}
+
+// awaitLocked releases the mutex until add wakes the worker. It returns false if done is closed first.
+func (q *reportQueue) awaitLocked(done <-chan struct{}) (woken bool) {
+	if q.wake == nil {
+		q.wake = make(chan struct{}, 1)
+	}
+	q.waiting = true
+	q.mu.Unlock()
+	select {
+	case <-q.wake:
+		woken = true
+	case <-done:
+	}
+	q.mu.Lock()
+	q.waiting = false
+	return woken
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -80,7 +81,7 @@ func (m *memberStream) handleReleased(r *apiv1.Released) error {
 	for _, f := range r.Crashed {
 		list = append(list, f.GetHeld())
 	}
-	return m.enqueueReport(list, func(i int, id placement.Identity, e placement.Epoch) fsm.Body {
+	return m.enqueueReport(memberReport{held: list}, func(i int, id placement.Identity, e placement.Epoch) fsm.Body {
 		c := &fsm.Release{Identity: id, Incarnation: m.session.Incarnation, Epoch: e}
 		if i >= len(r.Held) {
 			f := r.Crashed[i-len(r.Held)]
@@ -93,9 +94,10 @@ func (m *memberStream) handleReleased(r *apiv1.Released) error {
 	})
 }
 
-// enqueueReport queues one command for each activation in list. The member gets their outcomes once
-// they are applied. body builds the command from the activation and its position in list.
-func (m *memberStream) enqueueReport(list []*apiv1.Held, body func(int, placement.Identity, placement.Epoch) fsm.Body) error {
+// enqueueReport queues one command for each activation of r. The member gets their outcomes once
+// they are applied. body builds the command from the activation and its position in r.
+func (m *memberStream) enqueueReport(r memberReport, body func(int, placement.Identity, placement.Epoch) fsm.Body) error {
+	list := r.held
 	if len(list) > apimsg.HeldMax {
 		return apimsg.Invalid("%d activations in one message, at most %d are allowed", len(list), apimsg.HeldMax)
 	}
@@ -111,44 +113,60 @@ func (m *memberStream) enqueueReport(list []*apiv1.Held, body func(int, placemen
 		}
 		commands = append(commands, c)
 	}
-	if m.reports.add(memberReport{list, commands}) {
-		m.tasks.Go(func() {
-			for reports := m.reports.take(); len(reports) > 0; reports = m.reports.take() {
-				m.proposeReports(reports)
-			}
-		})
+	if r.commands = commands; m.reports.add(r) {
+		m.tasks.Go(m.workOnReports)
 	}
 	return nil
 }
 
+// workOnReports proposes queued reports until the queue no longer needs this worker. All its proposals
+// share one context, because a timeout ends the stream anyway.
+func (m *memberStream) workOnReports() {
+	ctx, cancel := context.WithCancelCause(m.ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(proposalTimeout, func() { cancel(context.DeadlineExceeded) })
+	for {
+		timeout.Stop()
+		reports := m.reports.take(m.ctx.Done())
+		if len(reports) == 0 {
+			return
+		}
+		timeout.Reset(proposalTimeout)
+		m.proposeReports(ctx, reports)
+	}
+}
+
 // proposeReports proposes reports in one batch and responds to each separately.
-func (m *memberStream) proposeReports(reports []memberReport) {
+func (m *memberStream) proposeReports(ctx context.Context, reports []memberReport) {
 	var commands [][]byte
 	for _, r := range reports {
 		commands = append(commands, r.commands...)
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
-	defer cancel()
 	outcomes, err := m.Group.ProposeAll(ctx, commands)
 	if err != nil {
 		m.handleProposalError(err)
 		return
 	}
 	for _, r := range reports {
-		m.respondToReport(r.held, outcomes[:len(r.held)])
+		m.respondToReport(r, outcomes[:len(r.held)])
 		outcomes = outcomes[len(r.held):]
 	}
 }
 
-func (m *memberStream) respondToReport(list []*apiv1.Held, outcomes []group.Outcome) {
-	response := &apiv1.Outcome{}
+func (m *memberStream) respondToReport(report memberReport, outcomes []group.Outcome) {
+	list, response := report.held, &apiv1.Outcome{}
 	removed := uint64(0)
-	for i, o := range outcomes {
+	for i := range outcomes {
+		o := &outcomes[i]
 		if o.Err != nil {
 			m.handleProposalError(o.Err)
 			return
 		}
 		removed = max(removed, o.Result.Entry.Removed)
+		if report.noncesSuffice && o.Result.Verdict.OK() {
+			response.Accepted = append(response.Accepted, list[i].GetNonce())
+			continue
+		}
 		out := &apiv1.HeldOutcome{Held: list[i], Ok: o.Result.Verdict.OK()}
 		if !out.Ok {
 			id := placement.Identity{Kind: list[i].GetKind(), Key: list[i].GetKey()}
@@ -217,7 +235,7 @@ func (m *memberStream) handleFailures(list []*apiv1.Failure) error {
 		of[i] = f.GetHeld()
 	}
 	v := m.Group.View()
-	return m.enqueueReport(of, func(i int, id placement.Identity, epoch placement.Epoch) fsm.Body {
+	return m.enqueueReport(memberReport{held: of}, func(i int, id placement.Identity, epoch placement.Epoch) fsm.Body {
 		why := failureOf(list[i])
 		e, _ := v.Lookup(id)
 		own := e.Owner == m.session.Incarnation && e.Epoch == epoch

@@ -291,10 +291,7 @@ func (m *memberStream) forwardOrders() {
 }
 
 func (m *memberStream) sendOrders(orders []leader.Order) error {
-	list := make([]*apiv1.Held, len(orders))
-	for i, o := range orders {
-		list[i] = heldMessage(o.Identity, o.Epoch)
-	}
+	list := heldMessages(orders, func(o leader.Order) (placement.Identity, placement.Epoch) { return o.Identity, o.Epoch })
 	if orders[0].Stop {
 		return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: list}}}, false)
 	}
@@ -332,33 +329,35 @@ func (m *memberStream) watchEnd() {
 
 // receive handles the member's messages until the stream ends.
 func (m *memberStream) receive() error {
-	messages := make(chan *apiv1.FromMember)
-	failed := make(chan error, 1)
-	go func() { // exits with the stream, which ends when the handler returns
+	// Recv can be interrupted only by returning from the handler, so the goroutine may outlive this
+	// call. It holds the token while it handles a message, and never gets it back afterwards.
+	token, result := make(chan struct{}, 1), make(chan error, 1)
+	go func() {
 		for {
 			msg, err := m.stream.Recv()
 			if err != nil {
-				failed <- err
+				result <- apimsg.AsStatus(apimsg.IgnoreEOF(err))
 				return
 			}
 			select {
-			case messages <- msg:
-			case <-m.ctx.Done():
+			case token <- struct{}{}:
+			default:
+				return
+			}
+			err = m.handleMessage(msg)
+			<-token
+			if err != nil {
+				result <- err
 				return
 			}
 		}
 	}()
-	for {
-		select {
-		case msg := <-messages:
-			if err := m.handleMessage(msg); err != nil {
-				return err
-			}
-		case err := <-failed:
-			return apimsg.AsStatus(apimsg.IgnoreEOF(err))
-		case <-m.ctx.Done():
-			return nil
-		}
+	select {
+	case err := <-result:
+		return err
+	case <-m.ctx.Done():
+		token <- struct{}{}
+		return nil
 	}
 }
 
@@ -371,7 +370,7 @@ func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 		}
 		return m.spawn(func() { m.handleKeepalive(x.Keepalive.Nonce) })
 	case *apiv1.FromMember_Confirm:
-		return m.enqueueReport(x.Confirm.Held, func(_ int, id placement.Identity, e placement.Epoch) fsm.Body {
+		return m.enqueueReport(memberReport{held: x.Confirm.Held, noncesSuffice: x.Confirm.NoncesSuffice}, func(_ int, id placement.Identity, e placement.Epoch) fsm.Body {
 			return &fsm.Confirm{Identity: id, Incarnation: m.session.Incarnation, Epoch: e}
 		})
 	case *apiv1.FromMember_Released:
@@ -416,7 +415,13 @@ func memberOf(m *apiv1.Member) placement.Member {
 	return out
 }
 
-// heldMessage returns the message that identifies an activation.
-func heldMessage(id placement.Identity, e placement.Epoch) *apiv1.Held {
-	return &apiv1.Held{Kind: id.Kind, Key: id.Key, Epoch: uint64(e)}
+// heldMessages returns the messages that identify a list of activations. They share one allocation.
+func heldMessages[T any](activations []T, identify func(T) (placement.Identity, placement.Epoch)) []*apiv1.Held {
+	list, block := make([]*apiv1.Held, len(activations)), make([]apiv1.Held, len(activations))
+	for i, a := range activations {
+		id, epoch := identify(a)
+		h := &block[i]
+		h.Kind, h.Key, h.Epoch, list[i] = id.Kind, id.Key, uint64(epoch), h
+	}
+	return list
 }
