@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// leasePoller notices jumps of the lease clock, as after a suspend, for all lock sessions of a
-// client. Timers do not follow such a jump, so the clock has to be polled. One goroutine and one
-// read of BootClock per tick serve all sessions, so an idle session costs almost no CPU.
+// leasePoller notices jumps of the lease clock, as after a suspend, for all lock sessions and
+// members of a client. Timers do not follow such a jump, so the clock has to be polled. One goroutine
+// and one read of BootClock per tick serve all leases, so an idle one costs almost no CPU.
 //
-// The goroutine runs only while there are sessions. The zero value is ready to use.
+// The goroutine runs only while there are leases. The zero value is ready to use.
 type leasePoller struct {
 	mu     sync.Mutex
 	leases map[*incarnation]bool // true if the lease uses BootClock
@@ -49,11 +49,16 @@ func (p *leasePoller) run(stop <-chan struct{}) {
 	}
 }
 
-// poll ends the leases that have expired. boot is a recent reading of BootClock.
+// poll ends the leases that have expired, and checks their alarms. boot is a recent reading of BootClock.
 func (p *leasePoller) poll(boot time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for l, bootClock := range p.leases {
+		if l.alarm != nil && bootClock {
+			l.alarm.check(boot)
+		} else if l.alarm != nil {
+			l.alarm.check(l.now())
+		}
 		if bootClock && boot < time.Duration(l.expiry.Load()) {
 			continue
 		}

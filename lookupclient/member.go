@@ -92,6 +92,7 @@ func (c *MemberConfig) validate() error {
 type Member struct {
 	client     *Client
 	config     MemberConfig // never changes
+	bootClock  bool         // config.Now is BootClock
 	loop       *memberLoop
 	table      *activationTable
 	ctx        context.Context // canceled, with the reason, when the member begins to stop
@@ -143,11 +144,12 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	if err := config.validate(); err != nil {
 		return nil, &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}
-	if config.Now == nil {
+	bootClock := config.Now == nil
+	if bootClock {
 		config.Now = BootClock
 	}
 	x := &Member{
-		client: c, config: config, joined: make(chan struct{}), done: make(chan struct{}), leave: make(chan *leaveOp),
+		client: c, config: config, bootClock: bootClock, joined: make(chan struct{}), done: make(chan struct{}), leave: make(chan *leaveOp),
 		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())

@@ -1,10 +1,8 @@
 package lookupclient
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -59,38 +57,7 @@ func (t *activationTable) activate(h *apiv1.Held) {
 		t.onActivateReturned(a, nil)
 		return
 	}
-	ticket := kind.pool.Enqueue()
-	spanCtx := ticket.Context(contextWithSpan(a.context(), a.span))
-	err := errNoReturn
-	t.m.goCallback(func() {
-		select {
-		case <-ticket.Granted:
-			kind.starts.add(a)
-			if ticket.Overflow {
-				t.m.post(func() { t.m.loop.reportOverflow(a) })
-			}
-			if err = a.callActivate(spanCtx); err != nil && spanCtx.Err() == nil && !isPanic(err) {
-				t.m.client.conn.warnings.activationFailed(id, err)
-			}
-		case <-spanCtx.Done():
-			err = a.endCause()
-		}
-	}, func() {
-		ticket.Release()
-		t.m.post(func() { t.onActivateReturned(a, err) })
-	})
-}
-
-// callActivate calls Kind.Activate, and returns a panic as its error.
-func (a *Activation) callActivate(ctx context.Context) (err error) {
-	defer func() {
-		if x := recover(); x != nil {
-			stack := debug.Stack()
-			err = &PanicError{Value: x, Stack: stack}
-			a.kind.table.m.client.logPanic(a.Identity, err, stack)
-		}
-	}()
-	return a.kind.Activate(ctx, a)
+	t.queueActivate(a)
 }
 
 // callRun calls Kind.Run.
@@ -105,9 +72,6 @@ func (a *Activation) crashOnPanic() {
 		_ = a.crash(x)
 	}
 }
-
-// errNoReturn is the failure of an activation whose Kind.Activate called runtime.Goexit.
-var errNoReturn = errors.New("Kind.Activate did not return: it ended its goroutine")
 
 // goCallback runs the Kind callback f on a new goroutine. It then calls after, even if f exited the
 // goroutine with runtime.Goexit, as t.FailNow does.
@@ -138,7 +102,7 @@ func (t *activationTable) onActivateReturned(a *Activation, err error) {
 	}
 	if err == nil {
 		a.ready.Store(true)
-		t.reports.add(keyOf(a), reportReady, "")
+		t.reports.addReady(a)
 		return
 	}
 	cause := a.stopCause()
@@ -165,7 +129,7 @@ func (t *activationTable) handleOutcome(o *apiv1.HeldOutcome) {
 	if r == nil || o.Held.GetNonce() < r.firstNonce {
 		return // a duplicate response to an earlier report
 	}
-	t.reports.close(p)
+	t.reports.close(r)
 	a := t.activations[p.Identity]
 	switch {
 	case r.kind != reportReady:
@@ -181,6 +145,14 @@ func (t *activationTable) handleOutcome(o *apiv1.HeldOutcome) {
 			t.notifyWaiters(p.Identity, activationResult{err: rejectionError(o.Reason)})
 		}
 		t.discard(a, ErrNotOwner)
+	}
+}
+
+// handleAccepted handles the cluster's acceptance of the confirmation that was sent with nonce.
+func (t *activationTable) handleAccepted(nonce uint64) {
+	if r := t.reports.inFlightWith(nonce); r != nil && r.kind == reportReady {
+		t.reports.close(r)
+		t.onConfirmed(r.activation)
 	}
 }
 

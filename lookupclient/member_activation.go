@@ -74,6 +74,7 @@ type Activation struct {
 	superseded    bool          // the cluster has abandoned its epoch
 	counted       bool          // the metrics count it as active
 	activeSince   time.Duration // when it was confirmed, by the member's clock
+	call          *activateCall // nil unless the loop waits for the result of Kind.Activate
 	span          trace.Span    // covers the startup; nil afterwards, or without tracing
 }
 

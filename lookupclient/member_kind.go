@@ -23,7 +23,8 @@ type Kind struct {
 	// side effects other than raising a fence to a.Epoch, because another member may have been
 	// chosen in the meantime. If it returns an error, the identity goes to the next candidate, with
 	// the error text as the reason. ctx is canceled when the result is no longer needed. It may
-	// reach other identities, and should pass ctx to those calls.
+	// reach other identities, and should pass ctx to those calls. Calls may reuse a goroutine, so
+	// undo a runtime.LockOSThread before you return.
 	Activate func(ctx context.Context, a *Activation) error
 	// Run is called on its own goroutine once the cluster has confirmed that this member owns the
 	// identity. It must return when a.Context() is done. If it returns earlier, the activation
@@ -113,11 +114,11 @@ func checkRange[T int | time.Duration](field string, value, low, high T) error {
 type hostedKind struct {
 	Kind
 	table  *activationTable
-	pool   workpool.Pool // limits the calls of Activate
-	starts startList     // calls of Activate that the leader has yet to learn of
-	recent recencyList   // activations that may become idle or be evicted
-	unused unusedQueue   // placements without an activation
-	stops  stopQueue     // limits the calls of Deactivate
+	pool   workpool.Pool  // runs the calls of Activate
+	starts activationList // calls of Activate that the leader has yet to learn of
+	recent recencyList    // activations that may become idle or be evicted
+	unused unusedQueue    // placements without an activation
+	stops  stopQueue      // limits the calls of Deactivate
 
 	metrics *kindMetrics // nil without Config.MeterProvider
 }
@@ -127,7 +128,7 @@ func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
 	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
 	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
 	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
-	return &hostedKind{Kind: k, table: t, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
+	return &hostedKind{Kind: k, table: t, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating, Workers: &t.m.tasks}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
 }
 
 // limits returns, for the leader, the concurrency of each kind, and the idle timeouts that are set.

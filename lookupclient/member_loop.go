@@ -61,8 +61,8 @@ func newMemberLoop(m *Member) *memberLoop {
 }
 
 const (
-	// loopTick is the interval of the loop's periodic work.
-	loopTick = 50 * time.Millisecond
+	// loopTick is the interval of the loop's periodic work while it has no incarnation.
+	loopTick = fenceTick
 	// reconnectDelayMax is the maximum delay between searches for the leader, including up to 50%
 	// jitter.
 	reconnectDelayMax = time.Second
@@ -87,6 +87,10 @@ func (l *memberLoop) run() {
 		if l.stream != nil {
 			inbox, down = l.stream.Inbox, l.stream.Down
 		}
+		ticks := ticker.C
+		if l.incarnation != nil {
+			ticks = l.scheduleTick()
+		}
 		var more <-chan struct{}
 		if l.leaving != nil && l.leaving.more {
 			more = alwaysReady
@@ -104,7 +108,7 @@ func (l *memberLoop) run() {
 			l.onLeaderChanged(address)
 		case <-l.fenced:
 			l.onLeaseExpired()
-		case <-ticker.C:
+		case <-ticks:
 			l.tick()
 		case x := <-l.searchDone:
 			l.connecting = false
@@ -262,6 +266,9 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 		for _, o := range x.Outcome.Outcomes {
 			l.table.handleOutcome(o)
 		}
+		for _, nonce := range x.Outcome.Accepted {
+			l.table.handleAccepted(nonce)
+		}
 	case *apiv1.ToMember_Gone:
 		l.handleGone()
 		l.closeStream()
@@ -277,42 +284,6 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 		} else if l.leaving != nil {
 			l.finishLeave(l.leaving.leaseError())
 		}
-	}
-}
-
-// tick enforces the kinds' limits, reconnects if necessary, sends keepalives, and resends
-// unacknowledged reports.
-func (l *memberLoop) tick() {
-	l.table.checkStopWaits()
-	for _, k := range l.table.kinds {
-		l.table.passivate(k)
-		l.table.releaseUnused(k)
-		k.pool.CheckStall()
-		l.reportStarts(k)
-	}
-	l.sendDeclarations()
-	if l.stream == nil {
-		l.connect()
-		return
-	}
-	now, requestedAt := l.m.config.Now(), time.Duration(l.keepalives.Asked())
-	switch {
-	case !l.keepalives.Outstanding() && now >= requestedAt+l.ttl/4:
-		nonce, _ := l.keepalives.Ask(lease.Instant(now)) // record the time before sending
-		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce, Load: l.load.take()}}})
-	case l.keepalives.Outstanding() && now >= requestedAt+l.ttl/2:
-		// This server is probably unable to confirm its leadership. Another one may be the leader
-		// now.
-		l.onStreamDown(errors.New("keepalive timed out"))
-		return
-	}
-	l.load.start(l.m)
-	if l.table.reports.overdue(now) {
-		l.table.reports.requeue()
-	}
-	if len(l.unverified) > 0 && l.stream.Due("acting", now) {
-		l.sendOwnershipQuery(l.unverified[0])
-		l.unverified = l.unverified[1:]
 	}
 }
 

@@ -27,7 +27,7 @@ func keyOf(a *Activation) activationKey { return activationKey{a.Identity, a.Epo
 type reportQueue struct {
 	open     map[activationKey]*report
 	unsent   []*report // oldest first; may include reports that are no longer open
-	sent     []*report // on the current stream, oldest first; may include closed reports too
+	sent     []*report // on the current stream, with consecutive nonces; may include closed reports too
 	inFlight int       // open reports in sent
 	nonce    uint64    // of the newest report that was sent; it only grows
 }
@@ -41,6 +41,8 @@ type report struct {
 	activationKey
 	kind             reportKind
 	inFlight, closed bool
+	activation       *Activation   // only for reportReady
+	nonce            uint64        // with which it was last sent; zero before that
 	reason           string        // why the activation failed, crashed or was rejected
 	firstNonce       uint64        // smaller nonces belong to earlier reports
 	sentAt           time.Duration // when it was last sent
@@ -63,19 +65,37 @@ const (
 // application, so it is sanitized: text that cannot be encoded would break every stream that tried
 // to carry it.
 func (r *reportQueue) add(p activationKey, kind reportKind, reason string) {
-	x := &report{activationKey: p, kind: kind, reason: placement.FitText(reason, placement.ReasonBytesMax), firstNonce: r.nonce + 1}
-	r.close(p)
-	r.open[p] = x
+	r.push(&report{activationKey: p, kind: kind, reason: placement.FitText(reason, placement.ReasonBytesMax)})
+}
+
+// addReady queues the confirmation of an activation.
+func (r *reportQueue) addReady(a *Activation) {
+	r.push(&report{activationKey: keyOf(a), kind: reportReady, activation: a})
+}
+
+func (r *reportQueue) push(x *report) {
+	if old := r.open[x.activationKey]; old != nil {
+		r.close(old)
+	}
+	x.firstNonce = r.nonce + 1
+	r.open[x.activationKey] = x
 	r.unsent = append(r.unsent, x)
 }
 
-// close discards the report about p.
-func (r *reportQueue) close(p activationKey) {
-	x := r.open[p]
-	if x == nil {
-		return
+// inFlightWith returns the open report that was last sent with nonce, or nil.
+func (r *reportQueue) inFlightWith(nonce uint64) *report {
+	if len(r.sent) == 0 {
+		return nil
 	}
-	delete(r.open, p)
+	if i := nonce - r.sent[0].nonce; i < uint64(len(r.sent)) && !r.sent[i].closed {
+		return r.sent[i]
+	}
+	return nil
+}
+
+// close discards an open report.
+func (r *reportQueue) close(x *report) {
+	delete(r.open, x.activationKey)
 	x.closed = true
 	if x.inFlight {
 		r.inFlight--
@@ -108,12 +128,15 @@ const (
 // flush sends the reports that fit into the window. The loop calls it once per iteration, so
 // reports that arise together share a message and a log entry.
 func (r *reportQueue) flush(send func(*apiv1.FromMember), clock func() time.Duration) {
-	if len(r.unsent) == 0 {
+	if len(r.unsent) == 0 || r.inFlight == reportWindow {
 		return
 	}
 	var confirms, releases []*apiv1.Held
 	var crashes, failures []*apiv1.Failure
-	now := clock()
+	now, block := clock(), make([]apiv1.Held, min(len(r.unsent), reportWindow-r.inFlight))
+	// A bare nonce no longer matches once its report is resent. Repeats therefore get full outcomes,
+	// or a leader that takes longer than the resend interval could never confirm anything.
+	repeats := false
 	for len(r.unsent) > 0 && r.inFlight < reportWindow {
 		x := r.unsent[0]
 		r.unsent[0], r.unsent = nil, r.unsent[1:]
@@ -121,9 +144,11 @@ func (r *reportQueue) flush(send func(*apiv1.FromMember), clock func() time.Dura
 			continue
 		}
 		r.nonce++
-		x.sentAt, x.inFlight = now, true
+		repeats = repeats || x.nonce != 0
+		x.nonce, x.sentAt, x.inFlight = r.nonce, now, true
 		r.sent, r.inFlight = append(r.sent, x), r.inFlight+1
-		h := &apiv1.Held{Kind: x.Kind, Key: x.Key, Epoch: uint64(x.epoch), Nonce: r.nonce}
+		h := &block[0]
+		h.Kind, h.Key, h.Epoch, h.Nonce, block = x.Kind, x.Key, uint64(x.epoch), r.nonce, block[1:]
 		switch x.kind {
 		case reportReady:
 			confirms = append(confirms, h)
@@ -136,7 +161,7 @@ func (r *reportQueue) flush(send func(*apiv1.FromMember), clock func() time.Dura
 		}
 	}
 	for part := range slices.Chunk(confirms, reportMax) {
-		send(&apiv1.FromMember{Message: &apiv1.FromMember_Confirm{Confirm: &apiv1.Confirm{Held: part}}})
+		send(&apiv1.FromMember{Message: &apiv1.FromMember_Confirm{Confirm: &apiv1.Confirm{Held: part, NoncesSuffice: !repeats}}})
 	}
 	for part := range slices.Chunk(releases, reportMax) {
 		send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Held: part}}})

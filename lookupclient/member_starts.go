@@ -11,20 +11,21 @@ import (
 // from their start. The loop does that on its tick, so a quick activation costs no message. On a new
 // stream, it also has the leader verify all activations.
 
-// startList holds the activations of one kind that have started since the last tick. It is safe for
-// concurrent use.
-type startList struct {
+// activationList passes activations from workers to the member's loop. It is safe for concurrent use.
+type activationList struct {
 	mu   sync.Mutex
 	list []*Activation
 }
 
-func (s *startList) add(a *Activation) {
+// add appends a, and reports whether the list was empty.
+func (s *activationList) add(a *Activation) (first bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.list = append(s.list, a)
+	return len(s.list) == 1
 }
 
-func (s *startList) take() (list []*Activation) {
+func (s *activationList) take() (list []*Activation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	list, s.list = s.list, nil

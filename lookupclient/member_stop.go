@@ -53,6 +53,7 @@ type stopWait struct {
 func (t *activationTable) stopActivation(a *Activation, cause error) {
 	a.stopRequested = true
 	a.closeGate(cause)
+	a.cancelQueued()
 	if a.state == stateActive {
 		t.beginStop(a)
 	}
@@ -77,6 +78,7 @@ func (t *activationTable) revoke(a *Activation, cause error) {
 	a.cancel(cause)
 	a.closeGate(cause)
 	a.cancelRequests(cause)
+	a.cancelQueued()
 	if w := t.stopWaits[a]; w != nil && w.cancel != nil {
 		w.cancel(cause)
 	}

@@ -36,7 +36,7 @@ type tableModel struct {
 	onPlace   bool
 	orders    []modelOrder // delivered in order
 	requests  []modelRequest
-	responses []*apiv1.HeldOutcome
+	responses []modelResponse
 
 	// The member's application.
 	activating chan chan error // supplies the results of Kind.Activate
@@ -51,9 +51,15 @@ type modelOrder struct {
 }
 
 type modelRequest struct {
-	kind   reportKind
-	held   *apiv1.Held
-	stream int // the stream that gets the response
+	kind          reportKind
+	held          *apiv1.Held
+	stream        int // the stream that gets the response
+	nonceSuffices bool
+}
+
+type modelResponse struct {
+	*apiv1.HeldOutcome
+	onlyNonce bool
 }
 
 var hosted = placement.Identity{Kind: "cart", Key: "1"}
@@ -127,7 +133,7 @@ func (h *tableModel) turn() {
 	h.table.reports.flush(func(m *apiv1.FromMember) {
 		add := func(kind reportKind, list ...*apiv1.Held) {
 			for _, x := range list {
-				h.requests = append(h.requests, modelRequest{kind, x, h.stream})
+				h.requests = append(h.requests, modelRequest{kind, x, h.stream, m.GetConfirm().GetNoncesSuffice()})
 			}
 		}
 		add(reportReady, m.GetConfirm().GetHeld()...)
@@ -196,7 +202,7 @@ func (h *tableModel) apply(r modelRequest, respond bool) {
 		if verdict == placement.NotPlaced {
 			o.Reason = string(apiv1.ReasonNotPlaced)
 		}
-		h.responses = append(h.responses, o)
+		h.responses = append(h.responses, modelResponse{o, o.Ok && r.nonceSuffices && h.rng.IntN(4) > 0}) // an old leader ignores the flag
 	}
 }
 
@@ -233,7 +239,11 @@ func (h *tableModel) deliver(inOrder bool) bool {
 		choices = append(choices, func() {
 			o := take(h, &h.responses, inOrder)
 			h.logf("response %t for %d, nonce %d", o.Ok, o.Held.Epoch, o.Held.Nonce)
-			h.table.handleOutcome(o)
+			if o.onlyNonce {
+				h.table.handleAccepted(o.Held.Nonce)
+			} else {
+				h.table.handleOutcome(o.HeldOutcome)
+			}
 		})
 	}
 	if len(h.found) > 0 {

@@ -1,10 +1,10 @@
-// Package workpool limits the concurrent calls of one kind's Activate callback, and breaks the
-// deadlock in which the running calls wait for queued ones. A member has one [Pool] for each kind.
-// The pool starts no goroutine and no timer: the member's loop calls [Pool.CheckStall] on each tick.
+// Package workpool runs the calls of one kind's Activate callback, limits their concurrency, and
+// breaks the deadlock in which the running calls wait for queued ones. A member has one [Pool] for
+// each kind. An idle pool has no goroutine. It has no timer either: the member's loop calls
+// [Pool.CheckStall] on each tick.
 package workpool
 
 import (
-	"container/list"
 	"context"
 	"sync"
 	"time"
@@ -22,86 +22,158 @@ const (
 )
 
 // Pool limits the concurrent calls of one kind's Activate, and starts them in FIFO order.
-// It separates queueing from waiting: the member's loop queues activations in order without
-// blocking, and their goroutines wait. It is safe for concurrent use.
+// No method blocks, and a queued call has no goroutine. It is safe for concurrent use.
 //
 // The running calls may be waiting for queued ones, by any path: through another member, or under
 // an unrelated context. The pool cannot see that, so it reacts to the stall instead. It starts
 // overflow calls beyond its limit, and doubles their number for as long as the stall lasts. It takes
 // the newest first, because an activation is queued after the call that waits for it.
 type Pool struct {
-	Kind  string // of the activations
-	Limit int    // of regular calls
+	Kind    string          // of the activations
+	Limit   int             // of regular calls
+	Workers *sync.WaitGroup // counts the pool's goroutines
 
 	mu            sync.Mutex
-	waiting       list.List // of *Ticket, oldest first
-	running       int       // not counting overflow calls
-	overflow      int       // overflow calls that are running
-	overflowLimit int       // zero unless the pool has stalled
-	progress      time.Time // when a regular call last started or returned, or overflowLimit grew
-	returns       uint64    // regular calls that have returned
-	reaching      int       // running calls that have placed an identity of this kind
-	overtaken     bool      // an overflow call has finished while all regular calls were stalled
+	waiting       ticketList // for a slot
+	ready         ticketList // for a worker: they have a slot, or are canceled
+	spare         bool       // a worker has been started and has not yet taken a ticket
+	running       int        // not counting overflow calls
+	overflow      int        // overflow calls that are running
+	overflowLimit int        // zero unless the pool has stalled
+	progress      time.Time  // when a regular call last started or returned, or overflowLimit grew
+	returns       uint64     // regular calls that have returned
+	reaching      int        // running calls that have placed an identity of this kind
+	overtaken     bool       // an overflow call has finished while all regular calls were stalled
 }
 
-// Ticket is one activation's place in the pool.
-type Ticket struct {
-	Granted  chan struct{} // closed when the call may start
-	Overflow bool          // the call exceeds the limit; set before Granted is closed
+// Task is one call. A worker calls both methods, and then goes on to other tasks.
+type Task interface {
+	// Run makes the call. overflow reports whether it exceeds the pool's limit.
+	Run(overflow bool)
+	// Finish is called exactly once: after Run, even if that called runtime.Goexit, or instead of Run
+	// if the task was canceled.
+	Finish()
+}
 
+// Ticket is one task's place in the pool. The pool's mutex guards its fields.
+type Ticket struct {
 	pool           *Pool
-	place          *list.Element // nil once it is granted
-	returnsAtStart uint64        // Pool.returns when an overflow call was granted
-	reaches        bool          // counted in Pool.reaching
+	task           Task
+	prev, next     *Ticket // in Pool.waiting or Pool.ready
+	slot           slot
+	returnsAtStart uint64 // Pool.returns when an overflow call was granted
+	reaches        bool   // counted in Pool.reaching
 	released       bool
 }
 
-// Enqueue returns a ticket that is granted now or later. The caller must release it, even if it was
-// never granted.
-func (p *Pool) Enqueue() *Ticket {
+// slot is what the pool has granted to a ticket.
+type slot uint8
+
+const (
+	slotAwaited slot = iota
+	slotRegular
+	slotOverflow
+	slotCanceled
+)
+
+// Enqueue queues a task under the unused ticket t.
+func (p *Pool) Enqueue(t *Ticket, task Task) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t := &Ticket{pool: p, Granted: make(chan struct{})}
-	t.place = p.waiting.PushBack(t)
+	t.pool, t.task = p, task
+	p.waiting.push(t)
 	p.grantLocked()
-	return t
+	p.ensureWorkerLocked()
 }
 
-// grantLocked starts as many waiting calls as the limits allow.
+// Cancel finishes a task without running it, if it still waits for a slot.
+func (p *Pool) Cancel(t *Ticket) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if t.slot == slotAwaited {
+		t.slot = slotCanceled
+		p.ready.push(p.waiting.remove(t))
+		p.ensureWorkerLocked()
+	}
+}
+
+// grantLocked gives slots to as many waiting calls as the limits allow.
 func (p *Pool) grantLocked() {
-	for p.waiting.Len() > 0 {
+	for p.waiting.len > 0 {
 		var t *Ticket
 		switch {
 		case p.running < p.Limit:
-			t = p.waiting.Remove(p.waiting.Front()).(*Ticket)
-			p.running, p.progress = p.running+1, time.Now()
+			t = p.waiting.first
+			t.slot, p.running, p.progress = slotRegular, p.running+1, time.Now()
 		case p.overflow < p.overflowLimit:
-			t = p.waiting.Remove(p.waiting.Back()).(*Ticket)
-			t.Overflow, t.returnsAtStart = true, p.returns
+			t = p.waiting.last
+			t.slot, t.returnsAtStart = slotOverflow, p.returns
 			p.overflow++
 		default:
 			return
 		}
-		t.place = nil
-		close(t.Granted)
+		p.ready.push(p.waiting.remove(t))
 	}
+}
+
+// ensureWorkerLocked starts a worker if tickets are ready, unless one is about to take the first.
+//
+// Invariant: a ready ticket never waits for another call to return. Each worker that leaves ready
+// tickets behind has a successor before it makes its call. So calls that block get a goroutine each,
+// and a few goroutines serve a burst of quick ones.
+func (p *Pool) ensureWorkerLocked() {
+	if p.ready.len > 0 && !p.spare {
+		p.spare = true
+		p.Workers.Go(p.work)
+	}
+}
+
+// work runs tasks until none is ready.
+func (p *Pool) work() {
+	t := p.next(nil)
+	defer func() {
+		if t != nil { // the task has called runtime.Goexit
+			t.task.Finish()
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.releaseLocked(t)
+			p.ensureWorkerLocked()
+		}
+	}()
+	for ; t != nil; t = p.next(t) {
+		if t.slot != slotCanceled { // it no longer changes
+			t.task.Run(t.slot == slotOverflow)
+		}
+		t.task.Finish()
+	}
+}
+
+// next releases a worker's finished ticket, and returns its next one or nil. A new worker passes nil.
+func (p *Pool) next(finished *Ticket) (t *Ticket) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if finished == nil {
+		p.spare = false
+	} else {
+		p.releaseLocked(finished)
+	}
+	if p.ready.len > 0 {
+		t = p.ready.remove(p.ready.first)
+		p.ensureWorkerLocked()
+	}
+	return t
 }
 
 func (p *Pool) nestedLocked() bool { return p.reaching > 0 || p.overtaken }
 
-// Release gives up the ticket's slot, or its place in the queue.
-func (t *Ticket) Release() {
-	p := t.pool
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// releaseLocked passes on the slot of a finished ticket.
+func (p *Pool) releaseLocked(t *Ticket) {
 	t.released = true
-	switch {
-	case t.place != nil:
-		p.waiting.Remove(t.place)
-	case t.Overflow:
+	switch t.slot {
+	case slotOverflow:
 		p.overflow--
 		p.overtaken = p.overtaken || t.returnsAtStart == p.returns
-	default:
+	case slotRegular:
 		p.running, p.returns, p.progress = p.running-1, p.returns+1, time.Now()
 		if !p.nestedLocked() {
 			p.overflowLimit = 0
@@ -120,7 +192,7 @@ func (t *Ticket) Release() {
 func (p *Pool) CheckStall() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.waiting.Len() == 0 {
+	if p.waiting.len == 0 {
 		return
 	}
 	stall := stallFirst
@@ -130,23 +202,19 @@ func (p *Pool) CheckStall() {
 		stall = stallNext
 	}
 	if now := time.Now(); now.Sub(p.progress) >= stall {
-		p.overflowLimit, p.progress = min(2*p.overflowLimit+1, p.overflow+p.waiting.Len()), now
+		p.overflowLimit, p.progress = min(2*p.overflowLimit+1, p.overflow+p.waiting.len), now
 		p.grantLocked()
+		p.ensureWorkerLocked()
 	}
 }
 
-// ticketKey is the context key for the ticket of the Activate call that a context is derived from.
-type ticketKey struct{}
-
-// Context returns the context for the ticket's call, in which NotePlacing finds the ticket.
-func (t *Ticket) Context(parent context.Context) context.Context {
-	return context.WithValue(parent, ticketKey{}, t)
-}
+// TicketKey is the key under which the context of a call must have its *Ticket, for [NotePlacing].
+type TicketKey struct{}
 
 // NotePlacing tells the pool if ctx belongs to an Activate call that places an identity of its own
 // kind. The pool then reacts to a stall sooner.
 func NotePlacing(ctx context.Context, ids ...placement.Identity) {
-	t, _ := ctx.Value(ticketKey{}).(*Ticket)
+	t, _ := ctx.Value(TicketKey{}).(*Ticket)
 	if t == nil {
 		return
 	}

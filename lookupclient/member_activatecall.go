@@ -1,0 +1,118 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"runtime/debug"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/berth/berth/lookupclient/internal/workpool"
+)
+
+// This file calls Kind.Activate on the workers of the kind's pool, and returns the results to the
+// member's loop.
+
+// activateCall is one call of Kind.Activate. It is a [workpool.Task], and also the call's context,
+// which creates the activation's context only if the callback needs it.
+type activateCall struct {
+	activation *Activation
+	span       trace.Span // nil without tracing
+	ticket     workpool.Ticket
+	ran        bool  // Kind.Activate was called
+	err        error // the result, once Finish has been called
+}
+
+// queueActivate queues the call of Kind.Activate for a new activation.
+func (t *activationTable) queueActivate(a *Activation) {
+	a.call = &activateCall{activation: a, span: a.span}
+	t.calls++
+	a.kind.pool.Enqueue(&a.call.ticket, a.call)
+}
+
+// cancelQueued ends the call of Kind.Activate if that is still queued and the activation has ended.
+func (a *Activation) cancelQueued() {
+	if a.call != nil && a.endCause() != nil {
+		a.kind.pool.Cancel(&a.call.ticket)
+	}
+}
+
+// errNoReturn is the failure of an activation whose Kind.Activate called runtime.Goexit.
+var errNoReturn = errors.New("Kind.Activate did not return: it ended its goroutine")
+
+// Run implements [workpool.Task].
+func (c *activateCall) Run(overflow bool) {
+	a := c.activation
+	if a.endCause() != nil {
+		return
+	}
+	m := a.kind.table.m
+	a.kind.starts.add(a)
+	if overflow {
+		m.post(func() { m.loop.reportOverflow(a) })
+	}
+	c.ran, c.err = true, errNoReturn
+	if c.err = a.callActivate(contextWithSpan(c, c.span)); c.err != nil && c.Err() == nil && !isPanic(c.err) {
+		m.client.conn.warnings.activationFailed(a.Identity, c.err)
+	}
+}
+
+// Finish implements [workpool.Task]. Calls that finish together share one event of the loop.
+func (c *activateCall) Finish() {
+	if !c.ran {
+		c.err = c.activation.endCause()
+	}
+	if t := c.activation.kind.table; t.finished.add(c.activation) {
+		t.m.post(t.handleFinishedCalls)
+	}
+}
+
+// handleFinishedCalls handles the results of Kind.Activate that have arrived.
+func (t *activationTable) handleFinishedCalls() {
+	for _, a := range t.finished.take() {
+		err := a.call.err
+		a.call = nil
+		t.calls--
+		t.onActivateReturned(a, err)
+	}
+}
+
+// callActivate calls Kind.Activate, and returns a panic as its error.
+func (a *Activation) callActivate(ctx context.Context) (err error) {
+	defer func() {
+		if x := recover(); x != nil {
+			stack := debug.Stack()
+			err = &PanicError{Value: x, Stack: stack}
+			a.kind.table.m.client.logPanic(a.Identity, err, stack)
+		}
+	}()
+	return a.kind.Activate(ctx, a)
+}
+
+// Deadline implements [context.Context].
+func (c *activateCall) Deadline() (time.Time, bool) { return time.Time{}, false }
+
+// Done implements [context.Context].
+func (c *activateCall) Done() <-chan struct{} { return c.activation.context().Done() }
+
+// Err reads the clock, like the Err method of the activation's context.
+func (c *activateCall) Err() error {
+	if c.activation.endCause() == nil {
+		return nil
+	}
+	return c.activation.context().Err()
+}
+
+// Value implements [context.Context].
+func (c *activateCall) Value(key any) any {
+	if key == (workpool.TicketKey{}) {
+		return &c.ticket
+	}
+	return c.activation.context().Value(key)
+}
+
+// String keeps package fmt from reading the fields, which other goroutines change.
+func (c *activateCall) String() string {
+	return "Kind.Activate(" + c.activation.Identity.String() + ")"
+}
