@@ -54,6 +54,23 @@ func parseULID(text string) ulid.ULID {
 	return id
 }
 
+// Ordinary returns a request that satisfies [Fits] as an ordinary call, which refers to it. Like
+// [Builder.Add], it gives a write a request ID if it has none.
+func Ordinary(id uint64, request any, timeout time.Duration, untraced bool) *apiv1.Call {
+	if r, ok := request.(apiv1.Retried); ok && r.GetRetry().RequestId == "" {
+		r.GetRetry().RequestId = ulid.Make().String()
+	}
+	c := &apiv1.Call{Id: id, TimeoutMicros: micros(timeout), Untraced: untraced}
+	c.Lookup, _ = request.(*apiv1.LookupRequest)
+	c.Place, _ = request.(*apiv1.PlaceRequest)
+	c.AcquireLock, _ = request.(*apiv1.AcquireLockRequest)
+	c.ReleaseLock, _ = request.(*apiv1.ReleaseLockRequest)
+	return c
+}
+
+// micros never returns zero, which would mean no timeout.
+func micros(timeout time.Duration) uint64 { return uint64(max(1, timeout.Microseconds())) }
+
 // Builder collects the calls of one group. All of its requests must satisfy [Fits]. It retains none
 // of them.
 type Builder struct {
@@ -162,7 +179,7 @@ func (b *Builder) Add(request any, timeout time.Duration) (nameBytes int) {
 		b.identify(r.Retry)
 	}
 	m.NameLengths = append(m.NameLengths, uint32(len(m.Names)-start))
-	m.TimeoutsMicros = append(m.TimeoutsMicros, uint64(max(1, timeout.Microseconds())))
+	m.TimeoutsMicros = append(m.TimeoutsMicros, micros(timeout))
 	return len(m.Names) - start
 }
 

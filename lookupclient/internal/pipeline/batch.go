@@ -23,11 +23,16 @@ type batch struct {
 
 // group is the calls of one batch that have the same method and options.
 type group struct {
-	callgroup.Builder // emptied when the batch is sent
+	callgroup.Builder // empty once it is sent, and for a lone call
 
 	id    uint64
 	calls []*Call // by position; nil for those that have their outcome
 	left  int     // calls without an outcome
+}
+
+func (g *group) add(c *Call) {
+	c.id = g.id + uint64(len(g.calls))
+	g.calls, g.left = append(g.calls, c), g.left+1
 }
 
 func (b *batch) full() bool {

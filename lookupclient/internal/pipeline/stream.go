@@ -114,26 +114,31 @@ func (s *stream) enqueue(c *Call, timeout time.Duration) bool {
 		return true
 	}
 	// The server has read everything so far, so flow control cannot block the caller. Sending here
-	// saves a lone caller a goroutine switch.
-	b := &batch{}
+	// saves a lone caller a goroutine switch, and an ordinary call costs less than a group of one.
 	s.sending, s.groupSize = true, 0
-	s.addLocked(b, c, timeout)
+	s.newGroupLocked(1).add(c)
 	s.mu.Unlock()
-	s.send(b)
+	s.send(&apiv1.CallBatch{Calls: []*apiv1.Call{callgroup.Ordinary(c.id, c.request, timeout, s.config.Untraced)}})
 	return true
+}
+
+// newGroupLocked adds an empty group to those in flight.
+func (s *stream) newGroupLocked(room int) *group {
+	s.lastID += callgroup.Span
+	g := &group{id: s.lastID, calls: make([]*Call, 0, room)}
+	s.groups[g.id] = g
+	return g
 }
 
 // addLocked adds a call to a group of b.
 func (s *stream) addLocked(b *batch, c *Call, timeout time.Duration) {
 	g := b.groupFor(c.request)
 	if g == nil {
-		s.lastID += callgroup.Span
 		room := 1 + s.groupSize/(1+len(b.groups))
-		g = &group{Builder: callgroup.NewBuilder(s.lastID, c.request, s.config.Untraced, room), id: s.lastID, calls: make([]*Call, 0, room)}
-		s.groups[g.id], b.groups = g, append(b.groups, g)
+		g = s.newGroupLocked(room)
+		g.Builder, b.groups = callgroup.NewBuilder(g.id, c.request, s.config.Untraced, room), append(b.groups, g)
 	}
-	c.id = g.id + uint64(len(g.calls))
-	g.calls, g.left = append(g.calls, c), g.left+1
+	g.add(c)
 	b.calls, b.nameBytes = b.calls+1, b.nameBytes+g.Add(c.request, timeout)
 }
 
@@ -217,8 +222,8 @@ func (s *stream) wakeSender() {
 }
 
 // send sends one message. The caller has set s.sending.
-func (s *stream) send(b *batch) {
-	_ = s.transport.Send(b.message(s.acceptsGroups)) // after an error, receiveLoop fails
+func (s *stream) send(m *apiv1.CallBatch) {
+	_ = s.transport.Send(m) // after an error, receiveLoop fails
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sending = false
@@ -236,7 +241,7 @@ func (s *stream) sendLoop(stop <-chan struct{}) (idle bool) {
 		select {
 		case <-s.wake:
 			if b := s.takeBatch(); b != nil {
-				s.send(b)
+				s.send(b.message(s.acceptsGroups))
 			}
 		case <-ticker.C:
 			if s.closeIfIdle() {
