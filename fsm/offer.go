@@ -12,8 +12,9 @@ import (
 // Offer is an owner and an epoch that the leader has chosen for an absent identity, and has sent to
 // that owner before anything was committed. The leader must follow rules O1 and O2 of docs/leases.md.
 //
-// A [Place] accepts the offer if it would place the identity, and the owner is still eligible and
-// not unhealthy (O3). Otherwise it has the effect that it has without an offer.
+// A [Place] accepts the offer if it would place the identity, and the owner is still eligible (O3).
+// Otherwise it has the effect that it has without an offer. An owner that has become unhealthy keeps its
+// offers, as it keeps its pending placements: their success is what makes it healthy again.
 type Offer struct {
 	Owner placement.Incarnation
 	// Epoch is an unused position of an earlier entry.
@@ -66,10 +67,10 @@ func decodeOffer(b []byte) (o Offer, err error) {
 func (m *Machine) placeOffered(c *Place, o *Offer) (r Result, ok bool) {
 	v := m.edit.View()
 	earlier := o.Epoch != 0 && o.Epoch < placement.MakeEpoch(v.Cluster.Generation, v.Index-v.Cluster.EpochBase, 0)
-	if !earlier || o.Reason == placement.ReasonNone || o.Reason >= placement.ReasonMoved || !isPlain(v, c) {
+	if !earlier || !m.finalized() || o.Reason == placement.ReasonNone || o.Reason >= placement.ReasonMoved || !isPlain(v, c) {
 		return r, false
 	}
-	if !m.mayPrefer(o.Owner, c.Identity) { // O3
+	if owner := m.aliveMember(o.Owner); owner == nil || !m.isEligible(owner, c.Identity) { // O3
 		return r, false
 	}
 	r = m.transition(c.Identity, func(e placement.Entry) (placement.Entry, placement.Verdict) {
@@ -81,7 +82,6 @@ func (m *Machine) placeOffered(c *Place, o *Offer) (r Result, ok bool) {
 	if o.Confirmed && m.Observed {
 		m.splitConfirmation()
 	}
-	m.endProbe(r.Owner, c.Identity.Kind)
 	return r, true
 }
 

@@ -30,6 +30,7 @@ func TestOffer_Accepted(t *testing.T) {
 		c := Command{Request: snapshot.RequestID{1}, Body: &Place{Identity: cart1}}
 		c.Offer, _ = a.offer(c)
 		c.Offer.Confirmed = confirmed
+		a.one(Command{Body: &SetHealth{c.Offer.Owner, "cart", placement.Unhealthy}}) // it keeps the offer
 		want := placement.Entry{Phase: phase, Owner: c.Offer.Owner, Epoch: c.Offer.Epoch, Reason: placement.ReasonRendezvous}
 		if r := a.one(c); r.Verdict != placement.Done || r.Entry != want {
 			t.Errorf("got %v with %+v, want Done with %+v", r.Verdict, r.Entry, want)
@@ -72,11 +73,10 @@ func TestOffer_Changes(t *testing.T) {
 // If something changes between the offer and its commit, the command is an ordinary Place (O3).
 func TestOffer_Outdated(t *testing.T) {
 	for name, change := range map[string]func(o *Offer, owner placement.MemberID) Body{
-		"owner expired":   func(o *Offer, _ placement.MemberID) Body { return &Expire{o.Owner} },
-		"owner draining":  func(o *Offer, _ placement.MemberID) Body { return &Drain{Incarnation: o.Owner} },
-		"owner cordoned":  func(o *Offer, _ placement.MemberID) Body { return &Cordon{Incarnation: o.Owner} },
-		"owner unhealthy": func(o *Offer, _ placement.MemberID) Body { return &SetHealth{o.Owner, "cart", placement.Unhealthy} },
-		"owner blocked":   func(_ *Offer, m placement.MemberID) Body { return &Block{Subject: snapshot.Subject{Member: m}} },
+		"owner expired":  func(o *Offer, _ placement.MemberID) Body { return &Expire{o.Owner} },
+		"owner draining": func(o *Offer, _ placement.MemberID) Body { return &Drain{Incarnation: o.Owner} },
+		"owner cordoned": func(o *Offer, _ placement.MemberID) Body { return &Cordon{Incarnation: o.Owner} },
+		"owner blocked":  func(_ *Offer, m placement.MemberID) Body { return &Block{Subject: snapshot.Subject{Member: m}} },
 		"owner superseded": func(_ *Offer, m placement.MemberID) Body {
 			return &Join{placement.Member{ID: m, Address: "h:1", Kinds: []string{"cart"}}}
 		},

@@ -39,7 +39,7 @@ func offerMutants() []Mutant {
 		{
 			Name: "offer-not-checked", About: "an offer is accepted although its owner is no longer eligible (O3)", Checkers: []string{"draining", "blocks"},
 			Package: "fsm", Test: "TestOffer_Outdated", Gap: "the member has to drain or be blocked between an offer and its commit",
-			patches: []patch{{"fsm/offer.go", "	if !m.mayPrefer(o.Owner, c.Identity) { // O3\n", "	if m.aliveMember(o.Owner) == nil {\n"}},
+			patches: []patch{{"fsm/offer.go", " || !m.isEligible(owner, c.Identity) { // O3\n", " {\n"}},
 		},
 	}
 }

@@ -45,7 +45,10 @@ func (c *call) finish(at int, o Outcome) {
 func (c *call) resolved() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.remaining == 0 && !slices.ContainsFunc(c.outcomes, func(o Outcome) bool { return errors.As(o.Err, new(*UnknownError)) })
+	return c.remaining == 0 && !slices.ContainsFunc(c.outcomes, func(o Outcome) bool {
+		_, unknown := errors.AsType[*UnknownError](o.Err)
+		return unknown
+	})
 }
 
 // partialOutcomes returns the outcomes so far, with the error unknown for commands that have none

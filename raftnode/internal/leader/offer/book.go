@@ -181,10 +181,6 @@ func (b *Book) resolveLocked() {
 }
 
 func asUnknown(err error) *group.UnknownError {
-	if err == nil {
-		return nil
-	}
-	var unknown *group.UnknownError
-	errors.As(err, &unknown)
+	unknown, _ := errors.AsType[*group.UnknownError](err)
 	return unknown
 }
