@@ -158,9 +158,18 @@ func canRunScenarios() bool {
 }
 
 // rotationsPerDay is how often the sample changes. The sample depends on the time, because a clone
-// of the repository does not know which mutants were tested before. The number of samples is not a
-// multiple of this value, so a run at the same time every day still covers all of them.
+// of the repository does not know which mutants were tested before.
 const rotationsPerDay = 17
+
+// sampleCount returns the number of samples of at most size mutants. It is no multiple of the prime
+// rotationsPerDay, so a run at the same time every day still covers all of them.
+func sampleCount(mutants, size int) int {
+	n := (mutants + size - 1) / size
+	if n%rotationsPerDay == 0 {
+		n++
+	}
+	return n
+}
 
 // sampleFor returns the mutants to test at time now, or all if sampling is off. It takes every nth
 // mutant, because the slow ones are adjacent in the list.
@@ -171,7 +180,7 @@ func (h *search) sampleFor(all []mutants.Mutant, now time.Time) []mutants.Mutant
 	all = slices.DeleteFunc(all, func(m mutants.Mutant) bool {
 		return m.Name == control.Name || m.Test == "" && (m.Scenario != "" && !h.processes || m.Gap != "")
 	})
-	parts := (len(all) + h.sample - 1) / h.sample
+	parts := sampleCount(len(all), h.sample)
 	var some []mutants.Mutant
 	for i := int(now.Unix() * rotationsPerDay / (24 * 60 * 60) % int64(parts)); i < len(all); i += parts {
 		some = append(some, all[i])

@@ -51,7 +51,7 @@ func TestSample_OnlyDetectableMutants(t *testing.T) {
 func TestSample_CoversAllMutants(t *testing.T) {
 	all := len((&search{sample: 1000, processes: true}).sampleFor(allMutants(), time.Now()))
 	for _, sample := range []int{6, 3} {
-		h, parts := search{sample: sample, processes: true}, (all+sample-1)/sample
+		h, parts := search{sample: sample, processes: true}, sampleCount(all, sample)
 		for _, every := range []time.Duration{24 * time.Hour / rotationsPerDay, 24 * time.Hour} {
 			tried := map[string]bool{}
 			for i := range parts {
