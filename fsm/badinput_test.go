@@ -88,6 +88,9 @@ func TestMachine_HostileKeys(t *testing.T) {
 // A million members join and leave. Memory is bounded by the live members, and the cost per member
 // is constant.
 func TestMachine_MemberChurnIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	a := newApplier(t)
 	total, perEntry := longtest.Rounds(1_000_000, 100_000), 64
 	heap := func() uint64 {

@@ -127,6 +127,9 @@ func TestMachine_BlockExpiryIsBounded(t *testing.T) {
 }
 
 func TestMachine_BlockAndMoveLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	a := newApplier(t)
 	a.one(Command{Body: &Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}})
 	a.one(Command{Body: &Join{placement.Member{ID: "m2", Address: "h:1", Kinds: []string{"cart"}}}})

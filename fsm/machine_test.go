@@ -444,6 +444,9 @@ func TestMachine_RejectsInvalidCommands(t *testing.T) {
 }
 
 func TestJoin_KindsRunOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	m := New(snapshot.Empty())
 	index := uint64(1)
 	if _, err := m.Apply(index, 1, EncodeStart(Start{ClusterID: "C"})); err != nil {
@@ -686,6 +689,9 @@ func TestStrategySupported_ByLevel(t *testing.T) {
 }
 
 func TestSetKind_KindsRunOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(1, 1)
 	e.SetCluster(snapshot.Cluster{ID: "C", FeatureLevel: 1})

@@ -537,6 +537,9 @@ func TestMember_CancelsSkippedActivation(t *testing.T) {
 // The same holds if the member was disconnected at that moment, even if the leader has changed
 // since.
 func TestMember_CancelsSkippedActivationOnResume(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, elect := range map[string]bool{"the same leader": false, "the next leader": true} {
 		t.Run(name, func(t *testing.T) {
 			bubbleWith(t, 3, func(c *raftnode.Config) { c.MemberTTL = 30 * time.Second }, func(t *testing.T, w *world) {
@@ -1026,6 +1029,9 @@ func (c *countedConn) Close() error {
 // run one identity concurrently, and in each round another member takes over an identity that the
 // partitioned member was running.
 func TestMember_OneOwnerUnderPartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		for i := range 4 {
 			w.member(fmt.Sprint("m", i), nil)

@@ -47,6 +47,9 @@ func (w *world) cartsByMember() map[placement.MemberID]int {
 // Each member activates 4 identities a second, and callers ask for 8. The newcomer is the least
 // loaded throughout.
 func TestAdmission_ScaleOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	atBothLevels(t, func(t *testing.T, w *world, _ bool) {
 		c := w.clientWith("client", func(c *lookupclient.Config) { c.Timeout, c.Attempts = 5*time.Second, 1 })
 		w.setCarts(c, lookupclient.KindUpdate{Strategy: "least-loaded"})

@@ -185,6 +185,9 @@ func TestClose_TransfersLeadership(t *testing.T) {
 
 // Dead machines never respond, and a closing leader has only two seconds to transfer leadership.
 func TestClose_TransferSkipsDeadServers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	nodetest.WithCluster(t, 5, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		nodetest.AwaitConvergence(t, c, 5)
 		l := c.Leader(nil)

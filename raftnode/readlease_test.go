@@ -601,6 +601,9 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 // owner whose removal was acknowledged before it began, or one older than an earlier lookup
 // returned.
 func TestReadLease_LinearizableUnderFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		(&faultRun{t: t, c: c, random: rand.New(rand.NewPCG(0, 1))}).run(client)
 	})

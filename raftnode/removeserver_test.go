@@ -154,6 +154,9 @@ func TestRemovedServer_IsNotDialed(t *testing.T) {
 // A joining server gets the list of all bootstrap servers, and a restarted server has the state of
 // its last snapshot until there is a leader. Both may include a removed server.
 func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var n atomic.Int64
 	nodetest.WithCluster(t, 4, func(c *raftnode.Config) {
 		c.Seams.Network = dialCountingNetwork{c.Seams.Network, "s4", &n}

@@ -87,6 +87,9 @@ func TestRevoke_ClosesClientConnections(t *testing.T) {
 
 // The revoked server does not know the list, so the others must close both directions.
 func TestRevoke_IsolatesServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var files mtls.Files
 	nodetest.WithRoles(t, 3, func(c *raftnode.Config) {
 		if c.Name == "s3" {

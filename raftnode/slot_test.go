@@ -67,6 +67,9 @@ func formedSlots(t *testing.T, c *raftnodetest.Cluster) (cluster string) {
 }
 
 func TestSlot_LostDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			nodetest.WithCluster(t, size, inSlot, func(t *testing.T, c *raftnodetest.Cluster) {

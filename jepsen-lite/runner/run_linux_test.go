@@ -92,6 +92,9 @@ func checkPasses(t *testing.T, c Config) *Report {
 }
 
 func TestRun_ProcessFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	c := short(t,
 		fault(nemesis.Kill, nemesis.Leader, 300*ms, 800*ms), fault(nemesis.Pause, nemesis.Follower, 300*ms, 800*ms), fault(nemesis.Kill, nemesis.Member, 300*ms, 800*ms))
 	c.Duration = 5500 * ms // enough for two faults, whatever the gap between them

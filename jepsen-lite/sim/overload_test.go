@@ -8,6 +8,9 @@ import (
 // The leader sheds a flood of placements while the usual workloads run. No member loses its lease,
 // the leader stays, and placements succeed again afterwards.
 func TestOverload(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	p := PlanOf(overloadEvery) // for its clock rates and latency
 	p.Faults = p.overloadScene(2 * time.Second)
 	p.Length = endOf(p.Faults)
