@@ -79,7 +79,7 @@ type Builder struct {
 
 	retry *apiv1.Retry // of Message.Common; nil for lookups
 	base  ulid.ULID    // the request ID in retry
-	own   bool         // the group is for one write that already has a request ID
+	own   bool         // the writes came with their request IDs
 }
 
 // NewBuilder returns an empty group for requests like the given one, with room for about n. id must
@@ -135,10 +135,19 @@ func sameNear(a, b *apiv1.Near) bool {
 	return a == b || a != nil && b != nil && a.Member == b.Member && a.Label == b.Label && a.Value == b.Value
 }
 
-// Matches reports whether a further request has the group's common fields. A write that already has
-// a request ID needs a group of its own.
+// matchesRetry reports whether the group can give a further write its retry fields. If the write has
+// a request ID, it may have been sent before, so none of them may change.
+func (b *Builder) matchesRetry(r *apiv1.Retry) bool {
+	if r.RequestId == "" {
+		return !b.own
+	}
+	return b.own && r.Again == b.retry.Again && r.KnownIndex == b.retry.KnownIndex &&
+		parseULID(r.RequestId) == requestID(b.base, len(b.Message.NameLengths))
+}
+
+// Matches reports whether a further request has the group's common fields.
 func (b *Builder) Matches(request any) bool {
-	if r, ok := request.(apiv1.Retried); ok && (b.own || r.GetRetry().RequestId != "") {
+	if r, ok := request.(apiv1.Retried); ok && !b.matchesRetry(r.GetRetry()) {
 		return false
 	}
 	switch r := request.(type) {

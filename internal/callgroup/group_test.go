@@ -120,6 +120,17 @@ func TestRequestIDs(t *testing.T) {
 		t.Errorf("got request ID %s, want the request's own, %s", repeated.Retry.RequestId, own)
 	}
 
+	// A write that has a request ID joins a group only if that changes none of its retry fields.
+	base := ulid.Make()
+	with := func(position int, known uint64, again bool) proto.Message {
+		return &apiv1.PlaceRequest{Kind: "cart", Retry: &apiv1.Retry{RequestId: requestID(base, position).String(), KnownIndex: known, Again: again}}
+	}
+	for second, want := range map[proto.Message]int{with(1, 5, false): 1, with(2, 5, false): 2, with(1, 4, false): 2, with(1, 5, true): 2} {
+		if got := roundTrip(t, with(0, 5, false), second); got != want {
+			t.Errorf("%v: got %d groups, want %d", second, got, want)
+		}
+	}
+
 	// The API documents the derivation, so it cannot change.
 	if got, want := requestID(ulid.ULID{6: 0x10, 7: 0x01, 15: 9}, 256), (ulid.ULID{6: 0x11, 15: 9}); got != want {
 		t.Errorf("position 256: got %x, want %x", got, want)

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/workload"
 	"github.com/berth/berth/lookupclient"
@@ -106,11 +108,32 @@ func (c *caller) do(ctx context.Context, f history.F) {
 }
 
 const (
-	// burstSize is the number of calls in a burst. The first goes alone, and the rest share a message.
+	// burstSize is the number of calls in a burst. The first goes alone, and the rest share a group.
 	burstSize = 4
 	// burstPause is how many think times lie between two bursts.
 	burstPause = 6
 )
+
+// burstRequests gives the changes of a burst the request IDs of a group. A pipeline would otherwise
+// send each in a group of its own, because a recorded request brings its ID.
+type burstRequests struct {
+	mu    sync.Mutex
+	base  ulid.ULID
+	known uint64
+	n     int
+}
+
+func (b *burstRequests) NewRequest(knownIndex uint64) *apiv1.Retry {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.n == 0 {
+		b.base, b.known = ulid.Make(), knownIndex
+	}
+	id := b.base
+	id[7] ^= byte(b.n) // the first call goes alone, so the second has position 0
+	b.n++
+	return &apiv1.Retry{RequestId: id.String(), KnownIndex: b.known}
+}
 
 // burst starts several lookups or placements at the same moment on one client, until ctx is done.
 // Independent callers never share a client, so only bursts fill a pipeline's batches.
@@ -125,7 +148,9 @@ func (c *caller) burst(ctx context.Context) {
 		f := []history.F{history.Lookup, history.Place, history.Place}[c.Random.IntN(3)]
 		call, cancel := context.WithTimeout(ctx, time.Second+c.drawDuration(5*time.Second))
 		var calls sync.WaitGroup
+		requests := &burstRequests{}
 		for i := range callers {
+			callers[i].Requests = requests
 			calls.Go(func() { callers[i].do(call, f) })
 		}
 		calls.Wait()

@@ -25,6 +25,11 @@ type Journal interface {
 	Record(history.Event)
 }
 
+// RequestSource returns the retry fields for a new change of a caller that has seen a log index.
+type RequestSource interface {
+	NewRequest(knownIndex uint64) *apiv1.Retry
+}
+
 // Caller calls the cluster and records each invocation and result. The clients of all tiers use it;
 // they choose the timing, the identities and the timeouts. It is not safe for concurrent use.
 type Caller struct {
@@ -37,6 +42,8 @@ type Caller struct {
 	API     apiv1.PlacementsClient
 	Journal Journal
 	Random  *rand.Rand
+	// Requests chooses the retry fields of changes. If it is nil, each gets a random request ID.
+	Requests RequestSource
 	// Patient makes the caller wait for every change. Otherwise one change in three is canceled
 	// after a short time and retried, possibly much later.
 	Patient bool
@@ -186,6 +193,9 @@ func resultOf(op uint64, results []*apiv1.LookupResult) (history.Answer, error) 
 
 // newRequest returns the retry fields for a new change, with a fresh request ID.
 func (c *Caller) newRequest() *apiv1.Retry {
+	if c.Requests != nil {
+		return c.Requests.NewRequest(c.index)
+	}
 	return &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: c.index}
 }
 
