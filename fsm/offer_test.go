@@ -176,3 +176,19 @@ func TestOfferer_Declines(t *testing.T) {
 		t.Errorf("below level %d: got %+v, want no offer", FinalizedLevel, o)
 	}
 }
+
+// The machine rejects a request whose known index is too old, so its activation would be wasted.
+func TestOfferer_LateRequest(t *testing.T) {
+	a := newOfferApplier(t, FinalizedLevel)
+	e := snapshot.NewEditor(a.m.Publish())
+	for i := range snapshot.ResultsMax + 1 {
+		e.Remember(snapshot.Result{Request: snapshot.RequestID{1, byte(i), byte(i >> 8), byte(i >> 16)}, Index: a.index})
+	}
+	offerer := NewOfferer(e.Publish())
+	for since, want := range map[uint64]bool{0: true, a.index: false, a.index + 1: true} {
+		c := Command{Request: snapshot.RequestID{2}, Since: since, Body: &Place{Identity: cart1}}
+		if _, got := offerer.Offer(&c, placement.MakeEpoch(0, a.index, 100)); got != want {
+			t.Errorf("Since is %d and results are discarded up to %d: got offer %t, want %t", since, a.index, got, want)
+		}
+	}
+}
