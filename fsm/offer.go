@@ -135,6 +135,9 @@ func (o *Offerer) Offer(c *Command, epoch placement.Epoch) (offer Offer, ok bool
 	if place == nil || c.Again || o.view.Cluster.FeatureLevel < FinalizedLevel {
 		return Offer{}, false
 	}
+	if c.Since != 0 && o.view.ForgottenIndex() >= c.Since { // the verdict will be Late
+		return Offer{}, false
+	}
 	p := o.plan(place.Identity.Kind)
 	if p == nil {
 		return Offer{}, false
