@@ -46,10 +46,10 @@ func (m *memberStream) handleKeepalive(nonce uint64) {
 // stop those that it does not own. There are two cases:
 //   - The leader chose another candidate while the member was activating. The driver sends a stop
 //     order at that moment, but the member may have been disconnected, or another server may have
-//     led.
+//     led. An offer that an earlier leader never committed is such a case.
 //   - The activation runs but is missing from the state, so the state has lost it. This server
-//     cannot merely lag: every placement that a member was told about is in the first view of each
-//     later tenure.
+//     cannot merely lag: every placement that was confirmed to a member is in the first view of
+//     each later tenure.
 func (m *memberStream) handleStarting(list []*apiv1.Held) error {
 	if len(list) > apimsg.HeldMax {
 		return apimsg.Invalid("%d activations in one message, at most %d are allowed", len(list), apimsg.HeldMax)
