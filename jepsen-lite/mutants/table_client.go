@@ -63,7 +63,7 @@ func clientMutants() []Mutant {
 		{
 			Name: "group-retry-is-another-request", About: "a client retries a call of a group under a request ID that the server did not derive for it", Checkers: wrongResult,
 			Package: "lookupclient", Test: "TestGroup_BrokenStream_AppliesOnce",
-			patches: []patch{{"internal/callgroup/builder.go", "requestID(b.base, len(b.Message.NameLengths))", "requestID(b.base, Span+len(b.Message.NameLengths))"}},
+			patches: []patch{{"internal/callgroup/builder.go", "requestID(b.base, len(b.Message.NameLengths)).String()", "requestID(b.base, Span+len(b.Message.NameLengths)).String()"}},
 		},
 		{
 			Name: "group-shares-request-id", About: "all calls of a group have one request ID", Checkers: wrongResult,
