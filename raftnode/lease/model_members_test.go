@@ -55,7 +55,7 @@ type memberServer struct {
 	Published, Tenure uint8
 	// ticks until the leader may announce that the leases of previous leaders have expired
 	Wait                                    uint8
-	Pulse, PulseAge                         uint8
+	Check, CheckAge                         uint8
 	Expire, Expired, ExpiredInc, ExpireTerm uint8 // an Expire that was decided but not yet proposed
 	Requests                                [membersMax]keepaliveAsked
 	// ticks until the member may be expired; whether it is marked

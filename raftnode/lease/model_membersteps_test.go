@@ -149,10 +149,10 @@ func (m *hosts) take(s *memberState, kind, p, q int) bool {
 		return m.pulse(s, p, q)
 	case committedStep:
 		x := &s.S[p]
-		if x.Pulse != 1 || !s.leads(p) && !off(keepPulse) {
+		if x.Check != 1 || !s.leads(p) && !off(keepCheck) {
 			return false
 		}
-		x.Pulse = 2
+		x.Check = 2
 	case grantStep:
 		return m.answerAll(s, p, q)
 	case acceptStep:
@@ -207,8 +207,8 @@ func (m *hosts) tickAll(s *memberState, still int) bool {
 	}
 	for i := range s.S {
 		x := &s.S[i]
-		if x.Pulse > 0 && x.PulseAge < m.ttl+1 {
-			x.PulseAge++
+		if x.Check > 0 && x.CheckAge < m.ttl+1 {
+			x.CheckAge++
 			busy = true
 		}
 		if x.Wait > 0 {
@@ -266,7 +266,7 @@ func (m *hosts) giveUp(s *memberState, j int) {
 // keepalives from the members in set.
 func (m *hosts) pulse(s *memberState, p, set int) bool {
 	x := &s.S[p]
-	if x.Tenure == 0 || x.Pulse != 0 {
+	if x.Tenure == 0 || x.Check != 0 {
 		return false
 	}
 	some := false
@@ -280,9 +280,9 @@ func (m *hosts) pulse(s *memberState, p, set int) bool {
 	if !some || m.merged && !s.leads(p) {
 		return false
 	}
-	x.Pulse, x.PulseAge = 1, 0
+	x.Check, x.CheckAge = 1, 0
 	if m.merged {
-		x.Pulse = 2
+		x.Check = 2
 	}
 	return true
 }
@@ -291,22 +291,22 @@ func (m *hosts) pulse(s *memberState, p, set int) bool {
 // to the members in set arrive immediately and the others are lost.
 func (m *hosts) answerAll(s *memberState, p, set int) bool {
 	x := &s.S[p]
-	if x.Pulse != 2 {
+	if x.Check != 2 {
 		return false
 	}
 	ttl := m.granted(x.Tenure)
 	for j := range x.Requests {
-		if m.merged && set>>j&1 == 1 && (x.Requests[j].There == 0 || ttl <= time.Duration(x.PulseAge)*tick) {
+		if m.merged && set>>j&1 == 1 && (x.Requests[j].There == 0 || ttl <= time.Duration(x.CheckAge)*tick) {
 			return false
 		}
 	}
 	t, alive := m.table(s, p), m.views(s)[x.Published].alive
 	for j, r := range x.Requests {
-		if r.There == 0 || r.Covered == 0 && !off(keepPulseAfter) {
+		if r.There == 0 || r.Covered == 0 && !off(keepCheckAfter) {
 			continue
 		}
 		x.Requests[j] = keepaliveAsked{}
-		if !t.answer(placement.Incarnation(r.Incarnation), alive[j] == r.Incarnation, ago(x.PulseAge)) {
+		if !t.answer(placement.Incarnation(r.Incarnation), alive[j] == r.Incarnation, ago(x.CheckAge)) {
 			continue
 		}
 		y := &s.M[j]
@@ -314,11 +314,11 @@ func (m *hosts) answerAll(s *memberState, p, set int) bool {
 		case !m.merged:
 			y.Sent, y.SentCurrent, y.SentTTL = 1, r.Current, uint8(ttl/tick)
 		case set>>j&1 == 1 && y.Incarnation == r.Incarnation:
-			y.hold(y.kept().Extend(ago(x.PulseAge), ttl), 0)
+			y.hold(y.kept().Extend(ago(x.CheckAge), ttl), 0)
 		}
 	}
 	m.keep(s, p, t)
-	x.Pulse, x.PulseAge = 0, 0
+	x.Check, x.CheckAge = 0, 0
 	return true
 }
 

@@ -131,7 +131,7 @@ func (m *reads) begin(s *readState, p int, term uint8) {
 
 // end clears the server's tenure.
 func (x *readServer) end() {
-	x.Tenure, x.Wait, x.Barrier, x.Pulse, x.PulseAge, x.PulseIndex, x.Heartbeat = 0, 0, 0, 0, 0, 0, 0
+	x.Tenure, x.Wait, x.Barrier, x.Check, x.CheckAge, x.CheckIndex, x.Heartbeat = 0, 0, 0, 0, 0, 0, 0
 	x.Requests, x.Records = [slots]asked{}, [slots]record{}
 	if x.Asked == 2 {
 		x.Asked, x.Age, x.AskedSlow = 0, 0, 0

@@ -35,7 +35,7 @@ func (m *reads) pulse(s *readState, p int) bool {
 	for _, r := range x.Requests {
 		some = some || r.There == 1
 	}
-	if x.Tenure == 0 || x.Pulse != 0 || !some {
+	if x.Tenure == 0 || x.Check != 0 || !some {
 		return false
 	}
 	for j := range x.Requests {
@@ -55,7 +55,7 @@ func (m *reads) pulse(s *readState, p int) bool {
 // in set.
 func (m *reads) pulseFor(s *readState, p, set int) bool {
 	x := &s.S[p]
-	if x.Tenure == 0 || x.Pulse != 0 || !s.leads(p) || set == 0 && !m.self {
+	if x.Tenure == 0 || x.Check != 0 || !s.leads(p) || set == 0 && !m.self {
 		return false
 	}
 	for b := range servers {
@@ -68,16 +68,16 @@ func (m *reads) pulseFor(s *readState, p, set int) bool {
 }
 
 func (m *reads) proposed(x *readServer, stage uint8) {
-	x.Pulse, x.PulseAge = stage, 0
+	x.Check, x.CheckAge = stage, 0
 	if m.oldIndex {
-		x.PulseIndex = x.Published
+		x.CheckIndex = x.Published
 	}
 }
 
 // committed commits the leadership check.
 func (m *reads) committed(s *readState, p int) bool {
 	x := &s.S[p]
-	if x.Pulse != 1 {
+	if x.Check != 1 {
 		return false
 	}
 	proved := int(s.Leader) == p && (s.Term == x.Tenure || off(pulseTerm)) || off(pulseCommit)
@@ -87,7 +87,7 @@ func (m *reads) committed(s *readState, p int) bool {
 	if !proved {
 		return false
 	}
-	x.Pulse = 2
+	x.Check = 2
 	return true
 }
 
@@ -95,18 +95,18 @@ func (m *reads) committed(s *readState, p int) bool {
 // the servers in set arrive immediately and the others are lost.
 func (m *reads) grantAll(s *readState, p, set int) bool {
 	x := &s.S[p]
-	if x.Pulse != 2 {
+	if x.Check != 2 {
 		return false
 	}
 	for b := range servers {
-		if m.merged && set>>b&1 == 1 && (x.Requests[b].There == 0 || m.ticks(x.Tenure) <= x.PulseAge) {
+		if m.merged && set>>b&1 == 1 && (x.Requests[b].There == 0 || m.ticks(x.Tenure) <= x.CheckAge) {
 			return false
 		}
 	}
 	t := m.tenure(s, p)
 	index := x.Published
 	if m.oldIndex {
-		index = x.PulseIndex
+		index = x.CheckIndex
 	}
 	var grants [slots]Grant
 	var granted [slots]bool
@@ -115,12 +115,12 @@ func (m *reads) grantAll(s *readState, p, set int) bool {
 			continue
 		}
 		var refusal Refusal
-		grants[b], refusal = t.Grant(Request{Holder: m.holder(s, b), Nonce: nonceOf(r.Current), Index: uint64(r.Index)}, ago(x.PulseAge), uint64(index), present)
+		grants[b], refusal = t.Grant(Request{Holder: m.holder(s, b), Nonce: nonceOf(r.Current), Index: uint64(r.Index)}, ago(x.CheckAge), uint64(index), present)
 		granted[b] = refusal == None
 		x.Requests[b] = asked{}
 	}
 	if m.merged {
-		if l, ok := t.Own(ago(x.PulseAge)); ok && m.self && l.Expiry > present {
+		if l, ok := t.Own(ago(x.CheckAge)); ok && m.self && l.Expiry > present {
 			x.hold(l, 0)
 		}
 	} else if x.Asked == 2 {
@@ -137,13 +137,13 @@ func (m *reads) grantAll(s *readState, p, set int) bool {
 			y.Sent, y.SentFloor, y.SentTicks = 1, uint8(g.Floor), uint8(g.ReadLease/tick)
 			y.SentCurrent = uint8(g.Nonce - otherRequest)
 		case set>>b&1 == 1:
-			h := Holder{requests: askingFor(true, x.PulseAge)}
+			h := Holder{requests: askingFor(true, x.CheckAge)}
 			if l, ok := h.Granted(g); ok {
 				y.hold(l, 0)
 			}
 		}
 	}
-	x.Pulse, x.PulseAge, x.PulseIndex = 0, 0, 0
+	x.Check, x.CheckAge, x.CheckIndex = 0, 0, 0
 	return true
 }
 

@@ -43,7 +43,7 @@ func (m *reads) judge(s *readState) (violated string) {
 				continue
 			}
 			phase := at.at(0)
-			if phase != placement.Settled && !(off(absentByPulse) && x.Tenure != 0 && at.at(x.Barrier) == placement.Absent) {
+			if phase != placement.Settled && !(off(absentByCheck) && x.Tenure != 0 && at.at(x.Barrier) == placement.Absent) {
 				continue
 			}
 			if at.version < shown {

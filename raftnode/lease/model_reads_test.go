@@ -71,7 +71,7 @@ type readServer struct {
 	Asked, Age, AskedSlow                   uint8 // the outstanding request (2: to itself), its age, ticks lost
 	Sent, SentCurrent, SentFloor, SentTicks uint8 // a grant in flight to it
 	Tenure, Wait, Barrier                   uint8 // its tenure's term, ticks left of the S3 wait, the barrier
-	Pulse, PulseAge, PulseIndex             uint8 // leadership check: 1 proposed, 2 committed
+	Check, CheckAge, CheckIndex             uint8 // leadership check: 1 proposed, 2 committed
 	Heartbeat                               uint8 // an acknowledgement of an old heartbeat is in flight
 	Place, PlaceBarrier, PlaceTerm          uint8 // a Place that was decided but not yet proposed
 	Requests                                [slots]asked

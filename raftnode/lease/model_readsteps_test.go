@@ -158,12 +158,12 @@ func (m *reads) tickAll(s *readState, still int) bool {
 				}
 			}
 		}
-		busy = busy || holds || asks || x.Wait > 0 || x.Pulse > 0
+		busy = busy || holds || asks || x.Wait > 0 || x.Check > 0
 		if x.Wait > 0 {
 			x.Wait--
 		}
-		if x.Pulse > 0 {
-			x.PulseAge = min(x.PulseAge+1, m.d+1)
+		if x.Check > 0 {
+			x.CheckAge = min(x.CheckAge+1, m.d+1)
 		}
 		for j := range x.Records {
 			if r := &x.Records[j]; r.Left > 0 {

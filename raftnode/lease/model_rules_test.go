@@ -31,7 +31,7 @@ const (
 	reveal                         // S7: a removal is acknowledged after the barrier has passed it
 	mask                           // F3: until then, other responses report it as unsettled
 	placeBarrier                   // F3: a Place is rejected on a tombstone above the batch's barrier
-	absentByPulse                  // S8: "absent" is never served under a lease
+	absentByCheck                  // S8: "absent" is never served under a lease
 	ownFloor                       // S8: the floor of the leader's own lease is its Start entry
 	readLoaded                     // H3: the floor is compared with the index of the state that is served
 	readClock                      // H3: the clock is read after the request arrived
@@ -40,8 +40,8 @@ const (
 // The rules of member leases.
 const (
 	keepFromSend   rule = 1 << (iota + 32) // M2: a lease starts when the keepalive is sent
-	keepPulse                              // M2: a keepalive is accepted after a leadership check
-	keepPulseAfter                         // M2: ... proposed after the keepalive was received
+	keepCheck                              // M2: a keepalive is accepted after a leadership check
+	keepCheckAfter                         // M2: ... proposed after the keepalive was received
 	keepNonce                              // M2: only the response to the outstanding keepalive is accepted
 	keepAlive                              // M3: a member that is not alive is rejected
 	keepMark                               // M4: a member that is marked to expire is rejected

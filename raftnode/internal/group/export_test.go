@@ -30,8 +30,8 @@ func (g *Group) HoldNext() (made <-chan struct{}, release func()) {
 // Refused ends the tenure as if Raft had rejected an entry during a leadership transfer.
 func (g *Group) Refused() { g.leader.reportLost(g.Tenure()) }
 
-// PulsesWaiting returns how many callers wait for a pulse that is not proposed yet.
-func (g *Group) PulsesWaiting() int { return g.batcher.waiting() }
+// ChecksWaiting returns how many callers wait for a pulse that is not proposed yet.
+func (g *Group) ChecksWaiting() int { return g.batcher.waiting() }
 
 func (b *batcher) waiting() int {
 	b.mu.Lock()

@@ -31,7 +31,7 @@ func TestLeadershipCheck_CancelLeaksNothing(t *testing.T) {
 				t.Error("a canceled leadership check succeeded, want an error")
 			}
 		}
-		if n := l.Group.PulsesWaiting(); n != 0 {
+		if n := l.Group.ChecksWaiting(); n != 0 {
 			t.Errorf("%d canceled leadership checks remain queued, want 0", n)
 		}
 	})
