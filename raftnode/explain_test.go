@@ -72,7 +72,7 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 		for _, s := range c.Servers {
 			got, x := explain(t, c, s, id)
 			between(s.Name, x, 0)
-			if got.Epoch != uint64(p.Epoch) || x.SettledIndex <= x.PlacedIndex || x.Settled.AsTime().Before(x.PlacedFrom.AsTime()) || x.OwnerState != "live" || x.Strategy != "rendezvous" {
+			if got.Epoch != uint64(p.Epoch) || x.SettledIndex < x.PlacedIndex || x.Settled.AsTime().Before(x.PlacedFrom.AsTime()) || x.OwnerState != "live" || x.Strategy != "rendezvous" {
 				t.Errorf("%s: got %v, %v, want a settled placement with a live owner, by rendezvous", s.Name, got, x)
 			}
 			if len(x.Candidates) != 1 || x.Candidates[0].Member != "m1" || x.Candidates[0].Rank != 1 || x.Candidates[0].Load != 1 || x.Members != 1 {

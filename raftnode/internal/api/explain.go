@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
@@ -62,6 +63,9 @@ func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placem
 		return
 	}
 	from, to := v.When(index)
+	if v.Cluster.FeatureLevel >= fsm.FinalizedLevel {
+		_, to = v.When(min(index+1, v.Index)) // an offer is made between the entry of its epoch and the next
+	}
 	x.PlacedIndex, x.PlacedFrom, x.PlacedTo = index, apimsg.Timestamp(from), apimsg.Timestamp(to)
 	g := s.Backend.Group()
 	if g == nil {
