@@ -40,6 +40,7 @@ type kindCandidates struct {
 	added    map[placement.Incarnation]uint32
 	query    placement.Query // its loads include what the call adds
 	strategy placement.Strategy
+	table    *placement.RendezvousTable // of members, if the strategy is rendezvous
 	attempts uint8
 	scratch  []*placement.Member
 }
@@ -56,7 +57,7 @@ func (a *Ticket) ChooseOwners(unfinished int, commands ...*fsm.Command) error {
 	for _, command := range commands {
 		p := command.Body.(*fsm.Place)
 		if k := c.candidates(p); k != nil {
-			if first := k.choose(k.members); first != 0 && c.below(k, first, limit) == 0 {
+			if first := k.first(); first != 0 && c.below(k, first, limit) == 0 {
 				name, data := c.view.Incarnation(first).ID, apimsg.IdentityData(p.Identity)
 				data["member"] = string(name)
 				return overloaded(data, "%v would be placed on %s, which has too many activations waiting", p.Identity, name)
@@ -73,7 +74,7 @@ func (a *Ticket) ChooseOwners(unfinished int, commands ...*fsm.Command) error {
 
 // assign chooses the owner of a new identity.
 func (c *ownerChooser) assign(k *kindCandidates, command *fsm.Command) {
-	first := k.choose(k.members)
+	first := k.first()
 	owner := c.best(k, first)
 	switch {
 	case owner == first && !k.unpredictable():
@@ -124,11 +125,15 @@ func (c *ownerChooser) below(k *kindCandidates, first placement.Incarnation, lim
 			k.scratch = append(k.scratch, m)
 		}
 	}
-	return k.choose(k.scratch)
+	return k.strategy.Choose(&k.query, k.scratch).Owner
 }
 
-func (k *kindCandidates) choose(members []*placement.Member) placement.Incarnation {
-	return k.strategy.Choose(&k.query, members).Owner
+// first returns the strategy's choice among all candidates.
+func (k *kindCandidates) first() placement.Incarnation {
+	if k.table != nil {
+		return k.table.Choose(&k.query).Owner
+	}
+	return k.strategy.Choose(&k.query, k.members).Owner
 }
 
 // candidates returns the candidates for p, with their query set to it. It returns nil if p needs no
@@ -171,6 +176,9 @@ func (c *ownerChooser) addKind(kind string, backlogs map[placement.Incarnation]l
 	unhealthy := func(m *placement.Member) bool { return m.Health(kind) == placement.Unhealthy }
 	if healthy := slices.DeleteFunc(slices.Clone(k.members), unhealthy); len(healthy) > 0 {
 		k.members = healthy
+	}
+	if (k.strategy == placement.Rendezvous{}) {
+		k.table = placement.NewRendezvousTable(k.members)
 	}
 	c.kinds[kind] = k
 	return k
