@@ -275,14 +275,29 @@ func (c *Client) Place(ctx context.Context, id placement.Identity) (p Placement,
 	return c.PlaceWith(ctx, id, PlaceOptions{})
 }
 
+// placeCall is the memory of one Place. It is reused like a lookupCall.
+type placeCall struct {
+	call
+	req       apiv1.PlaceRequest
+	retry     apiv1.Retry
+	resp      apiv1.PlaceResponse
+	placement apiv1.Placement
+}
+
+var placeCalls = sync.Pool{New: func() any { return new(placeCall) }}
+
 // PlaceWith is like [Client.Place], with options. With [PlaceOptions.Keep], an identity that already
 // has an owner stays there and becomes kept.
 func (c *Client) PlaceWith(ctx context.Context, id placement.Identity, o PlaceOptions) (p Placement, created bool, err error) {
 	begin := time.Now()
-	req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep}, &apiv1.PlaceResponse{}
+	x := placeCalls.Get().(*placeCall)
+	x.call = call{method: apiv1.Placements_Place_FullMethodName, args: &x.req, reply: &x.resp, scratch: &x.placement}
+	x.retry = apiv1.Retry{}
+	x.req = apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &x.retry, Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep}
 	workpool.NotePlacing(ctx, id)
-	if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
-		p, created = c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created
+	if err = c.conn.invoke(ctx, &x.call); err == nil {
+		p, created = c.addToCache(placementOf(x.resp.Placement, x.resp.Read)), x.resp.Created
+		placeCalls.Put(x)
 	}
 	if h := c.conn.config.Hooks.Place; h != nil {
 		h(p, created, err, time.Since(begin))
