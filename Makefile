@@ -18,7 +18,7 @@ ROOMS    := lookupclient/examples/rooms
 # make lint runs go vet.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 ATONCE   := -p $(JOBS) -parallel $(JOBS) -vet=off
-LONGEST  := $(addprefix github.com/berth/berth/,cmd/berth lookupclient raftnode raftnode/internal/api jepsen-lite/runner raftnode/internal/storage fsm raftnode/lease lookupclient/lookuptest)
+LONGEST  := $(addprefix github.com/berth/berth/,cmd/berth lookupclient raftnode jepsen-lite/sim raftnode/internal/api jepsen-lite/runner raftnode/internal/storage fsm raftnode/lease lookupclient/lookuptest)
 ALL      = $(LONGEST) $(filter-out $(LONGEST),$(shell $(GO) list ./...))
 
 # Randomized tests take their seed from the commit, so one commit always runs the same cases. See internal/testseed.
@@ -158,7 +158,8 @@ MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2
 ALONE := $(addprefix github.com/berth/berth/,cmd/internal/houserules fsm placement raftnode/lease snapshot)
 
 # The tests that start whole clusters take most of the race run, and most races show in many of them.
-CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient raftnode raftnode/internal/api raftnode/internal/httpapi raftnode/internal/rafttransport jepsen-lite/runner jepsen-lite/sim)
+CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient raftnode raftnode/internal/api raftnode/internal/httpapi raftnode/internal/rafttransport raftnode/internal/group \
+	raftnode/raftnodetest lookupclient/lookuptest lookupclient/contract jepsen-lite/runner jepsen-lite/sim)
 
 # Race tests run with -cpu 1. In go1.26, synctest runs all timers of a bubble in one race detector
 # context, which sometimes crashes with two processors (SIGSEGV, or "CHECK failed: tsan_rtl.cpp").
@@ -186,6 +187,8 @@ MODULES = $(dir $(shell git ls-files '*go.mod'))
 TAGS    := system,determinism
 # Programs that tests build. The pattern ./... skips them.
 TESTDATA := ./jepsen-lite/clockskew/testdata/measure .ci/compat/testdata/client
+# For builds whose result is discarded.
+UNOPTIMIZED := -gcflags='-N -l -dwarf=false'
 
 lint: $(CACHE)/staticcheck lintjs lintpy lintsh ## run gofmt, vet, staticcheck and go mod tidy on all modules, lint the JavaScript, Python and shell scripts, and build for macOS and Windows
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "gofmt would change: $$bad"; exit 1; }
@@ -193,13 +196,13 @@ lint: $(CACHE)/staticcheck lintjs lintpy lintsh ## run gofmt, vet, staticcheck a
 	@set -e; for module in $(MODULES); do ( \
 		echo "lint $$module"; cd $$module; \
 		$(GO) vet -tags $(TAGS) ./...; \
-		$(CURDIR)/$(CACHE)/staticcheck -tags $(TAGS) ./...; \
+		GOGC=400 GOMEMLIMIT=3GiB $(CURDIR)/$(CACHE)/staticcheck -tags $(TAGS) ./...; \
 		test -e go.work || $(GO) mod tidy -diff; \
 	); done
 	@set -e; for program in $(TESTDATA); do echo "lint $$program"; $(GO) vet $$program/*.go; $(CACHE)/staticcheck $$program/*.go; done
 	@! grep -nE '^(replace|exclude)\b' go.mod || { echo "go install refuses a go.mod with replace or exclude"; exit 1; }
-	GOOS=darwin $(GO) build ./...
-	GOOS=windows $(GO) build $$($(GO) list ./lookupclient/... | grep -v /lookuptest) # which runs servers
+	GOOS=darwin $(GO) build $(UNOPTIMIZED) ./...
+	GOOS=windows $(GO) build $(UNOPTIMIZED) $$($(GO) list ./lookupclient/... | grep -v /lookuptest) # which runs servers
 
 JS := .ci/js
 

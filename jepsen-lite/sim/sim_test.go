@@ -64,11 +64,17 @@ func watchedOffers(out *Outcome) int {
 	return len(epochs)
 }
 
+// isLong reports whether a plan can take minutes under the race detector, even if it is shortened.
+func isLong(p Plan) bool { return p.Servers > 3 || p.hasIncident() || p.hasOverload() }
+
 // TestSeeds runs seeds. make sim reruns a failing seed with fewer faults.
 func TestSeeds(t *testing.T) {
 	from := *first
 	if from == 0 {
 		from = testseed.Get(t)
+		for testing.Short() && isLong(PlanOf(from)) {
+			from++
+		}
 	}
 	lasts := *until
 	if lasts == 0 && testing.Short() {
