@@ -31,6 +31,9 @@ type load struct {
 	token   uint64
 }
 
+// pause is the time between a worker's operations. The workers of all checks share the machine.
+const pause = 50 * time.Millisecond
+
 // runLoad obeys lines on standard input. "run" starts the workers. "verify" waits until each
 // worker has made progress and both leases were renewed, stops the workers, and verifies the state.
 func runLoad(c *lookupclient.Client, name string) {
@@ -46,7 +49,7 @@ func runLoad(c *lookupclient.Client, name string) {
 		var stop atomic.Bool
 		for i, do := range work {
 			workers.Go(func() {
-				for ; !stop.Load(); time.Sleep(10 * time.Millisecond) {
+				for ; !stop.Load(); time.Sleep(pause) {
 					do(counts[i].Load())
 					counts[i].Add(1)
 				}
