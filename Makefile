@@ -123,11 +123,11 @@ testdrivers: databases # the part of test-system that tests fencing and the tuto
 	$(GO) -C $(CART) test -count=1 -tags system .
 
 # protoactor-go has data races of its own, which the suppressions list. The tests mostly wait. The adapter must also
-# build with a newer version, which has changed some types.
+# build with a newer version, which has changed some types. That compiles berth again, so it needs TEST_LONG.
 NEWER_ACTOR := github.com/asynkron/protoactor-go@v0.0.0-20260118094027-288962e52f3f
 test-protoactor: build ## run the part of test-system that tests the protoactor-go adapter, with the race detector; Linux
 	GORACE="suppressions=$(CURDIR)/$(ACTOR)/testdata/races.txt atexit_sleep_ms=10" $(GO) -C $(ACTOR) test -count=1 -race -vet=off -parallel 8 .
-	@set -ex; dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; cp $(ACTOR)/go.mod $(ACTOR)/go.sum "$$dir"; \
+	@test -n "$(TEST_LONG)" || exit 0; set -ex; dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; cp $(ACTOR)/go.mod $(ACTOR)/go.sum "$$dir"; \
 	$(GO) -C $(ACTOR) get -modfile="$$dir/go.mod" $(NEWER_ACTOR); $(GO) -C $(ACTOR) vet -modfile="$$dir/go.mod" -mod=mod ./...
 
 agenttools: jstools pytools # what the system tests of berth agent run
@@ -156,6 +156,13 @@ MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2
 # The race run skips houserules and the pure core, which starts no goroutines (houserules checks that).
 # It runs only the one test in which readers and the writer share the index.
 ALONE := $(addprefix github.com/berth/berth/,cmd/internal/houserules fsm placement raftnode/lease snapshot)
+RACED  = $(filter-out $(ALONE),$(ALL))
+
+# The short run also skips each package in which neither the code nor a test starts a goroutine, a timer's
+# function or a server. Tests in other packages still run its code under the detector.
+STARTS     := ^\s*go [a-zA-Z]|\.Go\(|AfterFunc\(|NewServer\(|(node|lookup)test\.
+CONCURRENT  = $(patsubst %/,github.com/berth/berth/%,$(dir $(shell git grep --untracked -lE '$(STARTS)' -- '*.go')))
+race race-build: RACED = $(filter $(CONCURRENT),$(filter-out $(ALONE),$(ALL)))
 
 # The tests that start whole clusters take most of the race run, and most races show in many of them.
 CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient raftnode raftnode/internal/api raftnode/internal/httpapi raftnode/internal/rafttransport raftnode/internal/group \
@@ -175,12 +182,12 @@ race-full: ## run all tests of `make test-long` with the race detector
 race race-full:
 	@scratch=$$(mktemp -d $(addsuffix /berth.XXXXXX,$(MEMORY))) || exit 1; trap 'rm -rf "$$scratch"' EXIT; trap 'exit 1' INT TERM; \
 	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; echo "go test $(RACE)"; \
-	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 -skip '$(call tests,$(CLUSTER_TESTS),!=)' $(filter-out $(ALONE),$(ALL))
+	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 -skip '$(call tests,$(CLUSTER_TESTS),!=)' $(RACED)
 	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "TestView_ReadWhileItIsEdited is missing from ./snapshot"; exit 1; }
 	$(GO) test -count=1 -race -run '^TestView_ReadWhileItIsEdited$$' ./snapshot
 
 race-build: # compile what race needs, and run nothing
-	@$(GO) list -race -test -export $(filter-out $(ALONE),$(ALL)) >/dev/null
+	@$(GO) list -race -test -export $(RACED) >/dev/null
 
 # Every module, and every build tag that hides tests. cmd/peers imports berth through its go.work, which go mod tidy ignores.
 MODULES = $(dir $(shell git ls-files '*go.mod'))
