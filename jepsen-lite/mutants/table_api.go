@@ -51,6 +51,7 @@ func apiMutants() []Mutant {
 			Name: "watch-drops", About: "the event ring holds sixteen events, and watchers are not notified when it overflows", Checkers: wrongEvents,
 			patches: []patch{
 				{"raftnode/internal/events/ring.go", "EventsMax = 1 << 16", "EventsMax = 1 << 4"},
+				{"raftnode/internal/events/ring.go", "slabEvents = 64", "slabEvents = 16"}, // it must divide EventsMax
 				{"raftnode/internal/events/read.go", "index >= ext.after\n", "true\n"},
 				{"raftnode/internal/watch/watcher.go", "	if !ok {\n		return 0, w.reset(ctx, apiv1.WatchReset_BEHIND)\n	}\n	for i",
 					"	if !ok {\n		after, _ := w.ring.Span()\n		w.at, _ = w.ring.After(after)\n		return 1, nil\n	}\n	for i"},
