@@ -265,7 +265,7 @@ fuzz: ## run each fuzz target for FUZZTIME
 		done; \
 	done
 
-model: ## model-check the lease protocol within the bounds in docs/leases.md: 20 minutes, 6 GB
+model: ## model-check the lease protocol within the bounds in docs/leases.md: 30 minutes, 6 GB
 	TEST_LONG=1 $(GO) test ./raftnode/lease -count=1 -v -timeout 4h -run TestModel_ -model
 
 bench: ## run all benchmarks
@@ -324,7 +324,7 @@ faults: ## run SEEDS (default 200) new simulation seeds, then process and networ
 # Each mutant starts with the simulation seed that detected it last time. A full run updates the file.
 MUTANT_SEEDS := jepsen-lite/mutants/seeds.json
 
-mutants: ## check that the fault tests detect deliberate bugs: about 25 minutes, root, Linux; SAMPLE=n or ONLY=names runs fewer
+mutants: ## check that the fault tests detect deliberate bugs: about 40 minutes, root, Linux; SAMPLE=n or ONLY=names runs fewer
 	$(GO) run ./jepsen-lite/cmd/mutants -store .ci/faults -table $(MUTANT_SEEDS) $(if $(SAMPLE)$(ONLY),-sample $(or $(SAMPLE),0) -only "$(ONLY)",-write $(MUTANT_SEEDS))
 
 verify: ## run what CI runs: about 25 minutes, root, Linux
