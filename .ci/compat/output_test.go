@@ -62,15 +62,29 @@ func observeCluster(c *cluster, release, client, servers *version) (out, metrics
 	c.host(client, "m1", out)
 	c.host(client, "m2", out)
 	runScript(c, release, client, out, "testdata/online.txt", c.clientFlags())
-	for _, s := range c.servers[:2] { // the script has removed the third
-		b, err := c.get(s, "/metrics")
-		must(t, err)
-		addMetrics(metrics, string(b))
-	}
+	observeMetrics(c, servers, c.servers[:2], metrics) // the script has removed the third
 	for _, s := range c.servers[:2] {
 		out.add("serve exits with %d after SIGTERM", s.stop(syscall.SIGTERM))
 	}
 	return out, metrics
+}
+
+// observeMetrics adds the metrics of the servers. Only a leader reports those of the rebalancer, after
+// its first step, so the function scrapes again while the leader changes.
+func observeMetrics(c *cluster, v *version, servers []*server, metrics facts) {
+	eventually(c.t, "scrape the leader", func() error {
+		for _, s := range servers {
+			b, err := c.get(s, "/metrics")
+			if err != nil {
+				return err
+			}
+			addMetrics(metrics, string(b))
+		}
+		if fact := "berth_rebalancer_paused is a gauge"; v.atLeast("0.2.0") && !metrics[fact] {
+			return fmt.Errorf("no server reports that %s", fact)
+		}
+		return nil
+	})
 }
 
 // host starts a member and adds the shape of its output to f.
