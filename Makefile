@@ -327,7 +327,7 @@ MUTANT_SEEDS := jepsen-lite/mutants/seeds.json
 mutants: ## check that the fault tests detect deliberate bugs: about 40 minutes, root, Linux; SAMPLE=n or ONLY=names runs fewer
 	$(GO) run ./jepsen-lite/cmd/mutants -store .ci/faults -table $(MUTANT_SEEDS) $(if $(SAMPLE)$(ONLY),-sample $(or $(SAMPLE),0) -only "$(ONLY)",-write $(MUTANT_SEEDS))
 
-verify: ## run what CI runs: about 25 minutes, root, Linux
+verify: ## run what CI runs: about 21 minutes, root, Linux
 	.ci/run
 
 verify-full: ## run the checks that are too slow for CI: several hours, root, Linux
