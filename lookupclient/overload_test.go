@@ -134,6 +134,42 @@ func TestOverload_Burst(t *testing.T) {
 	}
 }
 
+// A batch that waits for admission may still be shed or canceled, so it must not make its members
+// look saturated to other calls.
+func TestOverload_WaitingBatchIsNoBacklog(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		w.member("m", func(c *lookupclient.MemberConfig) {
+			c.Kinds["room"] = lookupclient.Kind{}
+			c.Kinds["cart"] = slowKind(time.Second)
+		})
+		once := func(c *lookupclient.Config) {
+			c.Servers, c.ServersOnly, c.Attempts = []string{w.c.Leader(nil).Host + ":7420"}, true, 1
+		}
+		noisy, quiet := w.clientWith("noisy", once), w.clientWith("quiet", once)
+		ctx, cancel := context.WithCancel(t.Context())
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		defer cancel()
+		calls.Go(func() { _, _, _ = noisy.Place(ctx, cart(-1)) }) // shows the leader how slow the member is
+		time.Sleep(500 * time.Millisecond)
+
+		w.slowLog(100 * time.Millisecond)
+		for batch := range 10 { // more than the leader takes on
+			rooms := carts(lookupclient.BatchMax)
+			for i := range rooms {
+				rooms[i] = placement.Identity{Kind: "room", Key: fmt.Sprint(batch, "-", i)}
+			}
+			calls.Go(func() { _, _ = noisy.PlaceAll(ctx, rooms) })
+		}
+		time.Sleep(time.Millisecond)
+		calls.Go(func() { _, _ = noisy.PlaceAll(ctx, carts(lookupclient.BatchMax)) })
+		time.Sleep(time.Millisecond)
+		if _, _, err := quiet.Place(t.Context(), cart(-2)); err != nil {
+			t.Errorf("got %v, want a placement: the member runs only one activation", err)
+		}
+	})
+}
+
 // One client sends far more batches than the log can take. Its calls succeed or are shed, a quiet
 // client is served throughout, and the members keep their leases.
 func TestOverload_NoisyClient(t *testing.T) {

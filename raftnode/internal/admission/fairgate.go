@@ -121,6 +121,14 @@ func (g *fairGate) release(c *gateClient, size int) {
 	}
 }
 
+// discount records that some admitted work was rejected. Its release does not count as finished work,
+// because it shows nothing about how much can be done in a period.
+func (g *fairGate) discount(size int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.finished -= size
+}
+
 // adaptLocked counts finished work and, at the end of a period, sets the limit from it.
 func (g *fairGate) adaptLocked(size int) {
 	g.finished += size

@@ -71,6 +71,21 @@ func TestFairGate_Adapts(t *testing.T) {
 	})
 }
 
+func TestFairGate_RejectedWorkKeepsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newFairGate(10, 100, 1000)
+		for range 40 {
+			release := g.enter(t.Context(), "client", 50, time.Second)
+			g.discount(50)
+			release()
+			time.Sleep(gatePeriod / 10)
+		}
+		if g.limit != 10 {
+			t.Errorf("limit %d, want 10: no work was done", g.limit)
+		}
+	})
+}
+
 func TestFairGate_Refusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newFairGate(1, 1, 5)

@@ -49,6 +49,9 @@ type kindCandidates struct {
 // saturated for a client with so many unfinished placements. Otherwise it chooses the owners, and
 // adds the identities to their backlogs. It checks before it adds, or a large batch could never be
 // admitted.
+//
+// Call it after [Ticket.Enter]. A call that waits may still be shed, so it must not count in a backlog,
+// and a choice from before the wait would be outdated.
 func (a *Ticket) ChooseOwners(unfinished int, commands ...*fsm.Command) error {
 	c, limit := &a.owners, leader.Full
 	if unfinished > lightClientMax {
@@ -58,6 +61,7 @@ func (a *Ticket) ChooseOwners(unfinished int, commands ...*fsm.Command) error {
 		p := command.Body.(*fsm.Place)
 		if k := c.candidates(p); k != nil {
 			if first := k.first(); first != 0 && c.below(k, first, limit) == 0 {
+				a.control.gate.discount(len(commands))
 				name, data := c.view.Incarnation(first).ID, apimsg.IdentityData(p.Identity)
 				data["member"] = string(name)
 				return overloaded(data, "%v would be placed on %s, which has too many activations waiting", p.Identity, name)

@@ -92,22 +92,16 @@ func (r *placeRun) countReported() {
 	r.reported = 0
 }
 
-// admit waits until the leader can take on the operations. The client has so many unfinished,
-// including these. admit returns those that it has not reported, and the error that rejects them.
+// admit waits until the leader can take on the operations, and then chooses their owners. The client
+// has so many unfinished, including these. admit returns those that it has not reported, and the error
+// that rejects them.
 func (r *placeRun) admit(ctx context.Context, unfinished int) (open []int, err error) {
 	open = make([]int, 0, len(r.ops))
-	var commands []*fsm.Command
 	for i := range r.ops {
 		p := &r.ops[i]
 		p.Leader = r.Leader
-		err := p.invalid
-		if err == nil && r.whole {
-			commands = append(commands, &p.command)
-		} else if err == nil {
-			err = r.ticket.ChooseOwners(unfinished-len(r.ops)+len(open)+1, &p.command)
-		}
-		if err != nil {
-			r.fail(i, err)
+		if p.invalid != nil {
+			r.fail(i, p.invalid)
 		} else {
 			open = append(open, i)
 		}
@@ -116,10 +110,26 @@ func (r *placeRun) admit(ctx context.Context, unfinished int) (open []int, err e
 	if len(open) == 0 {
 		return nil, nil
 	}
-	if err := r.ticket.ChooseOwners(unfinished, commands...); err != nil {
+	if err := r.ticket.Enter(ctx); err != nil {
 		return open, err
 	}
-	return open, r.ticket.Enter(ctx)
+	if r.whole {
+		commands := make([]*fsm.Command, len(open))
+		for n, i := range open {
+			commands[n] = &r.ops[i].command
+		}
+		return open, r.ticket.ChooseOwners(unfinished, commands...)
+	}
+	admitted := open[:0]
+	for _, i := range open {
+		if err := r.ticket.ChooseOwners(unfinished-len(r.ops)+len(admitted)+1, &r.ops[i].command); err != nil {
+			r.fail(i, err)
+		} else {
+			admitted = append(admitted, i)
+		}
+	}
+	r.countReported()
+	return admitted, nil
 }
 
 // propose proposes the commands of the open operations, and handles the first outcomes. Its results
