@@ -16,8 +16,8 @@
 //     term. hashicorp/raft's VerifyLeader, State, LastContact and leader lease do not confirm
 //     leadership and are at most hints.
 //   - At most two batches are in flight.
-//   - Raft runs at most one leadership transfer per term and target, and only to a server that has
-//     the whole log.
+//   - Raft transfers leadership only to a server that has the whole log. If a transfer stalls before
+//     it sends TimeoutNow, its target gets no other one in that term.
 //
 // # Defects of hashicorp/raft
 //

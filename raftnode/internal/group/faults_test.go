@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,11 +46,10 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 		s.Close()
 	})
 
-	timeoutNows := &timeoutNowCounter{n: map[[2]string]int{}}
 	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 		l := c.Leader(nil)
 		l.MustPropose(grouptest.Join("m1"))
-		stuck := c.Others(l)[0]
+		stuck, other := c.Others(l)[0], c.Others(l)[1]
 		c.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []group.Message{rafttransport.Append}})
 		l.MustPropose(grouptest.Place("0")) // never reaches the stuck server
 		for range 3 {
@@ -63,71 +61,35 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 		if r, err := l.Propose(grouptest.Place("1")); err != nil || r.Verdict != placement.Done {
 			t.Errorf("Propose after the rejected transfers = %v, %v; want Done", r.Verdict, err)
 		}
-		// A server that has caught up but never gets TimeoutNow is tried once per term.
-		unreachable := c.Others(l)[1]
-		c.Rules.Add(&grouptest.Rule{To: unreachable.Name, Kinds: []group.Message{rafttransport.TimeoutNow}, Drop: true})
-		term := l.Group.Tenure().Term
-		for i := range 3 {
-			err := l.Group.Transfer(context.Background(), unreachable.Name, unreachable.Progress)
-			if err == nil || strings.Contains(err.Error(), "already attempted in this term") != (i > 0) {
-				t.Errorf("transfer %d to an unreachable server: got %v, want an error, and \"already attempted\" after the first", i, err)
-			}
-		}
-		if now := l.Group.Tenure(); now == nil || now.Term != term || timeoutNows.of(l, unreachable) != 1 {
-			t.Errorf("got tenure %+v and %d TimeoutNow requests, want term %d and 1", now, timeoutNows.of(l, unreachable), term)
-		}
-		// Another server can still be tried, and the same one in a later term. This time the
-		// request is lost without an error.
 		c.Rules.Clear()
 		c.Agree()
-		if err := l.Group.Transfer(context.Background(), stuck.Name, stuck.Progress); err != nil {
-			t.Fatal(err)
-		}
-		c.Leader(l).MustPropose(grouptest.Place("2"))
-		if err := stuck.Group.Transfer(context.Background(), l.Name, l.Progress); err != nil {
-			t.Fatal(err)
-		}
-		c.Leader(stuck)
-		c.Rules.Add(&grouptest.Rule{To: unreachable.Name, Kinds: []group.Message{rafttransport.TimeoutNow}})
+
+		// A server that has the log, but whose responses do not arrive, is tried once per term.
+		c.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []group.Message{rafttransport.Append}, Answers: true})
+		tenure := l.Group.Tenure()
+		caughtUp := func(context.Context) (uint64, error) { return l.Group.View().Index, nil }
 		for i := range 3 {
-			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-			if err := l.Group.Transfer(ctx, unreachable.Name, unreachable.Progress); err == nil {
-				t.Errorf("transfer %d to an unreachable server succeeded, want an error", i)
+			err := l.Group.Transfer(context.Background(), stuck.Name, caughtUp)
+			if err == nil || strings.Contains(err.Error(), "stalled in this term") != (i > 0) {
+				t.Errorf("transfer %d to a silent server: got %v, want an error, and \"stalled\" after the first", i, err)
 			}
-			cancel()
 		}
-		if n := timeoutNows.of(l, unreachable); n != 2 {
-			t.Errorf("got %d TimeoutNow requests in two terms, want 2", n)
+		l.MustPropose(grouptest.Place("2"))
+		if now := l.Group.Tenure(); now != tenure {
+			t.Errorf("got tenure %+v, want %+v", now, tenure)
 		}
+
+		// Another server can still be tried, and the same one in a later term.
 		c.Rules.Clear()
-		time.Sleep(10 * time.Second)
-		c.Leader(nil).MustPropose(grouptest.Place("3"))
-		c.Agree()
-	}, grouptest.WithConfig(timeoutNows.change))
-}
-
-// timeoutNowCounter counts the TimeoutNow requests between servers.
-type timeoutNowCounter struct {
-	mu sync.Mutex
-	n  map[[2]string]int
-}
-
-func (a *timeoutNowCounter) change(c *group.Config) {
-	from, inner := c.Server, c.Intercept
-	c.Intercept = func(to string, m group.Message, answered bool) error {
-		if m == rafttransport.TimeoutNow && !answered {
-			a.mu.Lock()
-			a.n[[2]string{from, to}]++
-			a.mu.Unlock()
+		for _, way := range [][2]*grouptest.Node{{l, other}, {other, l}, {l, stuck}} {
+			c.Agree()
+			if err := way[0].Group.Transfer(context.Background(), way[1].Name, way[1].Progress); err != nil {
+				t.Fatal(err)
+			}
+			c.Leader(way[0]).MustPropose(grouptest.Place("3"))
 		}
-		return inner(to, m, answered)
-	}
-}
-
-func (a *timeoutNowCounter) of(from, to *grouptest.Node) int {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.n[[2]string{from.Name, to.Name}]
+		c.Agree()
+	})
 }
 
 // hashicorp/raft#697: if a follower's log has uncommitted entries at or beyond the index of a

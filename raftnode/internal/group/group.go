@@ -120,7 +120,7 @@ type Group struct {
 func Open(c Config) (*Group, error) {
 	g := &Group{config: c, machine: newMachine(c.Stop, cmp.Or(c.FeatureLevel, fsm.FeatureLevel)), removals: make(chan struct{}, 1)}
 	g.leader = &leadershipMonitor{group: g, ended: make(chan *Tenure, 1)}
-	g.transfers.sem = make(chan struct{}, 1)
+	g.transfers = transferGuard{sem: make(chan struct{}, 1), stalled: map[string]uint64{}}
 	g.machine.onRemoval, g.machine.timed = g.handleRemoval, c.Tracer != nil
 	g.machine.onMember = c.OnMember
 	writes := failover.NewWriteTimer(c.Timing.Election)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -82,28 +81,13 @@ func (t *Tenure) classifyError(err error) error {
 	return nil
 }
 
-// transferGuard serializes leadership transfers and records their targets. After two transfers to
-// an unresponsive server, hashicorp/raft rejects all writes forever, even after a new election
-// (hashicorp/raft#696).
+// transferGuard serializes leadership transfers and records those that stalled. A transfer that ends
+// before it sends TimeoutNow can leave a request in the queue of the target's replication. A second
+// one blocks on that queue, and hashicorp/raft then rejects all writes forever, even after a new
+// election (hashicorp/raft#696).
 type transferGuard struct {
-	sem   chan struct{} // size one; a transfer holds it until the batcher resumes
-	mu    sync.Mutex
-	term  uint64
-	tried map[string]bool
-}
-
-// firstAttempt records a transfer to server and reports whether it is the first in term.
-func (t *transferGuard) firstAttempt(term uint64, server string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.term != term || t.tried == nil {
-		t.term, t.tried = term, map[string]bool{}
-	}
-	if t.tried[server] {
-		return false
-	}
-	t.tried[server] = true
-	return true
+	sem     chan struct{}     // size one; a transfer holds it until the batcher resumes
+	stalled map[string]uint64 // by target, the term of the last stalled transfer; guarded by sem
 }
 
 // Transfer transfers leadership to a voter. progress returns that server's log index, and the
@@ -131,6 +115,9 @@ func (g *Group) prepareTransfer(ctx context.Context, server string, progress fun
 	if t == nil {
 		return nil, ErrNotLeader
 	}
+	if g.transfers.stalled[server] == t.Term {
+		return nil, fmt.Errorf("a transfer to %s stalled in this term: transfer to another server first", server)
+	}
 	check, err := g.CheckLeadership(ctx, 0) // commit an entry that the target must receive
 	if err != nil {
 		return nil, err
@@ -139,8 +126,6 @@ func (g *Group) prepareTransfer(ctx context.Context, server string, progress fun
 	if err == nil {
 		if err = g.awaitCatchUp(ctx, max(check.Index, g.View().Index), progress); err != nil {
 			err = fmt.Errorf("%s is not ready to lead: %w", server, err)
-		} else if !g.transfers.firstAttempt(t.Term, server) {
-			err = fmt.Errorf("a leadership transfer to %s was already attempted in this term", server)
 		}
 	}
 	if err != nil {
@@ -197,6 +182,7 @@ func (g *Group) transfer(ctx context.Context, t *Tenure, server string) error {
 	done := make(chan error, 1)
 	stuck := 2 * (g.config.Timing.Election + g.config.Timing.Transport)
 	errStuck := fmt.Errorf("a leadership transfer has been stuck for %v", stuck)
+	calls := g.trans.TimeoutNowCalls()
 	future := g.raft.LeadershipTransferToServer(raft.ServerID(server), raft.ServerAddress(server))
 	g.tasks.Go(func() {
 		timer := time.AfterFunc(stuck, func() { g.config.Reopen(errStuck) })
@@ -204,6 +190,9 @@ func (g *Group) transfer(ctx context.Context, t *Tenure, server string) error {
 		g.batcher.endInFlight()
 		if err != nil {
 			g.awaitWritable(t.ctx)
+		}
+		if g.trans.TimeoutNowCalls() == calls {
+			g.transfers.stalled[server] = t.Term
 		}
 		timer.Stop()
 		g.batcher.resume()

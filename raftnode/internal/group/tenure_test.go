@@ -74,6 +74,28 @@ func TestTransfer_FailureKeepsTenure(t *testing.T) {
 	}
 }
 
+// A term can last for months, so a lost TimeoutNow request must not bar its target for the rest of it.
+func TestTransfer_RetrySucceeds(t *testing.T) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		to := c.Others(l)[0]
+		c.Rules.Add(&grouptest.Rule{To: to.Name, Kinds: []group.Message{rafttransport.TimeoutNow}, Drop: true})
+		for i := range 5 {
+			if err := l.Group.Transfer(t.Context(), to.Name, to.Progress); err == nil {
+				t.Fatal("Transfer succeeded without a TimeoutNow, want an error")
+			}
+			l.MustPropose(grouptest.Join(fmt.Sprint("m", i)))
+		}
+		c.Rules.Clear()
+		if err := l.Group.Transfer(t.Context(), to.Name, to.Progress); err != nil {
+			t.Fatalf("Transfer after the failed ones: got %v, want nil", err)
+		}
+		if next := c.Leader(l); next != to {
+			t.Errorf("%s leads, want %s", next.Name, to.Name)
+		}
+	})
+}
+
 // The second of two concurrent transfers finds the first in progress. The first fails, and the
 // tenure continues.
 func TestTransfer_ConcurrentKeepsTenure(t *testing.T) {

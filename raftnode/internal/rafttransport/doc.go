@@ -30,8 +30,8 @@
 //
 //   - TimeoutNow has no effect on a server that is in a pre-vote. A copy of the last heartbeat first
 //     makes it a follower.
-//   - A vote request on a pooled connection to a restarted peer is lost. An immediate failure is
-//     retried once per pooled connection.
+//   - A vote or TimeoutNow request on a pooled connection to a restarted peer is lost. An immediate
+//     failure is retried once per pooled connection.
 //
 // # Defects in snapshot transfer
 //

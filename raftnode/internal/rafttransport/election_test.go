@@ -42,6 +42,26 @@ func TestVote_RetriedAfterPeerRestart(t *testing.T) {
 	})
 }
 
+// An upgrade restarts a server and then makes it the leader. The connections that the restart broke
+// must not fail the transfer.
+func TestTimeoutNow_RetriedAfterPeerRestart(t *testing.T) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		peer := c.Others(l)[0]
+		c.Agree()
+		// Keep appends from using up the broken connections.
+		c.Rules.Add(&grouptest.Rule{To: peer.Name, Kinds: []group.Message{rafttransport.Append}})
+		time.Sleep(c.Timing.Election)
+		peer.Kill()
+		peer.Start()
+		time.Sleep(c.Timing.Election)
+		if err := l.TimeoutNow(peer.Name); err != nil {
+			t.Errorf("TimeoutNow to a restarted peer: got %v, want nil", err)
+		}
+		c.Rules.Clear()
+	})
+}
+
 // A leadership transfer is abandoned because its target is partitioned as it starts. When the
 // TimeoutNow request arrives long after the network has healed, it must not depose a healthy
 // leader.

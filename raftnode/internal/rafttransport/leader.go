@@ -150,7 +150,7 @@ func (t *Transport) campaign(ctx context.Context, c Contact) bool {
 // neither this server's disk nor Raft's main goroutine, which waits for that disk.
 func (t *Transport) Nominate(server string) error {
 	req := &raft.TimeoutNowRequest{RPCHeader: headerOf(t.config.Server)}
-	return t.TimeoutNow(raft.ServerID(server), raft.ServerAddress(server), req, &raft.TimeoutNowResponse{})
+	return t.sendTimeoutNow(raft.ServerID(server), raft.ServerAddress(server), req, &raft.TimeoutNowResponse{})
 }
 
 // callLocal passes a request to this server's Raft and waits for the response.

@@ -87,6 +87,7 @@ type Transport struct {
 	window       appendWindow
 	emptyAppends emptyAppendCache
 	retention    *logRetention
+	timeoutNows  atomic.Uint64
 	senders      *worker.Pool   // runs the AppendEntries RPCs, including abandoned ones
 	tasks        sync.WaitGroup // all other goroutines
 
@@ -358,9 +359,9 @@ func (t *Transport) call(id raft.ServerID, kind Message, f func() error) error {
 	return t.config.Intercept(string(id), kind, true)
 }
 
-// retryVote sends a vote request and retries it if it fails quickly. If the peer has restarted, its
-// pooled connections are broken, and each of them would otherwise cost an election.
-func (t *Transport) retryVote(f func() error) error {
+// retryPooled sends a request and retries it if it fails quickly. If the peer has restarted, its pooled
+// connections are broken, and each of them would otherwise cost an election or a leadership transfer.
+func (t *Transport) retryPooled(f func() error) error {
 	begin := time.Now()
 	err := f()
 	for n := 0; n < connPoolSize && err != nil && time.Since(begin) < t.config.ElectionTimeout/4; n++ {
@@ -372,14 +373,14 @@ func (t *Transport) retryVote(f func() error) error {
 // RequestVote implements [raft.Transport].
 func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	return t.call(id, Vote, func() error {
-		return t.retryVote(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
+		return t.retryPooled(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
 	})
 }
 
 // RequestPreVote implements [raft.WithPreVote].
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	return t.call(id, PreVote, func() error {
-		return t.retryVote(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
+		return t.retryPooled(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
 	})
 }
 
@@ -393,14 +394,25 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req
 	return err
 }
 
-// TimeoutNow tells a server to start an election. The timeout is short, because a live server
-// responds immediately and Raft rejects all entries until this call returns.
+// TimeoutNow implements [raft.Transport]. It is the last step of Raft's leadership transfer.
 func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	t.timeoutNows.Add(1)
+	return t.sendTimeoutNow(id, to, req, resp)
+}
+
+// TimeoutNowCalls returns how often Raft has called [Transport.TimeoutNow].
+func (t *Transport) TimeoutNowCalls() uint64 { return t.timeoutNows.Load() }
+
+// sendTimeoutNow tells a server to start an election. The timeout is short, because a live server
+// responds immediately and Raft rejects all entries until this call returns.
+func (t *Transport) sendTimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	reqCopy := *req // carries the current last index: see isStaleTimeoutNow
 	reqCopy.Addr = fmt.Appendf(nil, "%s %d", req.Addr, t.raft.Load().LastIndex())
 	return t.call(id, TimeoutNow, func() error {
 		respCopy, done := raft.TimeoutNowResponse{}, make(chan error, 1)
-		t.tasks.Go(func() { done <- t.NetworkTransport.TimeoutNow(id, to, &reqCopy, &respCopy) })
+		t.tasks.Go(func() {
+			done <- t.retryPooled(func() error { return t.NetworkTransport.TimeoutNow(id, to, &reqCopy, &respCopy) })
+		})
 		select {
 		case err := <-done:
 			*resp = respCopy
