@@ -269,12 +269,18 @@ func (c *cluster) status(s *server) (status serverStatus, err error) {
 // elect makes a server the leader.
 func (c *cluster) elect(v *version, s *server) {
 	c.t.Helper()
+	transfer := func(to ...string) ([]byte, error) {
+		return c.command(v.berth(), slices.Concat([]string{"server", "transfer"}, to, c.clientFlags())...).CombinedOutput()
+	}
 	eventually(c.t, "make "+s.name+" the leader", func() error {
 		if status, err := c.status(s); err != nil || status.Role == "LEADER" {
 			return err
 		}
-		args := append([]string{"server", "transfer", s.name}, c.clientFlags()...)
-		b, err := c.command(v.berth(), args...).CombinedOutput()
+		b, err := transfer(s.name)
+		if err != nil {
+			c.t.Logf("transfer to %s: %s", s.name, b)
+			_, _ = transfer() // ends the term: in it, a released leader tries each server only once
+		}
 		return fmt.Errorf("it is a follower; transfer: %v: %s", err, b)
 	})
 	c.awaitReady(c.servers...)
