@@ -2,12 +2,9 @@ package rafttransport
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -359,31 +356,6 @@ func (t *Transport) call(id raft.ServerID, kind Message, f func() error) error {
 	return t.config.Intercept(string(id), kind, true)
 }
 
-// retryPooled sends a request and retries it if it fails quickly. If the peer has restarted, its pooled
-// connections are broken, and each of them would otherwise cost an election or a leadership transfer.
-func (t *Transport) retryPooled(f func() error) error {
-	begin := time.Now()
-	err := f()
-	for n := 0; n < connPoolSize && err != nil && time.Since(begin) < t.config.ElectionTimeout/4; n++ {
-		err = f()
-	}
-	return err
-}
-
-// RequestVote implements [raft.Transport].
-func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.call(id, Vote, func() error {
-		return t.retryPooled(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
-	})
-}
-
-// RequestPreVote implements [raft.WithPreVote].
-func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return t.call(id, PreVote, func() error {
-		return t.retryPooled(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
-	})
-}
-
 // InstallSnapshot implements [raft.Transport].
 func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	t.retention.snapshotSent(id, req.LastLogIndex)
@@ -393,51 +365,6 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req
 	}
 	return err
 }
-
-// TimeoutNow implements [raft.Transport]. It is the last step of Raft's leadership transfer.
-func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	t.timeoutNows.Add(1)
-	return t.sendTimeoutNow(id, to, req, resp)
-}
-
-// TimeoutNowCalls returns how often Raft has called [Transport.TimeoutNow].
-func (t *Transport) TimeoutNowCalls() uint64 { return t.timeoutNows.Load() }
-
-// sendTimeoutNow tells a server to start an election. The timeout is short, because a live server
-// responds immediately and Raft rejects all entries until this call returns.
-func (t *Transport) sendTimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	reqCopy := *req // carries the current last index: see isStaleTimeoutNow
-	reqCopy.Addr = fmt.Appendf(nil, "%s %d", req.Addr, t.raft.Load().LastIndex())
-	return t.call(id, TimeoutNow, func() error {
-		respCopy, done := raft.TimeoutNowResponse{}, make(chan error, 1)
-		t.tasks.Go(func() {
-			done <- t.retryPooled(func() error { return t.NetworkTransport.TimeoutNow(id, to, &reqCopy, &respCopy) })
-		})
-		select {
-		case err := <-done:
-			*resp = respCopy
-			return err
-		case <-time.After(t.config.ElectionTimeout / 2):
-			return errNoResponse
-		case <-t.quit:
-			return raft.ErrTransportShutdown
-		}
-	})
-}
-
-// isStaleTimeoutNow reports whether a TimeoutNow request belongs to an abandoned transfer. The
-// sender appends its last log index to its address, so the request is stale if this server has
-// later entries. hashicorp/raft would start an election however late the request is, and the others
-// would vote although they have a leader. A request that arrives before Raft has started also
-// counts as stale, because it would be handled only after the log was read.
-func (t *Transport) isStaleTimeoutNow(req *raft.TimeoutNowRequest) bool {
-	_, text, _ := strings.Cut(string(req.Addr), " ")
-	index, err := strconv.ParseUint(text, 10, 64)
-	r := t.raft.Load()
-	return r == nil || err == nil && r.LastIndex() > index
-}
-
-var errNoResponse = errors.New("request abandoned: the peer does not respond")
 
 // Close closes both underlying transports.
 func (t *Transport) Close() error {
