@@ -271,7 +271,7 @@ model: ## model-check the lease protocol within the bounds in docs/leases.md: 30
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -timeout 60m ./...
 
-bench-agent: ## compare berth agent with Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about a minute, Linux
+bench-agent: ## compare berth agent with Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about two minutes, Linux
 	@$(call install,command -v nginx,nginx-light)
 	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./cmd/berth
 	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./cmd/berth
@@ -297,12 +297,12 @@ churn: ## measure memory use over 100 million updates of a million identities: a
 overlap: ## stop and kill members 1,000 times, and check that no identity has two owners: about 10 minutes
 	TEST_LONG=1 $(GO) test -count=1 ./lookupclient -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000
 
-peers: build ## benchmark berth, etcd, ZooKeeper and Redis: about five minutes; root on Debian the first time
+peers: build ## benchmark berth, etcd, ZooKeeper and Redis: about eight minutes; root on Debian the first time
 	@$(call install,command -v redis-server && command -v java && ls /usr/share/java/zookeeper.jar,redis-server libzookeeper-java default-jre-headless)
 	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin
 
-growth: build ## measure berth with up to 10 million identities and 1,000 members, and under overload: about six minutes, 8 GiB
+growth: build ## measure berth with up to 10 million identities and 1,000 members, and under overload: about seven minutes, 8 GiB
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -growth 10000000
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -overload
 
