@@ -153,8 +153,8 @@ func TestOverload_WaitingBatchIsNoBacklog(t *testing.T) {
 		calls.Go(func() { _, _, _ = noisy.Place(ctx, cart(-1)) }) // shows the leader how slow the member is
 		time.Sleep(500 * time.Millisecond)
 
-		w.slowLog(100 * time.Millisecond)
-		for batch := range 10 { // more than the leader takes on
+		w.slowLog(10 * time.Millisecond) // calls wait for admission, but much less than the second that sheds them
+		for batch := range 10 {          // more than the leader takes on
 			rooms := carts(lookupclient.BatchMax)
 			for i := range rooms {
 				rooms[i] = placement.Identity{Kind: "room", Key: fmt.Sprint(batch, "-", i)}
