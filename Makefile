@@ -311,7 +311,7 @@ growth: build ## measure berth with up to 10 million identities and 1,000 member
 AGAIN := $(MAKE)
 both = trap 'exit 130' INT; set -x; failed=0; $(1) || failed=1; $(2) || failed=1; exit $$failed
 
-jepsen: build ## run all fault scenarios on simulated and real clusters, and check the histories: about eight minutes, root, Linux
+jepsen: build ## run all fault scenarios on simulated and real clusters, and check the histories: about ten minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --duration 8s --seed $(SEED) --store .ci/faults)
 
 soak: build ## repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round
@@ -327,7 +327,7 @@ MUTANT_SEEDS := jepsen-lite/mutants/seeds.json
 mutants: ## check that the fault tests detect deliberate bugs: about 40 minutes, root, Linux; SAMPLE=n or ONLY=names runs fewer
 	$(GO) run ./jepsen-lite/cmd/mutants -store .ci/faults -table $(MUTANT_SEEDS) $(if $(SAMPLE)$(ONLY),-sample $(or $(SAMPLE),0) -only "$(ONLY)",-write $(MUTANT_SEEDS))
 
-verify: ## run what CI runs: about 21 minutes, root, Linux
+verify: ## run what CI runs: 21 to 27 minutes, root, Linux
 	.ci/run
 
 verify-full: ## run the checks that are too slow for CI: several hours, root, Linux
