@@ -92,9 +92,9 @@ func (r *placeRun) countReported() {
 	r.reported = 0
 }
 
-// admit waits until the leader can take on the operations, and then chooses their owners. The client
-// has so many unfinished, including these. admit returns those that it has not reported, and the error
-// that rejects them.
+// admit waits until the leader can take on the operations, and then chooses their owners. unfinished
+// is the client's number of placements in flight, including these. admit returns the operations that
+// it has not reported, and the error that rejects them.
 func (r *placeRun) admit(ctx context.Context, unfinished int) (open []int, err error) {
 	open = make([]int, 0, len(r.ops))
 	for i := range r.ops {
