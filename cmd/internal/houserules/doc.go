@@ -2,8 +2,7 @@
 // packages may import which, that the packages that replicas run are pure, and that every package
 // has a substantial doc comment.
 //
-// The layers follow, lowest first. A package may import only the lower packages that rules_test.go
-// lists for it.
+// The main layers follow, lowest first. layers_test.go has all of them.
 //
 //	placement              identities, members, epochs, transitions, strategies   pure
 //	snapshot               the published view, its editor and its file format     pure
