@@ -19,7 +19,7 @@ import (
 	"github.com/berth/berth/lookupclient/internal/route"
 )
 
-// attempt is one try of a request. It holds everything that the try needs, in one allocation.
+// attempt is one try of a request.
 type attempt struct {
 	owners    *route.Owners
 	target    route.Target
@@ -30,7 +30,7 @@ type attempt struct {
 	url      url.URL
 	header   [1]string // the routing header
 	buffer   route.Buffer
-	ctx      tracedContext
+	hooks    httptrace.ClientTrace
 	wait     route.Wait
 	response responseBody
 
@@ -66,8 +66,8 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	if !stock || a.url.Scheme != "http" || t.Protocols != nil && t.Protocols.UnencryptedHTTP2() {
 		ctx, a.cancel = context.WithCancelCause(ctx)
 	}
-	a.ctx.hooks.GetConn, a.ctx.hooks.GotConn = a.getConn, a.gotConn
-	a.req = *req.WithContext(a.ctx.derive(ctx))
+	a.hooks.GetConn, a.hooks.GotConn = a.getConn, a.gotConn
+	a.req = *req.WithContext(httptrace.WithClientTrace(ctx, &a.hooks))
 	a.req.URL, a.req.Header = &a.url, make(http.Header, len(req.Header)+1)
 	maps.Copy(a.req.Header, req.Header)
 	a.req.Header[headerRoute] = a.header[:]

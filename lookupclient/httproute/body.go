@@ -46,16 +46,6 @@ func (s *bodySource) attach(out *http.Request) (err error) {
 	return err
 }
 
-// unfinished reports whether the request has a body that has not been read to its end.
-func (s *bodySource) unfinished() bool {
-	if s.replay == nil {
-		return false
-	}
-	s.replay.mu.Lock()
-	defer s.replay.mu.Unlock()
-	return s.replay.err == nil
-}
-
 // finish closes the request's body once the last attempt no longer reads it.
 func (s *bodySource) finish() {
 	if s.replay != nil {

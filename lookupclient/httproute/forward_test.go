@@ -220,3 +220,25 @@ func TestForward_BodyTooLarge(t *testing.T) {
 		t.Errorf("got %d %q, %v; want 413", got.status, got.body, err)
 	}
 }
+
+// http.TimeoutHandler keeps the first status that it gets, even an informational one.
+func TestForward_FailedWriteIsNotAcknowledged(t *testing.T) {
+	t.Parallel()
+	s := newService(t, lookupclient.Kind{}, func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		if r.Header.Get("Expect") == "" {
+			w.WriteHeader(http.StatusEarlyHints)
+		}
+		http.Error(w, "not saved", http.StatusInternalServerError)
+	})
+	forward := s.router.Forward(func(*http.Request) placement.Identity { return cart("1") })
+	gateway := httptest.NewServer(http.TimeoutHandler(forward, time.Minute, ""))
+	defer gateway.Close()
+	for status, header := range map[int]http.Header{100: {"Expect": {"100-continue"}}, 103: {}} {
+		req, _ := http.NewRequest(http.MethodPut, gateway.URL+"/carts/1", strings.NewReader("figs"))
+		req.Header = header
+		if got, err := read(gateway.Client().Do(req)); got.status != http.StatusInternalServerError {
+			t.Errorf("after status %d: got %d %q, %v; want 500", status, got.status, got.body, err)
+		}
+	}
+}

@@ -1,7 +1,6 @@
 package httproute
 
 import (
-	"errors"
 	"io"
 	"net/http"
 
@@ -70,16 +69,5 @@ func (t *tunnel) Close() error {
 	return t.ReadWriteCloser.Close()
 }
 
-// ReadFrom and WriteTo keep [io.Copy] from holding two large buffers for an idle tunnel.
-func (t *tunnel) ReadFrom(r io.Reader) (int64, error) { return relay.Copy(t, r) }
-func (t *tunnel) WriteTo(w io.Writer) (int64, error)  { return relay.Copy(w, t) }
-
 // CloseWrite lets a forwarder pass on a half-close.
-func (t *tunnel) CloseWrite() error { return closeWrite(t.ReadWriteCloser) }
-
-func closeWrite(conn any) error {
-	if c, ok := conn.(interface{ CloseWrite() error }); ok {
-		return c.CloseWrite()
-	}
-	return errors.ErrUnsupported
-}
+func (t *tunnel) CloseWrite() error { return relay.CloseWrite(t.ReadWriteCloser) }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
@@ -77,7 +78,7 @@ func (c *upgradedConn) Close() error {
 }
 
 // CloseWrite lets a handler that is itself a proxy pass on a half-close.
-func (c *upgradedConn) CloseWrite() error { return closeWrite(c.Conn) }
+func (c *upgradedConn) CloseWrite() error { return relay.CloseWrite(c.Conn) }
 
 // NetConn returns the underlying connection, as the method of a tls.Conn does.
 func (c *upgradedConn) NetConn() net.Conn { return c.Conn }

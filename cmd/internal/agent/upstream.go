@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"net/http"
-	"net/http/httputil"
 	"os"
 	"strconv"
 	"sync/atomic"
@@ -70,6 +68,7 @@ type serviceProxy struct {
 	transport *http.Transport
 	report    *reporter
 	keyless   atomic.Int64 // running requests without a key; the member counts the others
+	responses atomic.Int64 // responses that the service has begun
 }
 
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
@@ -85,28 +84,37 @@ func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, rep
 
 // serve proxies a request. a is nil if the request needs no key.
 func (p *serviceProxy) serve(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
+	p.serveInspected(w, req, a, nil)
+}
+
+// serveInspected is like serve. If inspect is not nil, it may change the response before the client
+// sees it. Its error goes to [reporter.serviceError].
+func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation, inspect func(*http.Response) error) {
 	p.report.served.Inc()
 	if a == nil {
 		p.keyless.Add(1)
 		defer p.keyless.Add(-1)
 	}
-	proxy := httputil.ReverseProxy{
-		Transport: uploadTransport{p.transport}, BufferPool: relay.Buffers{}, ErrorLog: p.report.httpLog,
-		Rewrite: func(r *httputil.ProxyRequest) { p.rewrite(r, a) }, ModifyResponse: wrapUpgrade, ErrorHandler: p.report.serviceError,
+	proxy := relay.Proxy{
+		Transport: uploadTransport{p.transport},
+		Rewrite:   func(out *http.Request) { p.rewrite(out, a) },
+		Fail:      p.report.serviceError,
+		Inspect: func(resp *http.Response) error {
+			p.responses.Add(1)
+			if inspect == nil {
+				return nil
+			}
+			return inspect(resp)
+		},
 	}
 	proxy.ServeHTTP(w, req)
 }
 
 // rewrite runs after the hop-by-hop headers are removed, so a client cannot have the agent's headers
 // removed by naming them in Connection.
-func (p *serviceProxy) rewrite(r *httputil.ProxyRequest, a *lookupclient.Activation) {
-	r.Out.URL.Scheme, r.Out.URL.Host, r.Out.URL.RawQuery = "http", p.address.host(), r.In.URL.RawQuery
-	header := r.Out.Header
-	for _, name := range [...]string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
-		if values, ok := r.In.Header[name]; ok {
-			header[name] = values
-		}
-	}
+func (p *serviceProxy) rewrite(out *http.Request, a *lookupclient.Activation) {
+	out.URL.Scheme, out.URL.Host = "http", p.address.host()
+	header := out.Header
 	for name := range header {
 		if sameHeader(name, headerIdentity) || sameHeader(name, headerEpoch) {
 			delete(header, name)
@@ -117,24 +125,3 @@ func (p *serviceProxy) rewrite(r *httputil.ProxyRequest, a *lookupclient.Activat
 		header[headerEpoch] = []string{strconv.FormatUint(uint64(a.Epoch), 10)}
 	}
 }
-
-func wrapUpgrade(resp *http.Response) error {
-	if resp.StatusCode == http.StatusSwitchingProtocols {
-		if conn, ok := resp.Body.(halfCloser); ok {
-			resp.Body = upgradedConn{conn}
-		}
-	}
-	return nil
-}
-
-type halfCloser interface {
-	io.ReadWriteCloser
-	CloseWrite() error
-}
-
-// upgradedConn is a WebSocket to the service. Its methods keep [io.Copy] from holding two large
-// buffers while it is idle.
-type upgradedConn struct{ halfCloser }
-
-func (c upgradedConn) ReadFrom(r io.Reader) (int64, error) { return relay.Copy(c, r) }
-func (c upgradedConn) WriteTo(w io.Writer) (int64, error)  { return relay.Copy(w, c) }

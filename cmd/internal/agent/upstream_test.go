@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -82,5 +83,33 @@ func TestServiceProxy_UploadTimeout(t *testing.T) {
 				time.Sleep(2 * time.Hour) // for the service's handler
 			})
 		})
+	}
+}
+
+// The service begins its response before it reads the request.
+func TestServiceProxy_UploadArrivesWhole(t *testing.T) {
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		_ = http.NewResponseController(w).Flush()
+		n, err := io.Copy(io.Discard, r.Body)
+		fmt.Fprint(w, n, err)
+	}))
+	defer service.Close()
+	p := newServiceProxy(upstreamAddress{"tcp", service.Listener.Addr().String()}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
+	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.serve(w, r, nil) }))
+	defer agent.Close()
+	for size, declared := range map[int]int64{1 << 20: -1, 128 << 10: 128 << 10} {
+		body := slowReader{strings.NewReader(strings.Repeat("x", size)), 5 * time.Millisecond}
+		req, _ := http.NewRequest(http.MethodPost, agent.URL, body)
+		req.ContentLength = declared
+		resp, err := agent.Client().Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := io.ReadAll(resp.Body)
+		_ = resp.Body.Close()
+		if want := fmt.Sprint(size, nil); string(got) != want {
+			t.Errorf("Content-Length %d: got %q, %v; want %q", declared, got, err, want)
+		}
 	}
 }

@@ -25,7 +25,7 @@ func TestCopy(t *testing.T) {
 	burst := strings.Repeat("abcdefg", (smallBytes+largeBytes)/7+1)
 	src := &sizeRecorder{Reader: io.MultiReader(strings.NewReader("hello"), strings.NewReader(burst), iotest.ErrReader(io.ErrClosedPipe))}
 	var dst bytes.Buffer
-	n, err := Copy(&dst, src)
+	n, err := copyIdle(&dst, src)
 	if want := "hello" + burst; dst.String() != want || n != int64(len(want)) || !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("got %d bytes and %v, want the %d that were read and the reader's error", n, err, len(want))
 	}
@@ -37,7 +37,7 @@ func TestCopy(t *testing.T) {
 func TestCopy_WriteError(t *testing.T) {
 	r, w := io.Pipe()
 	_ = r.Close()
-	if _, err := Copy(w, iotest.DataErrReader(strings.NewReader("last"))); !errors.Is(err, io.ErrClosedPipe) {
+	if _, err := copyIdle(w, iotest.DataErrReader(strings.NewReader("last"))); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("got %v, want the writer's error", err)
 	}
 }

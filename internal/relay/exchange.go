@@ -1,0 +1,133 @@
+package relay
+
+import (
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httputil"
+	"slices"
+	"sync/atomic"
+)
+
+// exchange is one request in a [Proxy]. It is the writer that ReverseProxy gets.
+type exchange struct {
+	proxy  *Proxy
+	client http.ResponseWriter
+	in     *http.Request
+	upload *upload // nil if the request has no body
+
+	// header is the client's once the final response has arrived. Until then it is a separate map,
+	// because ReverseProxy clears it after each informational response.
+	header http.Header
+}
+
+func (x *exchange) rewrite(r *httputil.ProxyRequest) {
+	out := r.Out
+	out.URL.RawQuery = x.in.URL.RawQuery // ReverseProxy drops parameters that it cannot parse
+	for _, name := range [...]string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
+		if values, ok := x.in.Header[name]; ok {
+			out.Header[name] = values
+		}
+	}
+	if out.Body != nil {
+		x.upload = &upload{ReadCloser: out.Body}
+		out.Body = x.upload
+		if len(out.Trailer) > 0 {
+			out.ContentLength = -1 // HTTP/1.1 has trailers only after a chunked body
+		}
+	}
+	x.proxy.Rewrite(out)
+}
+
+func (x *exchange) inspect(resp *http.Response) error {
+	if x.proxy.Inspect != nil {
+		if err := x.proxy.Inspect(resp); err != nil {
+			return err
+		}
+	}
+	x.header = x.client.Header()
+	x.dropRepeatedHeaders(resp.Header)
+	if resp.StatusCode != http.StatusSwitchingProtocols {
+		x.keepUpload()
+	} else if conn, ok := resp.Body.(io.ReadWriteCloser); ok {
+		resp.Body = serverConn{conn}
+	}
+	return nil
+}
+
+// dropRepeatedHeaders removes what middleware has set if the response has it too.
+func (x *exchange) dropRepeatedHeaders(response http.Header) {
+	for name, own := range x.header {
+		values, repeated := response[name]
+		if repeated && x.proxy.SameMiddleware {
+			delete(x.header, name)
+		} else if repeated {
+			x.header[name] = slices.DeleteFunc(slices.Clone(own), func(v string) bool { return slices.Contains(values, v) })
+		}
+	}
+}
+
+// keepUpload keeps net/http from discarding the rest of the request's body when the response
+// begins. The connection cannot be reused, because a read may still be in flight at the end.
+func (x *exchange) keepUpload() {
+	if x.in.ProtoMajor == 1 && x.upload != nil && !x.upload.complete.Load() {
+		_ = http.NewResponseController(x.client).EnableFullDuplex() // the header has this effect too
+		x.client.Header().Set("Connection", "close")
+	}
+}
+
+func (x *exchange) fail(_ http.ResponseWriter, _ *http.Request, err error) {
+	x.proxy.Fail(x.client, x.in, err)
+}
+
+// Unwrap is for [http.ResponseController].
+func (x *exchange) Unwrap() http.ResponseWriter { return x.client }
+func (x *exchange) Header() http.Header         { return x.header }
+func (x *exchange) Write(p []byte) (int, error) { return x.client.Write(p) }
+
+func (x *exchange) WriteHeader(status int) {
+	switch {
+	case status == http.StatusContinue: // net/http sends its own when the body is read
+	case status < http.StatusOK:
+		x.inform(status)
+	default:
+		x.client.WriteHeader(status)
+	}
+}
+
+// inform sends an informational response past all middleware, or not at all. Many wrappers keep
+// only the first status, and the client would then get 200 in place of the final one.
+func (x *exchange) inform(status int) {
+	w := x.client
+	for {
+		wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter })
+		if !ok {
+			break
+		}
+		w = wrapper.Unwrap()
+	}
+	if _, fromServer := w.(interface{ EnableFullDuplex() error }); !fromServer {
+		return
+	}
+	header := w.Header()
+	own := maps.Clone(header)
+	maps.Copy(header, x.header)
+	w.WriteHeader(status)
+	clear(header)
+	maps.Copy(header, own)
+}
+
+// upload is the body of a request.
+type upload struct {
+	io.ReadCloser
+	complete atomic.Bool
+}
+
+func (u *upload) Read(p []byte) (int, error) {
+	if u.complete.Load() {
+		return 0, io.EOF // a transport reads once more, when net/http may have closed the body
+	}
+	n, err := u.ReadCloser.Read(p)
+	u.complete.Store(err == io.EOF)
+	return n, err
+}

@@ -1,0 +1,41 @@
+// Package relay is the HTTP forwarder of the router and the agent. It knows nothing of identities.
+package relay
+
+import (
+	"net/http"
+	"net/http/httputil"
+)
+
+// Proxy passes a request to another server, and the response back, and changes as little of either
+// as HTTP allows. It corrects [httputil.ReverseProxy] where an application would notice it.
+type Proxy struct {
+	// Transport sends the request. It is required.
+	Transport http.RoundTripper
+	// Rewrite sets the destination of out, which is a copy of the request without hop-by-hop
+	// headers. It is required.
+	Rewrite func(out *http.Request)
+	// Inspect, if not nil, may change the response before the client sees it. Its error goes to Fail.
+	Inspect func(*http.Response) error
+	// Fail responds if there is no response to pass on. It is required.
+	Fail func(http.ResponseWriter, *http.Request, error)
+	// SameMiddleware indicates that the other server runs the middleware that is around the proxy.
+	// Its response headers then replace those of the same name, instead of being added.
+	SameMiddleware bool
+}
+
+// ServeHTTP proxies one request, and does not close its body. If the response is cut after it has
+// begun, ServeHTTP panics with [http.ErrAbortHandler].
+func (p *Proxy) ServeHTTP(w http.ResponseWriter, in *http.Request) {
+	x := &exchange{proxy: p, client: w, in: in, header: http.Header{}}
+	proxy := httputil.ReverseProxy{
+		Transport:      p.Transport,
+		Rewrite:        x.rewrite,
+		ModifyResponse: x.inspect,
+		ErrorHandler:   x.fail,
+		BufferPool:     buffers{},
+	}
+	if server, ok := in.Context().Value(http.ServerContextKey).(*http.Server); ok {
+		proxy.ErrorLog = server.ErrorLog
+	}
+	proxy.ServeHTTP(x, in)
+}
