@@ -71,6 +71,10 @@ var (
 	ErrClosed = errors.New("closed")
 )
 
+// ErrNoSuchIdentity indicates that the application does not know the identity. [Kind.Activate]
+// returns or wraps it, for example if the database has no such row. It never matches [ErrGone].
+var ErrNoSuchIdentity = errors.New("no such identity")
+
 // errClientClosed is returned by calls on a closed client.
 var errClientClosed = fmt.Errorf("client: %w", ErrClosed)
 

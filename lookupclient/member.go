@@ -235,7 +235,7 @@ func (m *Member) Err() error {
 // A later call waits for the first one and returns the same result. Its ctx limits only that wait.
 // After Close, Leave returns [ErrClosed].
 func (m *Member) Leave(ctx context.Context) error {
-	x := &leaveOp{ctx: ctx, active: make(chan *leaveOp, 1), done: make(chan struct{})}
+	x := &leaveOp{ctx: ctx, began: time.Now(), active: make(chan *leaveOp, 1), done: make(chan struct{})}
 	var l *leaveOp
 	select {
 	case m.leave <- x:

@@ -29,7 +29,7 @@ func (t *activationTable) activate(h *apiv1.Held) {
 			t.stopActivation(old, ErrNotOwner)
 		}
 		if old.Epoch == epoch && h.Kept { // it has become kept since its first order
-			old.kept = true
+			old.kept.Store(true)
 			old.kind.recent.remove(old)
 		}
 		return
@@ -48,7 +48,7 @@ func (t *activationTable) activate(h *apiv1.Held) {
 		return
 	}
 	a := &Activation{Identity: id, Epoch: epoch, leaseScope: leaseScope{incarnation: t.incarnation}, kind: kind, state: stateStarting}
-	a.kept = h.Kept
+	a.kept.Store(h.Kept)
 	a.span = t.m.client.conn.tracing.startActivation(id, epoch)
 	t.mu.Lock()
 	t.activations[id] = a

@@ -61,6 +61,7 @@ type Activation struct {
 	recency      atomic.Pointer[list.Element] // its entry in kind.recent, if any
 	ready        atomic.Bool                  // Kind.Activate has succeeded, so requests find it
 	owner        atomic.Bool                  // true from the confirmation until the release or a revocation
+	kept         atomic.Bool                  // see Kept
 	served       atomic.Bool                  // a handler has succeeded
 	deactivating atomic.Bool                  // Kind.Deactivate was called before the release
 
@@ -68,7 +69,6 @@ type Activation struct {
 	state         activationState
 	stopRequested bool          // a stop was requested, possibly before it became active
 	running       bool          // Kind.Run has not returned
-	kept          bool          // the identity is always-on, so it is never idle or evicted
 	started       bool          // the loop has seen that Kind.Activate was called
 	overflow      bool          // Kind.Activate was started beyond the limit
 	superseded    bool          // the cluster has abandoned its epoch
@@ -122,6 +122,10 @@ func (a *Activation) Check() error {
 	}
 	return nil
 }
+
+// Kept reports whether the identity is always-on (see [PlaceOptions.Keep]), so that the activation
+// is never idle or evicted. An identity can become always-on while it runs.
+func (a *Activation) Kept() bool { return a.kept.Load() }
 
 // Stop begins a graceful stop, and returns without waiting for it. The activation admits no more
 // requests, and the identity is released once the running handlers, [Kind.Run] and

@@ -31,7 +31,7 @@ type recency struct {
 
 // add starts to track an activation, if its kind has a limit that applies to it.
 func (r *recencyList) add(a *Activation) {
-	if a.kept || a.kind.IdleTimeout == 0 && a.kind.MaxResident == 0 {
+	if a.Kept() || a.kind.IdleTimeout == 0 && a.kind.MaxResident == 0 {
 		return
 	}
 	r.mu.Lock()

@@ -91,6 +91,7 @@ func (l *memberLoop) finishLeave(err error) {
 // leaveOp is the state of one call to Member.Leave.
 type leaveOp struct {
 	ctx     context.Context
+	began   time.Time     // never changes
 	active  chan *leaveOp // receives the operation in progress: this one, or an earlier one
 	done    chan struct{} // closed when the operation has finished
 	err     error         // its result

@@ -73,7 +73,7 @@ func (l *memberLoop) lingerStep() {
 	if len(g.leave.queue) == 0 && !now.Before(g.nextScan) {
 		var kept []*Activation
 		for _, a := range l.table.activations {
-			if a.kept && !a.stopRequested {
+			if a.Kept() && !a.stopRequested {
 				kept = append(kept, a)
 			}
 		}
