@@ -1,0 +1,119 @@
+package proctree
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for begin := time.Now(); !done(); time.Sleep(5 * time.Millisecond) {
+		if time.Since(begin) > time.Minute {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+// startScript starts a tree, and kills it at the end of the test.
+func startScript(t *testing.T, script string, args ...string) *Tree {
+	t.Helper()
+	runtime.LockOSThread()
+	t.Cleanup(runtime.UnlockOSThread)
+	tree, err := Start(exec.Command("sh", append([]string{"-c", script, "sh"}, args...)...), "PROCTREE_TEST")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { killAll(t, tree) })
+	return tree
+}
+
+func killAll(t *testing.T, tree *Tree) {
+	t.Helper()
+	await(t, "the end of the tree", func() bool {
+		left, running := tree.Remaining()
+		SignalAll(left, syscall.SIGKILL)
+		return !running
+	})
+}
+
+func awaitExit(t *testing.T, tree *Tree, want int) {
+	t.Helper()
+	await(t, "the command's exit", func() bool {
+		tree.Reap()
+		return tree.Exited
+	})
+	if tree.Status != want {
+		t.Errorf("got status %d, want %d", tree.Status, want)
+	}
+}
+
+func awaitProgram(t *testing.T, pid int, name string) {
+	t.Helper()
+	await(t, name, func() bool {
+		got, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/comm")
+		return string(got) == name+"\n"
+	})
+}
+
+// A daemon has no parent, and has left the command's session and environment.
+func TestTree_FindsDaemon(t *testing.T) {
+	tree := startScript(t, "setsid env -i sleep 600 & exit 7")
+	awaitExit(t, tree, 7)
+	for _, p := range tree.List() {
+		awaitProgram(t, p.pid, "sleep")
+	}
+	left, running := tree.Remaining()
+	if len(left) != 1 || !running {
+		t.Fatalf("got %v and running %t, want the daemon", left, running)
+	}
+	killAll(t, tree)
+	if isListed(left[0].pid) {
+		t.Error("the daemon has survived")
+	}
+}
+
+func TestTree_SparesEarlierChildren(t *testing.T) {
+	earlier := startScript(t, "exec sleep 600")
+	killAll(t, startScript(t, "exec sleep 600"))
+	if !isListed(earlier.pid) {
+		t.Error("a child that is older than the tree was killed")
+	}
+}
+
+func TestRoots(t *testing.T) {
+	tree := startScript(t, "sleep 600 & sleep 600 & wait")
+	await(t, "three processes", func() bool { return len(tree.List()) == 3 })
+	if got := PIDs(Roots(tree.List())); !slices.Equal(got, []int{tree.pid}) {
+		t.Errorf("got %v, want only the command %d", got, tree.pid)
+	}
+}
+
+func TestTerminate_Suspended(t *testing.T) {
+	for want, alreadySent := range map[int]bool{128 + int(syscall.SIGTERM): false, 3: true} {
+		tree := startScript(t, "kill -STOP $$; exit 3")
+		await(t, "the suspension", func() bool { return tree.List()[0].Idle })
+		list := tree.List()
+		Terminate(list, map[ID]bool{list[0].ID: alreadySent})
+		awaitExit(t, tree, want)
+	}
+}
+
+func TestParseProcess_NameLooksLikeFields(t *testing.T) {
+	const name = "a) T 1 (b"
+	script := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(script, []byte("#!/bin/sh\nsleep 600 & wait\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	tree := startScript(t, `exec "$1"`, script)
+	awaitProgram(t, tree.pid, name)
+	if p, ok := parseProcess(tree.pid); !ok || p.Idle || p.parent != os.Getpid() {
+		t.Errorf("got %+v, want a running child of %d", p, os.Getpid())
+	}
+}
