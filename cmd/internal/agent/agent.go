@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -30,10 +29,12 @@ const (
 // Agent routes requests by their keys, and runs the service that owns some of them. It takes over
 // the children of the process, so a process can run only one that has a command.
 type Agent struct {
-	config Config
-	table  *routeTable
-	report *reporter
-	linger *linger
+	config   Config
+	upstream upstreamAddress // zero for a gateway
+	host     host
+	table    *routeTable
+	report   *reporter
+	linger   *linger
 
 	front   *frontend
 	servers []*http.Server
@@ -46,7 +47,10 @@ func New(config Config, log *slog.Logger) (*Agent, error) {
 	if err = errors.Join(err, config.validate()); err != nil {
 		return nil, err
 	}
-	return &Agent{config: config, table: table, report: newReporter(log), linger: newLinger(config.Member.Linger)}, nil
+	a := &Agent{config: config, table: table, report: newReporter(log), linger: newLinger(config.Member.Linger)}
+	a.upstream, _ = parseUpstream(config.Upstream) // validate has checked it
+	a.host = osHost{&a.config, a.upstream}
+	return a, nil
 }
 
 // Metrics returns the agent's metrics.
@@ -60,6 +64,11 @@ func (a *Agent) Run(ctx context.Context, client *lookupclient.Client) error {
 		return err
 	}
 	a.front = newFrontend(&a.config, a.table, client, keys, a.report)
+	return a.serve(ctx, client, keys)
+}
+
+// serve is the part of Run that follows the creation of the frontend.
+func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, keys *mtls.Keys) error {
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	context.AfterFunc(running, a.linger.begin)
@@ -71,8 +80,10 @@ func (a *Agent) Run(ctx context.Context, client *lookupclient.Client) error {
 	if a.config.isGateway() {
 		<-running.Done()
 	} else {
-		upstream, _ := parseUpstream(a.config.Upstream) // New has checked it
-		s := &supervisor{config: &a.config, client: client, front: a.front, report: a.report, linger: a.linger, upstream: upstream, address: peerAddress}
+		s := &supervisor{
+			config: &a.config, host: a.host, client: client, front: a.front, report: a.report,
+			linger: a.linger, upstream: a.upstream, address: peerAddress,
+		}
 		err = s.supervise(running)
 	}
 	if ctx.Err() == nil {
@@ -99,7 +110,7 @@ func (a *Agent) listen(ctx context.Context, keys *mtls.Keys, fail func(error)) (
 		if port.address == "" {
 			continue
 		}
-		l, err := net.Listen("tcp", port.address)
+		l, err := a.host.listen(port.address)
 		if err != nil {
 			return "", fmt.Errorf("--%s: %w", port.flag, err)
 		}
@@ -109,7 +120,7 @@ func (a *Agent) listen(ctx context.Context, keys *mtls.Keys, fail func(error)) (
 			if c.Advertise != "" { // Join replaces a wildcard
 				peerAddress = advertise.Address(c.Advertise, l.Addr())
 			}
-			l = &limitListener{TCPListener: l.(*net.TCPListener), limit: int64(c.MaxConnections), secure: port.keys != nil, report: a.report}
+			l = &limitListener{Listener: l, limit: int64(c.MaxConnections), secure: port.keys != nil, report: a.report}
 		}
 		server := &http.Server{Handler: port.handler, ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: headerBytesMax, IdleTimeout: keepAliveTimeout, ErrorLog: a.report.httpLog}
 		a.servers = append(a.servers, server)

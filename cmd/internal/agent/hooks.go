@@ -71,7 +71,7 @@ func (h hooks) run(a *lookupclient.Activation) {
 
 func (h hooks) deactivate(a *lookupclient.Activation, d lookupclient.Deactivation) {
 	if errors.Is(d.Cause, lookupclient.ErrLeaseLost) {
-		h.service.fail(reasonLeaseLost, d.Cause)
+		h.service.killForLostLease()
 	}
 	h.drop(a, d.MaySave)
 }
@@ -82,7 +82,7 @@ func (h hooks) drop(a *lookupclient.Activation, save bool) bool {
 	err := h.call("deactivate", h.service.config.StopTimeout, a, &save)
 	if err != nil {
 		h.service.fail(reasonHook, fmt.Errorf("cannot deactivate %v: %w", a.Identity, err))
-		_ = h.service.wait() // if it survives, the member is closed by now, and releases nothing
+		_ = h.service.process.wait() // if it survives, the member is closed by now, and releases nothing
 	}
 	return err == nil
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bufio"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -21,7 +22,7 @@ const (
 
 // limitListener refuses connections beyond a limit. Unlike http.Server, it also counts WebSockets.
 type limitListener struct {
-	*net.TCPListener
+	net.Listener
 	limit  int64
 	secure bool // clients expect TLS, and could not read a refusal
 	report *reporter
@@ -32,7 +33,7 @@ type limitListener struct {
 // Accept implements [net.Listener].
 func (l *limitListener) Accept() (net.Conn, error) {
 	for {
-		conn, err := l.AcceptTCP()
+		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
@@ -52,14 +53,14 @@ func (l *limitListener) Accept() (net.Conn, error) {
 }
 
 // refuse reads the request, because closing a connection with unread data would discard the response.
-func (l *limitListener) refuse(conn *net.TCPConn) {
+func (l *limitListener) refuse(conn net.Conn) {
 	defer l.refusing.Add(-1)
 	defer func() { _ = conn.Close() }()
 	_ = conn.SetDeadline(time.Now().Add(refusalTimeout))
 	in := io.LimitReader(conn, refusalBytes)
 	if _, err := http.ReadRequest(bufio.NewReader(in)); err == nil {
 		_, _ = io.WriteString(conn, refusal)
-		_ = conn.CloseWrite()
+		_ = closeWrite(conn)
 		_, _ = io.Copy(io.Discard, in)
 	}
 }
@@ -80,4 +81,11 @@ func (c *countedConn) Close() error {
 }
 
 // CloseWrite lets a proxy pass on a half-close.
-func (c *countedConn) CloseWrite() error { return c.Conn.(*net.TCPConn).CloseWrite() }
+func (c *countedConn) CloseWrite() error { return closeWrite(c.Conn) }
+
+func closeWrite(conn net.Conn) error {
+	if c, ok := conn.(interface{ CloseWrite() error }); ok {
+		return c.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}

@@ -20,18 +20,26 @@ const (
 	killTimeout = 10 * time.Second
 )
 
-// process is the service's command and all its descendants. One goroutine owns the tree.
-type process struct {
-	terminate chan struct{} // close it to send SIGTERM
-	patience  time.Duration // for a parent to pass SIGTERM on
-	gone      chan struct{} // closed when no process is left, or err is set
-	err       error         // names the processes that could not be killed
+// osProcess implements [process]. One goroutine owns the tree.
+type osProcess struct {
+	terminated, killed *event
+	patience           time.Duration // for a parent to pass SIGTERM on
+	gone               chan struct{} // closed when no process is left, or err is set
+	err                error         // names the processes that could not be killed
 }
 
-// startProcess starts a command. It kills the tree when kill is closed. If the command exits before
-// it was told to, it calls onExit, which must close kill.
-func startProcess(command []string, patience time.Duration, kill <-chan struct{}, onExit func(status int)) (*process, error) {
-	p := &process{terminate: make(chan struct{}), patience: patience, gone: make(chan struct{})}
+func (p *osProcess) terminate() { p.terminated.fire() }
+func (p *osProcess) kill()      { p.killed.fire() }
+
+func (p *osProcess) wait() error {
+	<-p.gone
+	return p.err
+}
+
+// startProcess starts a command. If the command exits before it gets a signal, startProcess calls
+// onExit and kills the rest of the tree.
+func startProcess(command []string, patience time.Duration, onExit func(status int)) (*osProcess, error) {
+	p := &osProcess{terminated: newEvent(), killed: newEvent(), patience: patience, gone: make(chan struct{})}
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // Linux kills the command when this thread exits
@@ -46,7 +54,7 @@ func startProcess(command []string, patience time.Duration, kill <-chan struct{}
 		tree, err := proctree.Start(cmd, "BERTH_AGENT_RUN")
 		started <- err
 		if err == nil {
-			p.watch(tree, children, kill, onExit)
+			p.watch(tree, children, onExit)
 			p.err = killTree(tree)
 		}
 	}()
@@ -54,7 +62,7 @@ func startProcess(command []string, patience time.Duration, kill <-chan struct{}
 }
 
 // watch reaps children, and returns when the tree has exited after SIGTERM, or must be killed.
-func (p *process) watch(tree *proctree.Tree, children <-chan os.Signal, kill <-chan struct{}, onExit func(int)) {
+func (p *osProcess) watch(tree *proctree.Tree, children <-chan os.Signal, onExit func(int)) {
 	for {
 		select {
 		case <-children:
@@ -63,10 +71,10 @@ func (p *process) watch(tree *proctree.Tree, children <-chan os.Signal, kill <-c
 				onExit(tree.Status)
 				return
 			}
-		case <-p.terminate:
-			terminateTree(tree, p.patience, kill)
+		case <-p.terminated.done:
+			terminateTree(tree, p.patience, p.killed.done)
 			return
-		case <-kill:
+		case <-p.killed.done:
 			return
 		}
 	}

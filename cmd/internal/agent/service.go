@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/berth/berth/lookupclient"
 )
 
 const (
@@ -37,7 +39,7 @@ type serviceFailure struct {
 type service struct {
 	config  *Config
 	address upstreamAddress
-	process *process
+	process process
 	// control sends hooks and health checks. Each has a new connection, which cannot be one that the
 	// service is closing, and which shows that the service still accepts connections.
 	control *http.Transport
@@ -47,36 +49,33 @@ type service struct {
 	kill context.CancelCauseFunc
 }
 
-func startService(ctx context.Context, c *Config, address upstreamAddress) (*service, error) {
-	if err := address.claim(ctx); err != nil {
-		return nil, err
-	}
-	s := &service{config: c, address: address, control: &http.Transport{DialContext: address.dial, DisableKeepAlives: true}}
+func startService(ctx context.Context, c *Config, h host, address upstreamAddress) (*service, error) {
+	s := &service{config: c, address: address, control: &http.Transport{DialContext: h.dialService, DisableKeepAlives: true}}
 	s.ctx, s.kill = context.WithCancelCause(context.Background())
 	var err error
-	s.process, err = startProcess(c.Command, c.StopTimeout/2, s.ctx.Done(), func(status int) {
+	s.process, err = h.startService(ctx, func(status int) {
 		s.fail(reasonExited, fmt.Errorf("the service exited with status %d", status))
 	})
 	if err != nil {
 		s.kill(err)
-		return nil, fmt.Errorf("cannot start the service: %w", err)
+		return nil, err
 	}
+	context.AfterFunc(s.ctx, s.process.kill)
 	return s, nil
 }
 
 // fail kills the service, without waiting for it to exit. Only the first reason is kept.
 func (s *service) fail(reason string, err error) { s.kill(serviceFailure{reason, err}) }
 
-// wait returns when the processes have exited. It returns an error if they cannot be killed.
-func (s *service) wait() error {
-	<-s.process.gone
-	return s.process.err
-}
+// killForLostLease kills the service, because another member may soon own its keys.
+func (s *service) killForLostLease() { s.fail(reasonLeaseLost, lookupclient.ErrLeaseLost) }
 
-// terminate sends SIGTERM, and SIGKILL after the stop timeout. It does not wait.
-func (s *service) terminate() {
-	close(s.process.terminate)
-	time.AfterFunc(s.config.StopTimeout, func() { s.kill(errors.New("the service did not exit after SIGTERM")) })
+// terminate sends SIGTERM, and SIGKILL after the stop timeout. It waits for the processes.
+func (s *service) terminate() error {
+	s.process.terminate()
+	timeout := time.AfterFunc(s.config.StopTimeout, s.process.kill)
+	defer timeout.Stop()
+	return s.process.wait()
 }
 
 // awaitReady waits for the first successful health check.

@@ -1,0 +1,326 @@
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/raftnodetest"
+)
+
+// lab runs a cluster, agents and fake services in virtual time.
+type lab struct {
+	*testing.T
+	cluster *lookuptest.Cluster
+	network *raftnodetest.Network // carries HTTP; the cluster has its own
+
+	mu     sync.Mutex
+	events []string // of all services, such as "a1 SIGTERM" and "a1 deactivate 42"
+}
+
+func runLab(t *testing.T, test func(*lab)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Hour) }) // for idle connections
+		test(&lab{T: t, cluster: lookuptest.Start(t, lookuptest.Config{Servers: 1}), network: raftnodetest.NewNetwork()})
+	})
+}
+
+func (l *lab) record(words ...string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.events = append(l.events, strings.Join(words, " "))
+}
+
+func (l *lab) history() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.events)
+}
+
+// count returns how many events start with prefix.
+func (l *lab) count(prefix string) int {
+	return len(slices.DeleteFunc(l.history(), func(e string) bool { return !strings.HasPrefix(e, prefix) }))
+}
+
+func (l *lab) wantCount(prefix string, want int) {
+	l.Helper()
+	if got := l.count(prefix); got != want {
+		l.Errorf("got %d events %q, want %d", got, prefix, want)
+	}
+}
+
+// wantOrder checks that each event has happened, and compares their first occurrences.
+func (l *lab) wantOrder(want ...string) {
+	l.Helper()
+	got, last := l.history(), -1
+	for _, e := range want {
+		i := slices.Index(got, e)
+		if i <= last {
+			l.Fatalf("got the events %q, want the order %q", got, want)
+		}
+		last = i
+	}
+}
+
+func (l *lab) await(what string, done func() bool) {
+	l.Helper()
+	for begin := time.Now(); !done(); time.Sleep(50 * time.Millisecond) {
+		if time.Since(begin) > 3*time.Minute {
+			l.Fatalf("timed out waiting for %s; events: %q", what, l.history())
+		}
+	}
+}
+
+func (l *lab) awaitEvent(e string) {
+	l.Helper()
+	l.await(e, func() bool { return l.count(e) > 0 })
+}
+
+// request returns the status and the body of a response, or 0 and an error's text. header
+// alternates names and values.
+func (l *lab) request(method, url string, header ...string) (int, string) {
+	req, err := http.NewRequestWithContext(l.Context(), method, url, nil)
+	if err != nil {
+		return 0, err.Error()
+	}
+	for pair := range slices.Chunk(header, 2) {
+		req.Header.Add(pair[0], pair[1])
+	}
+	transport := &http.Transport{DialContext: l.dialFrom("user"), DisableKeepAlives: true}
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return resp.StatusCode, string(body)
+}
+
+func (l *lab) dialFrom(host string) func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, _, address string) (net.Conn, error) {
+		return l.network.Host(host).Dial(ctx, address)
+	}
+}
+
+// labAgent is an agent and its [host]. Set its fields before start.
+type labAgent struct {
+	lab    *lab
+	name   string
+	config Config
+
+	// handle, if not nil, runs before the service responds, and returns the status. what is "health",
+	// the name of a hook, or the method of any other request. ctx ends with the process.
+	handle             func(ctx context.Context, what, key string) int
+	exitTime, killTime time.Duration // how long the service survives SIGTERM and SIGKILL
+	failsToStart       atomic.Bool
+
+	process  atomic.Pointer[fakeProcess] // the latest
+	shutDown context.CancelFunc
+	wait     func() error // for the result of the agent
+}
+
+// newAgent prepares an agent with hooks, and the default timeouts.
+func (l *lab) newAgent(name string) *labAgent {
+	c := validConfig()
+	c.Member.Name = placement.MemberID(name)
+	c.Member.Now = l.cluster.Now
+	c.Listen, c.AdminListen = name+":8080", name+":8082"
+	c.MaxConnections = 10_000
+	c.StartTimeout, c.HealthInterval = time.Minute, 2*time.Second
+	c.HookTimeout, c.StopTimeout = 10*time.Second, 10*time.Second
+	c.ResponseTimeout, c.LeaveTimeout = 30*time.Second, 30*time.Second
+	return &labAgent{lab: l, name: name, config: c}
+}
+
+// launch starts the agent without waiting for it.
+func (a *labAgent) launch() {
+	l := a.lab
+	agent, err := New(a.config, slog.New(slog.NewTextHandler(l.Output(), nil)).With("agent", a.name))
+	if err != nil {
+		l.Fatal(err)
+	}
+	client := l.cluster.NewClient(a.name)
+	agent.host = a
+	agent.front = newFrontend(&agent.config, agent.table, client, nil, agent.report)
+	agent.front.router.Transport.(*http.Transport).DialContext = l.dialFrom(a.name)
+	ctx, cancel := context.WithCancel(l.Context())
+	var running sync.WaitGroup
+	running.Go(func() { err = agent.serve(ctx, client, nil) })
+	l.Cleanup(running.Wait)
+	a.shutDown = cancel
+	a.wait = func() error {
+		running.Wait()
+		return err
+	}
+}
+
+func (a *labAgent) start() *labAgent {
+	a.lab.Helper()
+	a.launch()
+	a.lab.await(a.name+" to be ready", a.isReady)
+	return a
+}
+
+// stop shuts the agent down, and expects no error.
+func (a *labAgent) stop() {
+	a.lab.Helper()
+	a.shutDown()
+	if err := a.wait(); err != nil {
+		a.lab.Errorf("%s: got %v, want a graceful shutdown", a.name, err)
+	}
+}
+
+func (a *labAgent) isReady() bool {
+	status, _ := a.lab.request("GET", "http://"+a.config.AdminListen+"/readyz")
+	return status == http.StatusOK
+}
+
+// awaitRestart waits until the agent has counted one restart for a reason, and is ready again.
+func (a *labAgent) awaitRestart(reason string) {
+	a.lab.Helper()
+	a.lab.await("a restart for "+reason, func() bool {
+		time.Sleep(time.Second) // gathering the metrics is slow
+		_, metrics := a.lab.request("GET", "http://"+a.config.AdminListen+"/metrics")
+		return strings.Contains(metrics, fmt.Sprintf("berth_agent_restarts_total{reason=%q} 1\n", reason)) && a.isReady()
+	})
+}
+
+// want sends a request to the agent, checks the status, and returns the body.
+func (a *labAgent) want(status int, method, path string, header ...string) string {
+	a.lab.Helper()
+	got, body := a.lab.request(method, "http://"+a.config.Listen+path, header...)
+	if got != status {
+		a.lab.Errorf("%s %s at %s: got %d %q, want %d", method, path, a.name, got, body, status)
+	}
+	return body
+}
+
+func (a *labAgent) listen(address string) (net.Listener, error) {
+	return a.lab.network.Host(a.name).Listen(address)
+}
+
+func (a *labAgent) dialService(ctx context.Context, _, _ string) (net.Conn, error) {
+	return a.lab.network.Host(a.name).Dial(ctx, a.name+":3000")
+}
+
+func (a *labAgent) startService(_ context.Context, onExit func(int)) (process, error) {
+	listener, err := a.listen(a.name + ":3000")
+	if err != nil {
+		return nil, err
+	}
+	p := &fakeProcess{agent: a, onExit: onExit, listener: listener}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.server.Handler = p
+	a.process.Store(p)
+	p.record("exec")
+	if a.failsToStart.Load() {
+		p.crash()
+	}
+	go func() { _ = p.server.Serve(listener) }()
+	return p, nil
+}
+
+// fakeProcess is one run of a service. It records its signals, and the requests that succeed.
+type fakeProcess struct {
+	agent    *labAgent
+	onExit   func(int)
+	listener net.Listener
+	server   http.Server
+	ctx      context.Context // done when it has exited
+	cancel   context.CancelFunc
+}
+
+func (p *fakeProcess) record(what string) {
+	if p.ctx.Err() == nil {
+		p.agent.lab.record(p.agent.name, what)
+	}
+}
+
+func (p *fakeProcess) terminate() { p.signal("SIGTERM", p.agent.exitTime) }
+func (p *fakeProcess) kill()      { p.signal("SIGKILL", p.agent.killTime) }
+
+func (p *fakeProcess) signal(name string, survival time.Duration) {
+	p.record(name)
+	_ = p.listener.Close()
+	go func() {
+		ctxtime.Wait(p.ctx, survival)
+		_ = p.server.Close()
+		p.record("exit")
+		p.cancel()
+	}()
+}
+
+// crash ends the command. Its children live on until they are killed.
+func (p *fakeProcess) crash() {
+	_ = p.server.Close()
+	p.onExit(1)
+}
+
+func (p *fakeProcess) wait() error {
+	<-p.ctx.Done()
+	return nil
+}
+
+func (p *fakeProcess) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	what, key := req.Method, path.Base(req.URL.Path)
+	if strings.HasPrefix(req.URL.Path, "/berth/") {
+		var hook hookRequest
+		_ = json.NewDecoder(req.Body).Decode(&hook)
+		what, key = key, hook.Key
+		if hook.Save != nil && !*hook.Save {
+			key += " unsaved"
+		}
+	} else if key == "/" {
+		what = "health"
+	}
+	status := http.StatusOK
+	if p.agent.handle != nil {
+		status = p.agent.handle(p.ctx, what, key)
+	}
+	if status == http.StatusOK && what != "health" {
+		p.record(what + " " + key)
+	}
+	w.WriteHeader(status)
+	_, _ = fmt.Fprint(w, p.agent.name, req.Header[headerIdentity])
+}
+
+// delay returns a value for labAgent.handle that makes one type of request slow.
+func delay(slow string, d time.Duration) func(context.Context, string, string) int {
+	return func(ctx context.Context, what, _ string) int {
+		if what == slow {
+			ctxtime.Wait(ctx, d)
+		}
+		return http.StatusOK
+	}
+}
+
+// respond returns a value for labAgent.handle that sets the status of one request, such as
+// "activate 42".
+func respond(request string, status int) func(context.Context, string, string) int {
+	return func(_ context.Context, what, key string) int {
+		if what+" "+key == request {
+			return status
+		}
+		return http.StatusOK
+	}
+}
