@@ -1,0 +1,46 @@
+package mutants
+
+// agentMutants returns the mutants that break the invariants in cmd/internal/agent/doc.go.
+func agentMutants() []Mutant {
+	const agent = "cmd/internal/agent"
+	list := []Mutant{
+		{
+			Name: "agent-serves-any-key", About: "an agent passes a request to its service without owning the key (A1)",
+			Test:    "TestRun_OnlyTheOwnerServes",
+			patches: []patch{{agent + "/frontend.go", "b.keyed.ServeHTTP(w, req)", "b.proxy.serve(w, req, nil)"}},
+		},
+		{
+			Name: "service-outlives-lease", About: "an agent kills its service some seconds after it has lost its lease (A2)",
+			Test: "TestRun_LostLease",
+			patches: []patch{{
+				agent + "/service.go", "killForLostLease() { ", "killForLostLease() { time.Sleep(5 * time.Second); ",
+			}},
+		},
+		{
+			Name: "service-keeps-released-key", About: "an agent releases a key whose deactivate hook has failed (A2)",
+			Test:    "TestRun_FailedHook",
+			patches: []patch{{agent + "/hooks.go", "	if err != nil {\n		h.service.fail(reasonHook", "	if false {\n		h.service.fail(reasonHook"}},
+		},
+		{
+			Name: "declared-before-exit", About: "an agent declares an incarnation stopped while its processes run (A3)",
+			Test:    "TestRun_Exit",
+			patches: []patch{{agent + "/run.go", "if err := r.service.process.wait(); err != nil {", "if err := error(nil); err != nil {"}},
+		},
+		{
+			Name: "client-calls-hook", About: "a client's request reaches a hook (A4)",
+			Test:    "TestRun_ClientCannotPoseAsAgent",
+			patches: []patch{{agent + "/match.go", "return t.hooks != nil && ", "return false && "}},
+		},
+		{
+			Name: "client-sets-identity", About: "a client's identity header reaches the service (A4)",
+			Test:    "TestRun_ClientCannotPoseAsAgent",
+			patches: []patch{{agent + "/upstream.go", "sameHeader(name, headerIdentity)", "false"}},
+		},
+	}
+	for i := range list {
+		list[i].Package = agent
+		list[i].Checkers = twoOwners
+		list[i].Gap = "no scenario runs agents"
+	}
+	return list
+}
