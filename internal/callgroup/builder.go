@@ -98,7 +98,7 @@ func NewBuilder(id uint64, request any, untraced bool, n int) Builder {
 		} else {
 			b.base = ulid.Make()
 		}
-		b.retry = &apiv1.Retry{RequestId: b.base.String(), Again: r.GetRetry().Again}
+		b.retry = &apiv1.Retry{RequestId: b.base.String(), Again: r.GetRetry().Again, KnownIndex: r.GetRetry().KnownIndex}
 	}
 	switch r := request.(type) {
 	case *apiv1.LookupRequest:
@@ -139,7 +139,8 @@ func sameNear(a, b *apiv1.Near) bool {
 // a request ID, it may have been sent before, so none of them may change.
 func (b *Builder) matchesRetry(r *apiv1.Retry) bool {
 	if r.RequestId == "" {
-		return !b.own
+		losesIndex := r.KnownIndex != 0 && b.retry.KnownIndex == 0 // zero turns the check for late attempts off
+		return !b.own && !losesIndex
 	}
 	return b.own && r.Again == b.retry.Again && r.KnownIndex == b.retry.KnownIndex &&
 		parseULID(r.RequestId) == requestID(b.base, len(b.Message.NameLengths))
@@ -193,9 +194,11 @@ func (b *Builder) Add(request any, timeout time.Duration) (nameBytes int) {
 }
 
 // identify gives the next call the request ID that the server will derive for it, so that its retry
-// can be an ordinary call. The group has the highest known index of its calls. That is valid for all
-// of them, because none has been sent yet.
+// can be an ordinary call.
+//
+// The group keeps the known index of its first call, which was known before any of its calls began.
+// It must never rise: a call can be retried and applied while its group is still unsent.
 func (b *Builder) identify(r *apiv1.Retry) {
-	b.retry.KnownIndex = max(b.retry.KnownIndex, r.KnownIndex)
-	r.RequestId, r.KnownIndex = requestID(b.base, len(b.Message.NameLengths)).String(), b.retry.KnownIndex
+	r.RequestId = requestID(b.base, len(b.Message.NameLengths)).String()
+	r.KnownIndex = max(r.KnownIndex, b.retry.KnownIndex)
 }

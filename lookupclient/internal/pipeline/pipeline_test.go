@@ -276,3 +276,28 @@ func TestOldServer(t *testing.T) {
 		}
 	})
 }
+
+// A canceled write may be retried and applied while its first attempt is still unsent. If a later call
+// raised that attempt's known index, the server could apply it again after it has dropped the result.
+func TestGroup_CanceledCallKeepsItsKnownIndex(t *testing.T) {
+	withServer(t, false, func(t *testing.T, f *fakeServer) {
+		f.occupy()
+		first, later := place("first"), place("later")
+		first.Retry.KnownIndex, later.Retry.KnownIndex = 10, 90_000
+		ctx, cancel := context.WithCancel(t.Context())
+		c := f.start(ctx, first)
+		cancel()
+		if err := c.Wait(ctx, &apiv1.PlaceResponse{}); status.Code(err) != codes.Canceled {
+			t.Fatalf("got %v, want Canceled", err)
+		}
+		f.start(t.Context(), later)
+		<-f.sent
+		var got []uint64
+		for _, call := range (<-f.sent).Calls {
+			got = append(got, call.Place.Retry.KnownIndex)
+		}
+		if want := []uint64{10, 10}; !slices.Equal(got, want) {
+			t.Errorf("got known indexes %v, want %v", got, want)
+		}
+	})
+}
