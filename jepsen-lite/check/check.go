@@ -88,6 +88,7 @@ var checkers = []checker{
 	{"draining", WorkDrain, checkDraining},
 	{"log", optional, checkLog},
 	{"requests", optional, checkRequests},
+	{"evictions", optional, checkEvictions},
 	{"progress", "", checkProgress},
 	{"recovery", WorkIncident, checkRecoveries},
 }

@@ -110,7 +110,7 @@ func TestRun_AcceptsValidHistories(t *testing.T) {
 		}
 		h, _ := history.FromEvents(w.Events)
 		for _, x := range Run(h, Options{}).Checkers {
-			if want := x.Checker != "log" && x.Checker != "requests" && !needsOtherWorkload(x); (x.Valid == True) != want {
+			if want := !slices.Contains([]string{"log", "requests", "evictions"}, x.Checker) && !needsOtherWorkload(x); (x.Valid == True) != want {
 				t.Errorf("%+v, without the log: %s = %s (%s), want valid: %t", c, x.Checker, x.Valid, x.Why, want)
 			}
 		}

@@ -25,6 +25,7 @@
 //	log          every result matches the committed log at its index
 //	requests     a request is applied at most once, and never if it was rejected; every
 //	             placement was requested
+//	evictions    no activation that was ordered before a remove, block or move settles after it
 //	progress     after healing, everything works again within the bound; under graceful
 //	             faults, 10 s never pass without a change
 //	updates      no acknowledged write to a counter is overwritten unread by a later one
@@ -37,8 +38,9 @@
 //   - A killed process has not yet recorded its last 60 ms of ownership.
 //   - If a "not placed" result has no log index, only linearizable constrains it precisely.
 //   - After the first fault, only log and requests verify why a placement ended.
-//   - Those two need the whole log. In runs with compaction, one server keeps its log for them. If
-//     that server is sent a snapshot, or its disk is corrupted early, they are idle.
+//   - Those two and evictions need the whole log. In runs with compaction, one server keeps its
+//     log for them. If that server is sent a snapshot, or its disk is corrupted early, they are
+//     idle.
 //
 // Unknown counts as a failure. A search that timed out proves nothing, and neither does a checker
 // that found nothing to check in a run that has its workload. A checker that found nothing to check

@@ -4,6 +4,7 @@ package mutants
 func offerMutants() []Mutant {
 	const book, offers = "raftnode/internal/leader/offer/book.go", "raftnode/internal/leader/offer"
 	const tenureLog, groups = "raftnode/internal/group/tenurelog.go", "raftnode/internal/group"
+	const propose = "raftnode/internal/leader/offer/propose.go"
 	const overtaken = "another placement has to start and end between an offer and its commit"
 	return []Mutant{
 		{
@@ -14,7 +15,7 @@ func offerMutants() []Mutant {
 		{
 			Name: "offer-overtakes-place", About: "an offer starts while a Place is in flight (O1)", Checkers: wrongResult,
 			Package: offers, Test: "TestPlace_InFlight", Gap: overtaken,
-			patches: []patch{{book, "mayOffer && b.places[id] == 0 && ", "mayOffer && "}},
+			patches: []patch{{book, "mayOffer && b.commands[id] == 0 && ", "mayOffer && "}},
 		},
 		{
 			Name: "offer-after-unknown", About: "an offer starts after a Place whose outcome is unknown (O1)", Checkers: wrongResult,
@@ -35,6 +36,15 @@ func offerMutants() []Mutant {
 			Name: "offer-reuses-epoch", About: "an offer takes an epoch that a command has used (O2)", Checkers: twoOwners,
 			Package: groups, Test: "TestTenure_UnusedEpochs", Gap: "the identity has to be placed and removed within one entry",
 			patches: []patch{{tenureLog, "base + placement.Epoch(newest.commands), ", "base, "}},
+		},
+		{
+			Name: "start-overtakes-offer", About: "a Place of the leader's own does not wait for the offer of its identity (O1)", Checkers: wrongResult,
+			Package: offers, Test: "TestPropose_Place", Gap: "the leader places only kept and moving identities, which get no offers",
+			patches: []patch{{propose, "	case *fsm.Place:\n		return c.Identity, true\n", ""}},
+		},
+		{
+			Name: "offer-survives-eviction", About: "a remove, block or move leaves the offer of its identity open (O4)", Checkers: []string{"evictions"},
+			patches: []patch{{"raftnode/internal/serving/leader.go", "offer.Subject(c.Body); ok { // O4", "offer.Subject(nil); ok {"}},
 		},
 		{
 			Name: "offer-not-checked", About: "an offer is accepted although its owner is no longer eligible (O3)", Checkers: []string{"draining", "blocks"},

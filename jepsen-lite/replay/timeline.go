@@ -111,6 +111,8 @@ type Timeline struct {
 	// Unasked lists placements that were made without a request ID for an identity whose previous
 	// placement had settled. Placements that complete a Move are excluded.
 	Unasked []Carried
+	// Evictions holds the commands that remove, block or move each identity, in log order.
+	Evictions map[string][]Eviction
 	// Digests holds the state digest after each entry that has a command.
 	Digests map[uint64]string
 	// Terms holds the first and last position of each term, in log order.
@@ -162,6 +164,7 @@ func Replay(entries []Entry, base *snapshot.View, committed uint64) (*Timeline, 
 		pending: map[placement.Identity]string{},
 		Timeline: &Timeline{
 			First: base.Index + 1, Identities: map[string][]Version{}, Claims: map[uint64]*Claim{}, Requests: map[string][]Carried{}, Digests: map[uint64]string{},
+			Evictions: map[string][]Eviction{},
 		},
 		machine: fsm.New(base), model: newModel(),
 	}
@@ -232,6 +235,9 @@ func (r *replayer) apply(e *Entry) error {
 	r.Digests[e.Index] = Digest(r.view.Digest())
 	if out.Started {
 		r.Events = append(r.Events, Event{Index: e.Index, Type: LeaderChanged})
+	}
+	if err := r.recordEvictions(e, out); err != nil {
+		return err
 	}
 	touched := map[placement.Identity]bool{}
 	for i := range out.Changes {

@@ -50,6 +50,8 @@ func TestModel_OfferRules(t *testing.T) {
 		{"O2 fresh epoch", offerModel{attempts: 2, tenures: 1, disabled: freshEpoch}},
 		{"O3 owner", offerModel{attempts: 2, tenures: 1, disabled: checksOwner}},
 		{"O3 block", offerModel{attempts: 2, tenures: 1, blocks: true, disabled: checksBlock}},
+		{"O4 eviction waits", offerModel{attempts: 1, tenures: 1, disabled: evictionWaits}},
+		{"O4 offer waits", offerModel{attempts: 1, tenures: 1, disabled: notWhileEvicting}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f, trace := searched[offerState](&tt.model, mostStates)

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// This file models offers (rules O1 to O3 of docs/leases.md) for one identity and one fenced
+// This file models offers (rules O1 to O4 of docs/leases.md) for one identity and one fenced
 // resource. The other models cover leases and the barrier, so this one has neither: a member that
 // has ended no longer serves, though its delayed writes still arrive, and a removal is complete
 // immediately.
@@ -25,17 +25,19 @@ const (
 type offerRule uint16
 
 const (
-	placeWaits     offerRule = 1 << iota // O1: a Place waits until the identity's offer has ended
-	offerWaits                           // O1: no offer starts while a Place is in flight
-	oneOffer                             // O1: ... or while there is another offer
-	unknownIsOpen                        // O1: ... or after a command whose outcome is unknown
-	notWhileMoving                       // O1: ... or while a record lets the leader place the identity
-	endsWithTenure                       // O2: an offer is committed in its own tenure or never
-	ownEntry                             // O2: its epoch is from an entry of that tenure
-	unusedPosition                       // O2: ... that no command has used
-	freshEpoch                           // O2: ... and no earlier offer
-	checksOwner                          // O3: the command checks that the owner is eligible
-	checksBlock                          // O3: ... and that the identity is not blocked
+	placeWaits       offerRule = 1 << iota // O1: a Place waits until the identity's offer has ended
+	offerWaits                             // O1: no offer starts while a Place is in flight
+	oneOffer                               // O1: ... or while there is another offer
+	unknownIsOpen                          // O1: ... or after a command whose outcome is unknown
+	notWhileMoving                         // O1: ... or while a record lets the leader place the identity
+	endsWithTenure                         // O2: an offer is committed in its own tenure or never
+	ownEntry                               // O2: its epoch is from an entry of that tenure
+	unusedPosition                         // O2: ... that no command has used
+	freshEpoch                             // O2: ... and no earlier offer
+	checksOwner                            // O3: the command checks that the owner is eligible
+	checksBlock                            // O3: ... and that the identity is not blocked
+	evictionWaits                          // O4: a remove or block waits until the identity's offer has ended
+	notWhileEvicting                       // O4: no offer starts while one is in flight
 )
 
 // The states of an activation.
@@ -59,6 +61,7 @@ type attempt struct {
 	offer, tenure uint8
 	ended         bool // the member has ended
 	outdated      bool // another member has written since this one loaded
+	evicted       bool // a remove or block has completed since it was ordered
 }
 
 // offerLeader is what the leader of one tenure knows.
@@ -71,6 +74,7 @@ type offerLeader struct {
 	lastEpoch      uint8 // of its offers
 	// Its commands in flight: a Place, and a Place that is conditional on the move.
 	place, movePlace bool
+	evict            bool // a remove or a block is in flight
 	unsure           bool // it has given up on a command, whose outcome it does not know
 }
 
@@ -123,6 +127,7 @@ var offerSteps = []offerStep{
 	{"member %d ends", attemptsMax, (*offerModel).expire},
 	{"candidate %d fails", attemptsMax, (*offerModel).failCandidate},
 	{"placement %d is moved", attemptsMax, (*offerModel).move},
+	{"the leader proposes a remove or a block", 1, (*offerModel).proposeEviction},
 	{"the identity is removed", 1, (*offerModel).remove},
 	{"the identity is blocked or unblocked", 1, (*offerModel).toggleBlock},
 }
@@ -159,7 +164,7 @@ func (m *offerModel) normalize(s *offerState) {
 	for i := range s.tenures {
 		l := &s.leaders[i]
 		if s.made == m.attempts || l.unsure && m.has(unknownIsOpen) || l.foreign && m.has(ownEntry) { // it makes no more offers
-			*l = offerLeader{deposed: l.deposed, unsure: true, moving: l.moving, place: l.place, movePlace: l.movePlace}
+			*l = offerLeader{deposed: l.deposed, unsure: true, moving: l.moving, place: l.place, movePlace: l.movePlace, evict: l.evict}
 		}
 		l.moving = l.moving && (i == current || !l.unsure)
 	}
@@ -169,7 +174,7 @@ func (m *offerModel) normalize(s *offerState) {
 			a.offer, a.tenure = 0, 0
 		}
 		if a.offer == 0 && s.owner != i+1 && a.state != actRunning {
-			a.ended = false
+			a.ended, a.evicted = false, false
 		}
 	}
 }
@@ -190,6 +195,8 @@ func (s *offerState) violation() string {
 		switch {
 		case serves && !(owns && s.settled):
 			return "a member serves that is not the settled owner"
+		case serves && a.evicted:
+			return "an activation that began before a remove or a block acts after it"
 		case serves && a.outdated:
 			return "the owner serves a state that lacks an acknowledged write"
 		case s.owner != 0 && a.epoch > s.attempts[s.owner-1].epoch:
@@ -258,6 +265,7 @@ func (m *offerModel) offer(s *offerState, i uint8) (bool, string) {
 	l := &s.leaders[i]
 	if i >= s.tenures || s.made == m.attempts || !l.absent ||
 		m.has(offerWaits) && l.place ||
+		m.has(notWhileEvicting) && l.evict ||
 		m.has(oneOffer) && s.offered(i) ||
 		m.has(unknownIsOpen) && l.unsure ||
 		m.has(notWhileMoving) && l.moving ||
@@ -293,7 +301,7 @@ func (m *offerModel) applyPlace(s *offerState, i uint8) (bool, string) {
 	return m.place(s)
 }
 
-// proposeMovePlace ignores offers, as the leader does for moves and for kept identities.
+// proposeMovePlace ignores offers, as a leader of release 0.3.0 does for moves and for kept identities.
 func (m *offerModel) proposeMovePlace(s *offerState, i uint8) (bool, string) {
 	l := &s.leaders[i]
 	if i != s.tenures-1 || l.movePlace || !l.moving {
@@ -328,6 +336,7 @@ func (m *offerModel) startTenure(s *offerState, i uint8) (bool, string) {
 	}
 	if i > 0 {
 		s.leaders[i-1].place, s.leaders[i-1].movePlace = false, false // F1
+		s.leaders[i-1].evict = false
 	}
 	s.tenures++
 	s.index++
@@ -471,22 +480,43 @@ func (m *offerModel) move(s *offerState, i uint8) (bool, string) {
 	return true, ""
 }
 
-// remove applies an Evict. The owner of a settled placement releases it in a later step.
-func (m *offerModel) remove(s *offerState, _ uint8) (bool, string) {
-	if s.moving = false; !s.settled {
-		s.clearOwner()
+func (m *offerModel) proposeEviction(s *offerState, _ uint8) (bool, string) {
+	current := s.tenures - 1
+	if m.has(evictionWaits) && s.offered(current) {
+		return false, ""
 	}
+	s.leaders[current].evict = true
 	return true, ""
+}
+
+// evict applies the remove or block in flight, and reports whether there was one. The owner of a
+// settled placement releases it in a later step.
+func (s *offerState) evict() bool {
+	l := &s.leaders[s.tenures-1]
+	if !l.evict {
+		return false
+	}
+	l.evict, l.unsure = false, l.unsure || l.deposed
+	if !s.settled {
+		s.clearOwner()
+		for i := range s.made {
+			s.attempts[i].evicted = true
+		}
+	}
+	return true
+}
+
+func (m *offerModel) remove(s *offerState, _ uint8) (bool, string) {
+	s.moving = false
+	return s.evict(), ""
 }
 
 func (m *offerModel) toggleBlock(s *offerState, _ uint8) (bool, string) {
 	if !m.blocks {
 		return false, ""
 	}
-	if s.blocked = !s.blocked; s.blocked && !s.settled {
-		s.clearOwner()
-	}
-	return true, ""
+	s.blocked = !s.blocked
+	return !s.blocked || s.evict(), ""
 }
 
 func (m *offerModel) describe(code uint16) string {

@@ -117,3 +117,33 @@ func TestOffer_Interrupted(t *testing.T) {
 		})
 	}
 }
+
+// O4: the activation of an open offer does not survive a remove or a block.
+func TestOffer_Evicted(t *testing.T) {
+	id := nodetest.File("60ms")
+	for name, evict := range map[string]func(context.Context, *lookupclient.Client) error{
+		"remove": func(ctx context.Context, c *lookupclient.Client) error { return c.Remove(ctx, id, 0, nil) },
+		"block": func(ctx context.Context, c *lookupclient.Client) error {
+			blocks := apiv1.NewBlocksClient(c.Conn())
+			_, blockErr := blocks.Block(ctx, &apiv1.BlockRequest{Kind: id.Kind, Key: id.Key})
+			_, err := blocks.Unblock(ctx, &apiv1.UnblockRequest{Kind: id.Kind, Key: id.Key})
+			return errors.Join(blockErr, err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withOffers(t, func(t *testing.T, c *offerCluster) {
+				var wg sync.WaitGroup
+				wg.Go(func() { _, _, _ = c.client.Place(t.Context(), id) }) // the block may fail it
+				time.Sleep(20 * time.Millisecond)
+				if err := evict(t.Context(), c.client); err != nil {
+					t.Error(err)
+				}
+				wg.Wait()
+				p, _, err := c.client.Place(t.Context(), id)
+				if err != nil || p.Epoch <= c.started[0] {
+					t.Errorf("got epoch %d and error %v, want an epoch above the first of %v", p.Epoch, err, c.started)
+				}
+			})
+		})
+	}
+}

@@ -103,7 +103,7 @@ func (d *Driver) drainStep(ctx context.Context) {
 		return d.mu.orders.stopping(inc)
 	})
 	if len(evict) > 0 { // a later step retries any eviction that is rejected or has an unknown outcome
-		d.drain.task.start(&d.tasks, func() { _, _ = proposeAll(ctx, d.group, evict...) })
+		d.drain.task.start(&d.tasks, func() { proposeAll(ctx, d.Offers, evict...) })
 	}
 }
 

@@ -167,7 +167,7 @@ func TestDrain_ResumesInNextTenure(t *testing.T) {
 		s.do(&fsm.Drain{Incarnation: a})
 	})
 	s.step(d)
-	next := New(&group.Tenure{Term: 1}, s, d.config)
+	next := newDriver(&group.Tenure{Term: 1}, s, s, d.config)
 	next.resync(s.view)
 	session, err := next.Attach(a)
 	if err != nil {
@@ -434,7 +434,7 @@ func TestDrain_RespectsRate(t *testing.T) {
 	if got := run(d, time.Second); got > rate {
 		t.Errorf("after the clock went back: got %d evictions, want at most %d", got, rate)
 	}
-	next := New(&group.Tenure{Term: 1}, s, d.config)
+	next := newDriver(&group.Tenure{Term: 1}, s, s, d.config)
 	next.resync(s.view)
 	if got := run(next, time.Second); got > rate || got == 0 {
 		t.Errorf("next tenure: got %d evictions, want 1 to %d", got, rate)

@@ -42,10 +42,9 @@ type Logger interface {
 	Warn(msg string, args ...any)
 }
 
-// Proposer is what a [Driver] needs from the Raft group.
-type Proposer interface {
+// Group is what a [Driver] needs from the Raft group. It cannot propose: [Driver.Offers] does that.
+type Group interface {
 	View() *snapshot.View
-	ProposeAll(ctx context.Context, commands [][]byte) ([]group.Outcome, error)
 	CheckLeadership(ctx context.Context, delay time.Duration) (group.LeadershipCheck, error)
 }
 
@@ -53,7 +52,7 @@ type Proposer interface {
 type Driver struct {
 	// Locks times lock sessions and claims.
 	Locks *locktimer.Timer
-	// Offers proposes Place commands and members' reports.
+	// Offers proposes the commands about identities, members' reports, and the driver's own commands.
 	Offers *offer.Book
 	// Watches wakes the calls that wait for identities.
 	Watches *Watches
@@ -62,7 +61,7 @@ type Driver struct {
 
 	config    Config
 	tenure    *group.Tenure
-	group     Proposer
+	group     Group
 	startedAt lease.Instant  // the wait for leases of previous leaders counts from here
 	tasks     sync.WaitGroup // the goroutines that Run waits for
 
@@ -98,7 +97,10 @@ type Failure struct {
 }
 
 // New returns the driver for a tenure. Call [Driver.Run] to start it.
-func New(t *group.Tenure, g Proposer, c Config) *Driver {
+func New(t *group.Tenure, g Group, c Config) *Driver { return newDriver(t, t, g, c) }
+
+// newDriver is like New, but proposes to log.
+func newDriver(t *group.Tenure, log offer.Tenure, g Group, c Config) *Driver {
 	d := &Driver{config: c, tenure: t, group: g, acked: make(chan struct{}, 1)}
 	d.mu.sessions = map[placement.Incarnation]*Session{}
 	d.drain.windows = map[placement.Incarnation]*stopWindow{}
@@ -107,9 +109,9 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	if c.Logger == nil {
 		d.config.Logger = slog.New(slog.DiscardHandler)
 	}
-	d.Rebalancer = &Rebalancer{config: &d.config, group: g, connected: d.Attached}
+	d.Offers = offer.NewBook(log, offerOrders{d}, c.PlacementsMax)
+	d.Rebalancer = &Rebalancer{config: &d.config, group: g, offers: d.Offers, connected: d.Attached}
 	d.Watches = newWatches(g.View)
-	d.Offers = offer.NewBook(t, offerOrders{d}, c.PlacementsMax)
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}
 	d.mu.ended = map[placement.Incarnation]string{}

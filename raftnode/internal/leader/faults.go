@@ -61,26 +61,27 @@ func (d *Driver) isolationStep(ctx context.Context, now lease.Instant) {
 	if len(commands)+len(changes) > 0 {
 		d.isolating.start(&d.tasks, func() {
 			if len(commands) > 0 {
-				_, _ = proposeAll(ctx, d.group, commands...)
+				proposeAll(ctx, d.Offers, commands...)
 			}
-			proposeHealth(ctx, d.group, d.config.Logger, changes)
+			d.proposeHealth(ctx, changes)
 		})
 	}
 }
 
 // proposeHealth skips, probes and readmits members, and logs that.
-func proposeHealth(ctx context.Context, g Proposer, log Logger, changes []isolation.HealthChange) {
+func (d *Driver) proposeHealth(ctx context.Context, changes []isolation.HealthChange) {
 	if len(changes) == 0 {
 		return
 	}
-	if g.View().Cluster.FeatureLevel < fsm.LifecycleLevel { // a fault must not raise the level, because that rules out a downgrade
+	log := d.config.Logger
+	if d.group.View().Cluster.FeatureLevel < fsm.LifecycleLevel { // a fault must not raise the level, because that rules out a downgrade
 		for _, c := range changes {
 			log.Warn("member is unhealthy, but is not skipped until you run: berth upgrade finalize",
 				"member", string(c.Member), "kind", c.Kind, "last_failure", c.LastFailure.String())
 		}
 		return
 	}
-	outcomes, _ := proposeEach(ctx, g, changes, func(c isolation.HealthChange) fsm.Body { return &c.SetHealth })
+	outcomes := proposeEach(ctx, d.Offers, changes, func(c isolation.HealthChange) fsm.Body { return &c.SetHealth })
 	for i, o := range outcomes {
 		switch c := &changes[i]; {
 		case o.Err != nil || o.Result.Verdict != placement.Done:
@@ -99,7 +100,7 @@ func (d *Driver) recordDeaths(ctx context.Context, incarnations []placement.Inca
 	blocks, lifts := d.mu.faults.deaths.Died(d.group.View(), incarnations, d.config.Now())
 	d.mu.Unlock()
 	for part := range slices.Chunk(append(blocks, lifts...), placement.BatchCommandsMax) {
-		_, _ = proposeEach(ctx, d.group, part, func(b *fsm.Block) fsm.Body { return b })
+		proposeEach(ctx, d.Offers, part, func(b *fsm.Block) fsm.Body { return b })
 	}
 	for _, b := range blocks {
 		d.config.Logger.Warn("identity blocked", "identity", b.Identity.String(), "for", (time.Duration(b.Lasts) * time.Millisecond).String(), "reason", b.Reason)

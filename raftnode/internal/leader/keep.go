@@ -74,7 +74,7 @@ func (d *Driver) keepStep(ctx context.Context) {
 	d.notifyKept(older)
 	if len(absent) > 0 {
 		// A later step retries any placement that is rejected or has an unknown outcome.
-		_, _ = proposeEach(ctx, d.group, absent, func(id placement.Identity) fsm.Body { return &fsm.Place{Identity: id, IfKept: true} })
+		proposeEach(ctx, d.Offers, absent, func(id placement.Identity) fsm.Body { return &fsm.Place{Identity: id, IfKept: true} })
 	}
 }
 

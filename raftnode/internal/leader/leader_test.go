@@ -75,6 +75,10 @@ func (s *state) ProposeAll(_ context.Context, commands [][]byte) ([]group.Outcom
 	return outcomes, nil
 }
 
+func (s *state) Context() context.Context { return s.t.Context() }
+
+func (s *state) UnusedEpochs() (v *snapshot.View, first, end placement.Epoch) { return s.view, 0, 0 }
+
 func (s *state) CheckLeadership(context.Context, time.Duration) (group.LeadershipCheck, error) {
 	return group.LeadershipCheck{T0: s.now, Index: s.index, Tenure: s.tenure}, s.pulse
 }
@@ -112,7 +116,7 @@ func begun(t *testing.T, before func(*state)) (*state, *Driver) {
 	}
 	s.changes = nil
 	s.tenure = &group.Tenure{Term: 1}
-	d := New(s.tenure, s, Config{MemberTTL: ttl, ActivationTimeout: activate, Now: func() lease.Instant { return s.now }})
+	d := newDriver(s.tenure, s, s, Config{MemberTTL: ttl, ActivationTimeout: activate, Now: func() lease.Instant { return s.now }})
 	d.resync(s.view)
 	return s, d
 }

@@ -24,9 +24,9 @@ func (g lockGroup) ConfirmLeadership(ctx context.Context) (lease.Instant, error)
 }
 
 func (g lockGroup) Propose(ctx context.Context, commands []fsm.Body) (failed []int) {
-	outcomes, err := proposeAll(ctx, g.driver.group, commands...)
+	outcomes := proposeAll(ctx, g.driver.Offers, commands...)
 	for i := range commands {
-		if err != nil || outcomes[i].Err != nil {
+		if outcomes[i].Err != nil {
 			failed = append(failed, i)
 		}
 	}

@@ -122,7 +122,7 @@ func (d *Driver) outageStep(ctx context.Context) {
 	if len(commands) > 0 {
 		d.outages.proposing.start(&d.tasks, func() {
 			// A later step repeats a command that was lost.
-			_, _ = proposeEach(ctx, d.group, commands, func(b fsm.Body) fsm.Body { return b })
+			proposeAll(ctx, d.Offers, commands...)
 		})
 	}
 }

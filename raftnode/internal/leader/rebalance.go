@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/raftnode/internal/rebalance"
 	"github.com/berth/berth/raftnode/lease"
 )
@@ -23,7 +24,8 @@ const (
 // Rebalancer runs a [rebalance.Balancer]. Neither keepalives nor the timer goroutine wait for it.
 type Rebalancer struct {
 	config    *Config
-	group     Proposer
+	group     Group
+	offers    *offer.Book
 	connected func(placement.Incarnation) bool // reports whether a member has a stream
 
 	running atomic.Bool                      // a step is in progress
@@ -75,7 +77,7 @@ func (r *Rebalancer) step(ctx context.Context, tasks *sync.WaitGroup, now lease.
 			commands = list
 		})
 		if len(commands) > 0 { // the next step reads their outcome from the view
-			_, _ = proposeEach(ctx, r.group, commands, func(b fsm.Body) fsm.Body { return b })
+			proposeAll(ctx, r.offers, commands...)
 		}
 	})
 }

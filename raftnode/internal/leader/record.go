@@ -31,5 +31,5 @@ func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 		return
 	}
 	// The next check retries a rejected command if it is still needed.
-	d.record.task.start(&d.tasks, func() { _, _ = proposeAll(ctx, d.group, own) })
+	d.record.task.start(&d.tasks, func() { proposeAll(ctx, d.Offers, own) })
 }

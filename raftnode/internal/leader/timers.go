@@ -6,7 +6,6 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -70,29 +69,6 @@ func (d *Driver) takeExpired(now lease.Instant) (due []placement.Incarnation) {
 	return due
 }
 
-// proposeEach proposes one command for each item. It returns either an error that rejects all of
-// them, or an outcome for each.
-func proposeEach[T any](ctx context.Context, p Proposer, items []T, body func(T) fsm.Body) ([]group.Outcome, error) {
-	return proposeCommands(ctx, p, items, func(item T) fsm.Command { return fsm.Command{Body: body(item)} })
-}
-
-// proposeAll is like proposeEach for items that are commands.
-func proposeAll(ctx context.Context, p Proposer, commands ...fsm.Body) ([]group.Outcome, error) {
-	return proposeEach(ctx, p, commands, func(b fsm.Body) fsm.Body { return b })
-}
-
-// proposeCommands is like proposeEach for commands that have more than a body.
-func proposeCommands[T any](ctx context.Context, p Proposer, items []T, command func(T) fsm.Command) ([]group.Outcome, error) {
-	commands := make([][]byte, len(items))
-	for i, item := range items {
-		var err error
-		if commands[i], err = fsm.Encode(command(item)); err != nil {
-			return nil, err
-		}
-	}
-	return p.ProposeAll(ctx, commands)
-}
-
 // expire proposes the expiry of incarnations.
 func (d *Driver) expire(ctx context.Context, due []placement.Incarnation) {
 	d.recordDeaths(ctx, due)
@@ -101,15 +77,17 @@ func (d *Driver) expire(ctx context.Context, due []placement.Incarnation) {
 
 // proposeEnds proposes commands that end incarnations. A later tick retries those that fail.
 func (d *Driver) proposeEnds(ctx context.Context, due []placement.Incarnation, how func(placement.Incarnation) fsm.Body) {
-	outcomes, err := proposeCommands(ctx, d.group, due, func(inc placement.Incarnation) fsm.Command {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		return fsm.Command{Body: how(inc), Caller: d.mu.ended[inc]}
-	})
+	commands := make([]fsm.Command, len(due))
+	d.mu.Lock()
+	for i, inc := range due {
+		commands[i] = fsm.Command{Body: how(inc), Caller: d.mu.ended[inc]}
+	}
+	d.mu.Unlock()
+	outcomes := d.Offers.Propose(ctx, commands...)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i, inc := range due {
-		if err != nil || outcomes[i].Err != nil {
+		if outcomes[i].Err != nil {
 			delete(d.mu.proposed, inc)
 		}
 	}
@@ -131,7 +109,7 @@ func (d *Driver) takeReinstatements() []placement.Incarnation {
 // flight, because a second one would undo a Drain applied between them. If a proposal fails, the
 // member's next keepalive queues it again.
 func (d *Driver) reinstate(ctx context.Context, incarnations []placement.Incarnation) {
-	_, _ = proposeEach(ctx, d.group, incarnations, func(inc placement.Incarnation) fsm.Body { return &fsm.Drain{Incarnation: inc, Off: true} })
+	proposeEach(ctx, d.Offers, incarnations, func(inc placement.Incarnation) fsm.Body { return &fsm.Drain{Incarnation: inc, Off: true} })
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, inc := range incarnations {
@@ -222,11 +200,11 @@ func (d *Driver) proposeFailures(ctx context.Context, list []overdueActivation) 
 		}
 	}
 	d.recordDeaths(ctx, dead)
-	outcomes, err := proposeEach(ctx, d.group, list, overdueActivation.command)
+	outcomes := proposeEach(ctx, d.Offers, list, overdueActivation.command)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i, l := range list {
-		if err != nil || outcomes[i].Err != nil {
+		if outcomes[i].Err != nil {
 			l.o.failed = false // retry on the next tick
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -53,9 +54,14 @@ func (t Leader) Propose(ctx context.Context, c fsm.Command) (_ fsm.Result, err e
 	if err != nil {
 		return fsm.Result{}, apimsg.Invalid("%v", err)
 	}
-	r, err := t.Group.Propose(ctx, encoded)
-	if err != nil {
-		return r, apimsg.OutcomeError(err)
+	var o group.Outcome
+	if _, ok := offer.Subject(c.Body); ok { // O4
+		o = t.Driver.Offers.Propose(ctx, c)[0]
+	} else {
+		o.Result, o.Err = t.Group.Propose(ctx, encoded)
 	}
-	return r, nil
+	if o.Err != nil {
+		return o.Result, apimsg.OutcomeError(o.Err)
+	}
+	return o.Result, nil
 }

@@ -46,7 +46,7 @@ type Orders interface {
 	Withdraw(order Order, stop bool)
 }
 
-// Book holds the offers of one tenure, and counts the Place commands in progress. It is safe for
+// Book holds the offers of one tenure, and counts the other commands in progress. It is safe for
 // concurrent use.
 type Book struct {
 	tenure        Tenure
@@ -55,8 +55,8 @@ type Book struct {
 
 	mu         sync.Mutex
 	offers     map[placement.Identity]*offer // until the outcome of the commit is known
-	places     map[placement.Identity]int    // other Place commands that are waiting or in flight
-	unresolved []unresolvedPlace
+	commands   map[placement.Identity]int    // the other commands for each identity that are waiting or in flight
+	unresolved []unresolvedCommand
 	nextEpoch  placement.Epoch // no offer has had this epoch or a higher one
 	view       *snapshot.View  // of offerer
 	offerer    *fsm.Offerer
@@ -83,8 +83,8 @@ func (o *offer) command() fsm.Command {
 	return c
 }
 
-// unresolvedPlace is a Place command that still counts as in flight, although its proposal has returned.
-type unresolvedPlace struct {
+// unresolvedCommand is a command that still counts as in flight, although its proposal has returned.
+type unresolvedCommand struct {
 	id      placement.Identity
 	unknown *group.UnknownError
 }
@@ -94,7 +94,7 @@ type unresolvedPlace struct {
 func NewBook(t Tenure, orders Orders, placementsMax int) *Book {
 	return &Book{
 		tenure: t, orders: orders, placementsMax: placementsMax,
-		offers: map[placement.Identity]*offer{}, places: map[placement.Identity]int{},
+		offers: map[placement.Identity]*offer{}, commands: map[placement.Identity]int{},
 	}
 }
 
@@ -119,7 +119,7 @@ func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.resolveLocked()
-	// Invariant: the view is loaded under the lock, so it includes every Place that no longer counts.
+	// Invariant: the view is loaded under the lock, so it includes every command that no longer counts.
 	v, first, end := b.tenure.UnusedEpochs()
 	b.nextEpoch = max(b.nextEpoch, first) // O2
 	if v != b.view {
@@ -130,18 +130,18 @@ func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
 	for i := range c.commands {
 		it, id := item{c, i}, c.commands[i].Body.(*fsm.Place).Identity
 		if o := b.offers[id]; o != nil { // O1
-			b.places[id]++
+			b.commands[id]++
 			o.waiters = append(o.waiters, it)
 			it.wait()
 			continue
 		}
 		var terms fsm.Offer
-		ok := mayOffer && b.places[id] == 0 && b.nextEpoch < end && len(b.offers) < offersMax // O1, O2
+		ok := mayOffer && b.commands[id] == 0 && b.nextEpoch < end && len(b.offers) < offersMax // O1, O2
 		if ok {
 			terms, ok = b.offerer.Offer(&c.commands[i], b.nextEpoch)
 		}
 		if !ok {
-			b.places[id]++
+			b.commands[id]++
 			ready = append(ready, i)
 			continue
 		}
@@ -157,24 +157,24 @@ func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
 	return orders, ready
 }
 
-// finishPlaceLocked stops counting a Place command, as soon as it can no longer be applied (O1). err
+// finishCommandLocked stops counting a command, as soon as it can no longer be applied (O1, O4). err
 // is the error of its outcome.
-func (b *Book) finishPlaceLocked(id placement.Identity, err error) {
+func (b *Book) finishCommandLocked(id placement.Identity, err error) {
 	if unknown := asUnknown(err); unknown != nil {
-		b.unresolved = append(b.unresolved, unresolvedPlace{id, unknown})
-	} else if n := b.places[id]; n > 1 {
-		b.places[id] = n - 1
+		b.unresolved = append(b.unresolved, unresolvedCommand{id, unknown})
+	} else if n := b.commands[id]; n > 1 {
+		b.commands[id] = n - 1
 	} else {
-		delete(b.places, id)
+		delete(b.commands, id)
 	}
 }
 
 // resolveLocked stops counting the commands that were applied or rejected after their callers had left.
 func (b *Book) resolveLocked() {
-	b.unresolved = slices.DeleteFunc(b.unresolved, func(p unresolvedPlace) bool {
+	b.unresolved = slices.DeleteFunc(b.unresolved, func(p unresolvedCommand) bool {
 		resolved := p.unknown.Resolved != nil && p.unknown.Resolved()
 		if resolved {
-			b.finishPlaceLocked(p.id, nil)
+			b.finishCommandLocked(p.id, nil)
 		}
 		return resolved
 	})

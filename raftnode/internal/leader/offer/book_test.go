@@ -52,8 +52,8 @@ func run(t *testing.T, test func(f *fixture)) {
 		test(f)
 		f.cancel()
 		synctest.Wait()
-		if len(f.offers) > 0 || len(f.places) > len(f.unresolved) {
-			t.Errorf("the book still has %d offers and counts %v", len(f.offers), f.places)
+		if len(f.offers) > 0 || len(f.commands) > len(f.unresolved) {
+			t.Errorf("the book still has %d offers and counts %v", len(f.offers), f.commands)
 		}
 	})
 }
@@ -391,5 +391,74 @@ func TestPlace_NearQuota(t *testing.T) {
 		f.Book = NewBook(f, f, offersMax)
 		f.start(f.ctx, place(1), retry(2)).want("none", "new pending")
 		f.start(f.ctx, place(3)).want("new pending")
+	})
+}
+
+// evictions are the commands that end a pending placement of cart(1). The move needs the member m2.
+var evictions = []fsm.Body{
+	&fsm.Evict{Identity: cart(1)},
+	&fsm.Block{Subject: snapshot.Subject{Identity: cart(1)}},
+	&fsm.Move{Identity: cart(1), To: "m2"},
+}
+
+// O4: a command that ends a pending placement ends an offer, whether that is open or being committed.
+func TestPropose_EndsOffer(t *testing.T) {
+	for _, body := range evictions {
+		for _, age := range []time.Duration{0, Timeout} {
+			run(t, func(f *fixture) {
+				gate := make(chan struct{})
+				f.gate = gate
+				p := f.start(f.ctx, place(1))
+				f.do(&fsm.Join{Member: placement.Member{ID: "m2", Address: "h:1", Kinds: []string{"cart"}}})
+				time.Sleep(age)
+				synctest.Wait()
+				f.set(func() { f.gate = nil })
+				time.AfterFunc(time.Second, func() { close(gate) })
+				if o := f.Propose(f.ctx, fsm.Command{Body: body})[0]; o.Result.Verdict != placement.Done {
+					f.t.Errorf("%T after %v: got %+v, want Done", body, age, o)
+				}
+				f.do(&fsm.Unblock{Subject: snapshot.Subject{Identity: cart(1)}})
+				if o := f.confirm(f.sent[0]); o.Result.Verdict != placement.NotPlaced {
+					f.t.Errorf("%T after %v: the confirmation got %+v, want NotPlaced", body, age, o)
+				}
+				p.want("new pending")
+			})
+		}
+	}
+}
+
+// O4: no offer starts while such a command is in flight.
+func TestPropose_InFlight(t *testing.T) {
+	for _, body := range evictions {
+		run(t, func(f *fixture) {
+			f.gate = make(chan struct{})
+			go f.Propose(f.ctx, fsm.Command{Body: body})
+			synctest.Wait()
+			f.start(f.ctx, place(1))
+			close(f.gate)
+			f.wantOrders(0)
+		})
+	}
+}
+
+// O1: a Place of the leader's own does not overtake an offer.
+func TestPropose_Place(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.start(f.ctx, place(1))
+		if got, want := f.Propose(f.ctx, place(1))[0].Result.Entry.Epoch, f.sent[0].Epoch; got != want {
+			f.t.Errorf("got epoch %d, want that of the offer, %d", got, want)
+		}
+	})
+}
+
+// A blocked member's offers are not accepted, even after the block has ended.
+func TestCommit_MemberWasBlocked(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.start(f.ctx, place(1))
+		member := snapshot.Subject{Member: "m1"}
+		f.Propose(f.ctx, fsm.Command{Body: &fsm.Block{Subject: member}}, fsm.Command{Body: &fsm.Unblock{Subject: member}})
+		if o := f.confirm(f.sent[0]); o.Result.Verdict != placement.NotPlaced {
+			f.t.Errorf("got %+v, want NotPlaced", o)
+		}
 	})
 }

@@ -121,8 +121,8 @@ func (b *Book) end(c *commit, outcomes []group.Outcome) (parts []*part) {
 	for i, o := range c.offers {
 		delete(b.offers, o.id)
 		if err := outcomes[i].Err; asUnknown(err) != nil { // O1: it may have been applied
-			b.places[o.id]++
-			b.finishPlaceLocked(o.id, err)
+			b.commands[o.id]++
+			b.finishCommandLocked(o.id, err)
 		}
 		if o.endWait() {
 			p := partOf(o.call)
@@ -136,7 +136,7 @@ func (b *Book) end(c *commit, outcomes []group.Outcome) (parts []*part) {
 				p := partOf(w.call)
 				p.ready = append(p.ready, w.index)
 			} else {
-				b.finishPlaceLocked(o.id, nil)
+				b.finishCommandLocked(o.id, nil)
 			}
 		}
 	}

@@ -5,9 +5,9 @@
 // An offer that fails, loses its member's stream or takes longer than [Timeout] is committed as
 // pending. From then on it is an ordinary placement.
 //
-// A [Book] holds the offers of one tenure, and enforces rules O1 and O2 of docs/leases.md. To do that,
-// it must see every Place that is not conditional on a record ([Book.Place]), and every report of a
-// member ([Book.Report]).
+// A [Book] holds the offers of one tenure, and enforces rules O1, O2 and O4 of docs/leases.md. To do
+// that, it must see every command that has a [Subject] ([Book.Place] or [Book.Propose]), and every
+// report of a member ([Book.Report]).
 //
 // # Goroutines
 //

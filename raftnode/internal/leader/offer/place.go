@@ -129,7 +129,7 @@ func (b *Book) proposeReady(c *call, ready []int) {
 	b.mu.Lock()
 	for n, i := range ready {
 		results[n] = Result{i, outcomes[n]}
-		b.finishPlaceLocked(c.commands[i].Body.(*fsm.Place).Identity, outcomes[n].Err)
+		b.finishCommandLocked(c.commands[i].Body.(*fsm.Place).Identity, outcomes[n].Err)
 	}
 	b.mu.Unlock()
 	c.deliver(results)

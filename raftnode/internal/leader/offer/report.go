@@ -52,12 +52,7 @@ func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports 
 			_, r.Verdict = r.Entry.Confirm(terms.Owner, terms.Epoch)
 		}
 	}
-	for _, committed := range awaited {
-		select {
-		case <-committed:
-		case <-ctx.Done(): // the proposal below is rejected
-		}
-	}
+	awaitCommits(ctx, awaited)
 	if len(later) > 0 {
 		second := b.propose(ctx, len(later), func(n int) fsm.Command { return fsm.Command{Body: reports[later[n]]} })
 		for n, i := range later {

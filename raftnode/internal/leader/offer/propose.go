@@ -1,0 +1,83 @@
+package offer
+
+import (
+	"context"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/group"
+)
+
+// Subject returns the identity that a command places, removes, blocks or moves. Such a command must
+// pass through the book.
+//
+// The other commands need no place in it. A Fail by the leader names the epoch of a committed
+// placement. A command about a member or a kind either leaves pending placements alone, or makes the
+// owner ineligible for good, so that its offers are not accepted (O3).
+func Subject(body fsm.Body) (id placement.Identity, ok bool) {
+	switch c := body.(type) {
+	case *fsm.Place:
+		return c.Identity, true
+	case *fsm.Evict:
+		return c.Identity, true
+	case *fsm.Move:
+		return c.Identity, true
+	case *fsm.Block:
+		return c.Identity, c.Member == ""
+	}
+	return placement.Identity{}, false
+}
+
+// Propose proposes any commands in order, makes no offers for them, and returns their outcomes.
+//
+// If the [Subject] of a command has an offer, that is committed first, so the command finds a
+// placement. The subject gets no new offer until the command has its outcome (O1, O4).
+func (b *Book) Propose(ctx context.Context, commands ...fsm.Command) []group.Outcome {
+	awaitCommits(ctx, b.excludeOffers(commands))
+	outcomes := b.propose(ctx, len(commands), func(i int) fsm.Command { return commands[i] })
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i := range commands {
+		if id, ok := Subject(commands[i].Body); ok {
+			b.finishCommandLocked(id, outcomes[i].Err)
+		}
+	}
+	return outcomes
+}
+
+// excludeOffers counts the commands, and starts to commit the open offers of their subjects as pending.
+// It returns the commits that the commands must wait for.
+func (b *Book) excludeOffers(commands []fsm.Command) (awaited []chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.resolveLocked()
+	var c commit
+	for i := range commands {
+		id, ok := Subject(commands[i].Body)
+		if !ok {
+			continue
+		}
+		b.commands[id]++
+		if o := b.offers[id]; o != nil {
+			if o.committed == nil {
+				c.add(o, false)
+			}
+			awaited = append(awaited, o.committed)
+		}
+	}
+	if len(c.offers) > 0 {
+		go b.commit(&c, nil) // it cannot be interrupted, but the caller's wait can
+	}
+	return awaited
+}
+
+// awaitCommits returns when the commits have finished, or when ctx ends. In that case a proposal with
+// ctx is rejected.
+func awaitCommits(ctx context.Context, commits []chan struct{}) {
+	for _, committed := range commits {
+		select {
+		case <-committed:
+		case <-ctx.Done():
+		}
+	}
+}
