@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/berth/berth/snapshot"
 )
 
 // backupDir is the path of a directory that berth snapshot save --keep fills.
@@ -51,7 +54,7 @@ func (d backupDir) createTemp() (*os.File, error) {
 	return os.CreateTemp(string(d), partialPrefix+"*")
 }
 
-// names returns the names of the backups, oldest first.
+// names returns the names of the backups, sorted.
 func (d backupDir) names() (names []string, _ error) {
 	entries, err := os.ReadDir(string(d))
 	for _, e := range entries {
@@ -62,7 +65,40 @@ func (d backupDir) names() (names []string, _ error) {
 	return names, err
 }
 
-// newest returns the path of the newest backup.
+func (d backupDir) path(name string) string { return filepath.Join(string(d), name) }
+
+func (d backupDir) header(name string) (snapshot.Header, error) {
+	f, err := os.Open(d.path(name))
+	if err != nil {
+		return snapshot.Header{}, err
+	}
+	defer func() { _ = f.Close() }()
+	return snapshot.DecodeHeader(f)
+}
+
+// series returns those of the sorted names that belong to the same cluster as the backup like,
+// oldest first. It orders them by log index and then by name, so that all processes agree whatever
+// their clocks say. A corrupt header counts as the oldest. A file that this process cannot read is
+// omitted, because another process may know it as the newest.
+func (d backupDir) series(names []string, like string) (series []string) {
+	cluster := func(name string) string { return backupName.FindStringSubmatch(name)[1] }
+	index := map[string]uint64{}
+	for _, name := range names {
+		if cluster(name) != cluster(like) {
+			continue
+		}
+		h, err := d.header(name)
+		if _, corrupt := errors.AsType[*snapshot.CorruptError](err); err == nil || corrupt {
+			index[name] = h.Index
+			series = append(series, name)
+		}
+	}
+	slices.SortStableFunc(series, func(a, b string) int { return cmp.Compare(index[a], index[b]) })
+	return series
+}
+
+// newest returns the path of the newest backup of the cluster that saved last. If the last file is
+// unreadable, it returns that file, so that the caller does not silently use an older state.
 func (d backupDir) newest() (string, error) {
 	names, err := d.names()
 	if err != nil {
@@ -71,31 +107,33 @@ func (d backupDir) newest() (string, error) {
 	if len(names) == 0 {
 		return "", fmt.Errorf("%s is a directory, and has no backup of berth snapshot save --keep", d)
 	}
-	return filepath.Join(string(d), names[len(names)-1]), nil
+	last := names[len(names)-1]
+	series := d.series(names, last)
+	if _, err := d.header(last); err == nil && len(series) > 0 {
+		last = series[len(series)-1]
+	}
+	return d.path(last), nil
 }
 
 // prune deletes the oldest backups of the cluster that saved belongs to, until keep are left. It
 // returns the names of all remaining backups.
 //
-// It never deletes saved, even if the clock was set back. It keeps the backups of other clusters,
-// because an empty cluster that replaced a lost one would otherwise delete them all.
+// It deletes only backups that are older than saved, which the caller has verified. So concurrent
+// processes never delete the newest one. It keeps the backups of other clusters, because an empty
+// cluster that replaced a lost one would otherwise delete them all.
 func (d backupDir) prune(saved string, keep int) (left []string, _ error) {
 	names, err := d.names()
 	if err != nil {
 		return nil, err
 	}
-	cluster := func(name string) string { return backupName.FindStringSubmatch(name)[1] }
 	saved = filepath.Base(saved)
-	for _, name := range slices.Backward(names) {
-		if name != saved && cluster(name) == cluster(saved) {
-			keep--
-			if keep < 1 {
-				err = errors.Join(err, removeIfExists(filepath.Join(string(d), name)))
-				continue
-			}
-		}
-		left = append(left, name)
+	series := d.series(names, saved)
+	older := slices.Index(series, saved) // -1 if a newer backup has already replaced it
+	for i := range min(older, len(series)-keep) {
+		err = errors.Join(err, removeIfExists(d.path(series[i])))
 	}
-	slices.Reverse(left)
-	return left, err
+	if err != nil {
+		return nil, err
+	}
+	return d.names()
 }
