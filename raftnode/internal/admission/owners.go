@@ -8,6 +8,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -36,7 +37,7 @@ type predictedOwner struct {
 // kindCandidates holds the members that may get identities of one kind.
 type kindCandidates struct {
 	members  []*placement.Member
-	backlogs map[placement.Incarnation]leader.Backlog
+	backlogs map[placement.Incarnation]orders.Backlog
 	added    map[placement.Incarnation]uint32
 	query    placement.Query // its loads include what the call adds
 	strategy placement.Strategy
@@ -53,9 +54,9 @@ type kindCandidates struct {
 // Call it after [Ticket.Enter]. A call that waits may still be shed, so it must not count in a backlog,
 // and a choice from before the wait would be outdated.
 func (a *Ticket) ChooseOwners(unfinished int, commands ...*fsm.Command) error {
-	c, limit := &a.owners, leader.Full
+	c, limit := &a.owners, orders.Full
 	if unfinished > lightClientMax {
-		limit = leader.Busy
+		limit = orders.Busy
 	}
 	for _, command := range commands {
 		p := command.Body.(*fsm.Place)
@@ -95,13 +96,13 @@ func (c *ownerChooser) assign(k *kindCandidates, command *fsm.Command) {
 // unpredictable reports whether the strategy may choose a saturated member against the prediction.
 func (k *kindCandidates) unpredictable() bool {
 	return k.strategy == placement.RandomByIndex{} &&
-		slices.ContainsFunc(k.members, func(m *placement.Member) bool { return k.backlogs[m.Incarnation].Saturation() >= leader.Busy })
+		slices.ContainsFunc(k.members, func(m *placement.Member) bool { return k.backlogs[m.Incarnation].Saturation() >= orders.Busy })
 }
 
 // best returns the best candidate of the least saturated level that has one. first is the strategy's
 // choice among all.
 func (c *ownerChooser) best(k *kindCandidates, first placement.Incarnation) placement.Incarnation {
-	for _, limit := range []leader.Saturation{leader.Busy, leader.Full} {
+	for _, limit := range []orders.Saturation{orders.Busy, orders.Full} {
 		if owner := c.below(k, first, limit); owner != 0 {
 			return owner
 		}
@@ -111,7 +112,7 @@ func (c *ownerChooser) best(k *kindCandidates, first placement.Incarnation) plac
 
 // below returns the best candidate for k's query that is below a saturation and that the identity
 // can be given to, or zero. first is the strategy's choice among all.
-func (c *ownerChooser) below(k *kindCandidates, first placement.Incarnation, limit leader.Saturation) placement.Incarnation {
+func (c *ownerChooser) below(k *kindCandidates, first placement.Incarnation, limit orders.Saturation) placement.Incarnation {
 	if k.backlogs[first].Saturation() < limit {
 		return first
 	}
@@ -163,7 +164,7 @@ func (c *ownerChooser) candidates(p *fsm.Place) *kindCandidates {
 	return k
 }
 
-func (c *ownerChooser) addKind(kind string, backlogs map[placement.Incarnation]leader.Backlog) *kindCandidates {
+func (c *ownerChooser) addKind(kind string, backlogs map[placement.Incarnation]orders.Backlog) *kindCandidates {
 	if c.view == nil {
 		c.view, c.kinds, c.added = c.Group.View(), map[string]*kindCandidates{}, map[placement.Incarnation]uint32{}
 	}

@@ -7,15 +7,16 @@
 // proposing commands, each conditional on an epoch. It holds no durable state: the next leader's
 // driver rebuilds everything from the replicated state.
 //
-// [Driver.Attach] returns a member's [Session], a queue of orders that are resent whenever the
+// [Driver.Attach] returns a member's [orders.Session], a queue of orders that are resent whenever the
 // member reconnects. [Driver.Keepalive] renews a member's lease after confirming leadership.
 //
 // # Components
 //
 // Each component owns its state. [Watches] wakes waiting calls. A drainer paces evictions, and a
-// keeper paces the starts of kept identities. Package offer orders activations before their
-// commit, package locktimer times locks, package isolation finds faulty identities and members, and
-// package rebalance chooses moves.
+// keeper finds the kept identities that have no owner. Package orders holds the members' orders and
+// their deadlines, package starter paces the leader's own placements, package offer orders activations
+// before their commit, package locktimer times locks, package isolation finds faulty identities and
+// members, and package rebalance chooses moves.
 //
 // # Goroutines
 //

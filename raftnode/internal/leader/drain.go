@@ -100,7 +100,7 @@ func (d *Driver) drainStep(ctx context.Context) {
 	evict := d.drain.nextEvictions(v, now, func(inc placement.Incarnation) int {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return d.mu.orders.stopping(inc)
+		return d.mu.orders.Stopping(inc)
 	})
 	if len(evict) > 0 { // a later step retries any eviction that is rejected or has an unknown outcome
 		d.drain.task.start(&d.tasks, func() { proposeAll(ctx, d.Offers, evict...) })
@@ -219,7 +219,7 @@ func (d *Driver) End(inc placement.Incarnation, caller string) error {
 	defer d.mu.Unlock()
 	d.mu.ended[inc] = caller
 	if s := d.mu.sessions[inc]; s != nil {
-		s.end(ErrGone)
+		s.End(ErrGone)
 	}
 	return nil
 }

@@ -173,7 +173,7 @@ func TestDrain_ResumesInNextTenure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	list := orders(t, session)
+	list := queued(t, session)
 	if len(list) != drainWindow || !list[0].Stop {
 		t.Fatalf("the next tenure orders %d stops, want %d", len(list), drainWindow)
 	}

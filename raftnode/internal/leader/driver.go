@@ -3,6 +3,7 @@ package leader
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/leader/isolation"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -65,27 +67,27 @@ type Driver struct {
 	startedAt lease.Instant  // the wait for leases of previous leaders counts from here
 	tasks     sync.WaitGroup // the goroutines that Run waits for
 
-	acked         chan struct{}                                                // signals an acknowledgment from a read-lease holder
-	pushing       atomic.Bool                                                  // a batch to advance the barrier is in flight
-	pushedRemoval atomic.Uint64                                                // index of the newest removal that has caused such a batch
-	drain         drainer                                                      // evicts the placements of draining and blocked members
-	keeper        *keeper                                                      // places kept identities again
-	record        recordUpdater                                                // lowers the lease durations in the cluster record
-	isolating     serialTask                                                   // proposes what faults has found
-	outages       outageDetector                                               // finds kinds whose members were all down at once
-	owned         ownedScanner                                                 // finds placements for which their owner gets no order
-	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]Backlog] // by kind
+	acked         chan struct{}                                                       // signals an acknowledgment from a read-lease holder
+	pushing       atomic.Bool                                                         // a batch to advance the barrier is in flight
+	pushedRemoval atomic.Uint64                                                       // index of the newest removal that has caused such a batch
+	drain         drainer                                                             // evicts the placements of draining and blocked members
+	keeper        *keeper                                                             // places kept identities again
+	record        recordUpdater                                                       // lowers the lease durations in the cluster record
+	isolating     serialTask                                                          // proposes what faults has found
+	outages       outageDetector                                                      // finds kinds whose members were all down at once
+	owned         ownedScanner                                                        // finds placements for which their owner gets no order
+	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]orders.Backlog] // by kind
 
 	mu struct {
 		sync.Mutex
-		members     *lease.Members                     // when each lease expires
-		sessions    map[placement.Incarnation]*Session // the members that are connected
-		orders      orderBook                          // activations that await confirmation
-		faults      faultState                         // suspect identities and unhealthy members
-		failures    map[placement.Identity][]Failure   // the candidates that have recently failed
-		proposed    map[placement.Incarnation]bool     // incarnations whose end or reinstatement is in flight
-		ended       map[placement.Incarnation]string   // expired by this operator: no longer renewed
-		toReinstate []placement.Incarnation            // superseded but alive, and their successor has ended
+		members     *lease.Members                            // when each lease expires
+		sessions    map[placement.Incarnation]*orders.Session // the members that are connected
+		orders      *orders.Book                              // activations that await confirmation
+		faults      faultState                                // suspect identities and unhealthy members
+		failures    map[placement.Identity][]Failure          // the candidates that have recently failed
+		proposed    map[placement.Incarnation]bool            // incarnations whose end or reinstatement is in flight
+		ended       map[placement.Incarnation]string          // expired by this operator: no longer renewed
+		toReinstate []placement.Incarnation                   // superseded but alive, and their successor has ended
 	}
 }
 
@@ -102,9 +104,9 @@ func New(t *group.Tenure, g Group, c Config) *Driver { return newDriver(t, t, g,
 // newDriver is like New, but proposes to log.
 func newDriver(t *group.Tenure, log offer.Tenure, g Group, c Config) *Driver {
 	d := &Driver{config: c, tenure: t, group: g, acked: make(chan struct{}, 1)}
-	d.mu.sessions = map[placement.Incarnation]*Session{}
+	d.mu.sessions = map[placement.Incarnation]*orders.Session{}
 	d.drain.windows = map[placement.Incarnation]*stopWindow{}
-	d.mu.orders = newOrderBook()
+	d.mu.orders = orders.NewBook()
 	d.keeper = newKeeper(&d.config, &d.outages)
 	if c.Logger == nil {
 		d.config.Logger = slog.New(slog.DiscardHandler)
@@ -180,21 +182,21 @@ func (d *Driver) resync(v *snapshot.View) {
 			d.memberEndedLocked(inc)
 		}
 	}
-	for id, o := range d.mu.orders.byID {
-		if o.offered = o.offered && (offerOrders{d}).isNewer(o, v); o.offered {
+	for id, o := range d.mu.orders.All() {
+		if o.Offered = o.Offered && (offerOrders{d}).isNewer(o, v); o.Offered {
 			continue
 		}
 		e, _ := v.Lookup(id)
 		if e.Epoch == o.Epoch && needsOrder(e) && e.Draining == o.Stop {
 			continue
 		}
-		d.mu.orders.remove(id, now)
+		d.mu.orders.Remove(id, now)
 		if !o.Stop && e.Epoch != o.Epoch {
-			d.cancelActivationLocked(id, o.owner, o.Epoch)
+			d.cancelActivationLocked(id, o.Owner, o.Epoch)
 		}
 	}
 	for _, p := range open {
-		if d.mu.orders.byID[p.Identity] == nil {
+		if d.mu.orders.Get(p.Identity) == nil {
 			d.orderLocked(p.Identity, p.Entry, now)
 		}
 	}
@@ -222,9 +224,9 @@ func (d *Driver) applyChanges(changes []fsm.Change) {
 		case fsm.MemberEnded:
 			d.memberEndedLocked(c.Member.Incarnation)
 		case fsm.PlacementChanged:
-			offered := d.mu.orders.keepOffered(c.Identity, c.Entry.Epoch)
+			offered := d.mu.orders.KeepOffered(c.Identity, c.Entry.Epoch)
 			if !offered {
-				d.mu.orders.remove(c.Identity, now)
+				d.mu.orders.Remove(c.Identity, now)
 			}
 			reportedByOwner := c.Cause == fsm.CauseRelease || c.Failed != nil && c.Failed.Code != placement.FailureTimeout && *c.Failed != failureNotAttempted // then it needs no stop order
 			if c.Before.Phase == placement.Pending && c.Before.Epoch != c.Entry.Epoch && !reportedByOwner {
@@ -245,37 +247,6 @@ func (d *Driver) applyChanges(changes []fsm.Change) {
 	}
 }
 
-// needsOrder reports whether the owner of a placement has to activate or stop it.
-func needsOrder(e placement.Entry) bool { return e.Phase == placement.Pending || e.Draining }
-
-// orderLocked orders the owner of e to activate or stop it. The order for a suspect may have to wait.
-func (d *Driver) orderLocked(id placement.Identity, e placement.Entry, now lease.Instant) {
-	order := Order{id, e.Epoch, e.Draining}
-	if !order.Stop {
-		if until, divert := d.mu.faults.deaths.Separate(d.group.View(), id, e, now); until > now {
-			d.mu.faults.held = append(d.mu.faults.held, heldOrder{order, until, divert})
-			return
-		}
-	}
-	d.sendOrderLocked(order, e.Owner, now)
-}
-
-// sendOrderLocked records an order, and sends it if the owner is attached.
-func (d *Driver) sendOrderLocked(order Order, owner placement.Incarnation, now lease.Instant) {
-	d.mu.orders.add(owner, order, now)
-	if s := d.mu.sessions[owner]; s != nil {
-		s.add(order)
-	}
-}
-
-// cancelActivationLocked orders a candidate that was skipped to stop, so that it does not finish a
-// useless activation.
-func (d *Driver) cancelActivationLocked(id placement.Identity, owner placement.Incarnation, epoch placement.Epoch) {
-	if s := d.mu.sessions[owner]; s != nil {
-		s.add(Order{id, epoch, true})
-	}
-}
-
 func (d *Driver) memberEndedLocked(inc placement.Incarnation) {
 	d.mu.members.Ended(inc)
 	d.drain.changed.Store(true)
@@ -283,31 +254,39 @@ func (d *Driver) memberEndedLocked(inc placement.Incarnation) {
 	delete(d.mu.ended, inc)
 	d.mu.faults.deaths.Ended(inc)
 	if s := d.mu.sessions[inc]; s != nil {
-		s.end(ErrGone)
+		s.End(ErrGone)
 	}
-	for o := range d.mu.orders.of(inc) {
+	for o := range d.mu.orders.Of(inc) {
 		delete(d.mu.failures, o.Identity)
 	}
-	d.mu.orders.removeOwner(inc)
+	d.mu.orders.RemoveOwner(inc)
 	d.Watches.wakeAll() // a call may be waiting for one of its placements
 }
 
+// Errors that end a member's session.
+var (
+	// ErrGone means that the incarnation has ended.
+	ErrGone = errors.New("the incarnation has ended")
+	// ErrReplaced means that the member has opened another session.
+	ErrReplaced = errors.New("the member has another session")
+)
+
 // Attach opens a session for an incarnation, ends its previous one, and queues all its pending
 // orders again. It returns [ErrGone] if the incarnation is not alive.
-func (d *Driver) Attach(inc placement.Incarnation) (*Session, error) {
+func (d *Driver) Attach(inc placement.Incarnation) (*orders.Session, error) {
 	if m := d.group.View().Incarnation(inc); m == nil || !m.State.Alive() {
 		return nil, ErrGone
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if old := d.mu.sessions[inc]; old != nil {
-		old.end(ErrReplaced)
+		old.End(ErrReplaced)
 	}
-	var all []Order
-	for o := range d.mu.orders.of(inc) {
+	var all []orders.Order
+	for o := range d.mu.orders.Of(inc) {
 		all = append(all, o.Order)
 	}
-	s := newSession(inc, all...)
+	s := orders.NewSession(inc, all...)
 	d.mu.sessions[inc] = s
 	d.mu.faults.deaths.Connected(inc, d.config.Now())
 	return s, nil
@@ -315,24 +294,24 @@ func (d *Driver) Attach(inc placement.Incarnation) (*Session, error) {
 
 // Detach unregisters a session, unless it was already replaced. Unless the leader has ended the
 // session, the member may have died.
-func (d *Driver) Detach(s *Session) {
+func (d *Driver) Detach(s *orders.Session) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.sessions[s.Incarnation] != s {
 		return
 	}
 	delete(d.mu.sessions, s.Incarnation)
-	if s.ended() {
+	if s.Ended() {
 		return
 	}
 	starting := map[placement.Identity]placement.Epoch{}
 	var offers []offer.Order
-	for o := range d.mu.orders.of(s.Incarnation) {
+	for o := range d.mu.orders.Of(s.Incarnation) {
 		if !o.Stop {
 			starting[o.Identity] = o.Epoch
 		}
-		if o.offered {
-			offers = append(offers, o.offer())
+		if o.Offered {
+			offers = append(offers, offerOf(o))
 		}
 	}
 	if len(offers) > 0 {
@@ -345,7 +324,7 @@ func (d *Driver) endSessions() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range d.mu.sessions {
-		s.end(group.ErrNotLeader)
+		s.End(group.ErrNotLeader)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader/isolation"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/raftnode/lease"
 )
 
@@ -23,7 +24,7 @@ type faultState struct {
 
 // heldOrder is the order for a suspect that is set apart from others.
 type heldOrder struct {
-	Order
+	orders.Order
 	until  lease.Instant
 	divert bool // its failure has yet to be proposed
 }
@@ -40,7 +41,7 @@ func (d *Driver) isolationStep(ctx context.Context, now lease.Instant) {
 	v, f, idle := d.group.View(), &d.mu.faults, d.isolating.idle()
 	f.held = slices.DeleteFunc(f.held, func(h heldOrder) bool {
 		e, _ := v.Lookup(h.Identity)
-		if e.Epoch == h.Epoch && e.Phase == placement.Pending && now >= h.until && d.mu.orders.byID[h.Identity] == nil {
+		if e.Epoch == h.Epoch && e.Phase == placement.Pending && now >= h.until && d.mu.orders.Get(h.Identity) == nil {
 			d.sendOrderLocked(h.Order, e.Owner, now)
 		}
 		return e.Epoch != h.Epoch || now >= h.until

@@ -9,6 +9,8 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
+	"github.com/berth/berth/raftnode/internal/leader/starter"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -76,10 +78,10 @@ func TestKeeper_BacksOff(t *testing.T) {
 	if want := []time.Duration{0, 300 * ms, 800 * ms, 1800 * ms, 3800 * ms, 7800 * ms, 15800 * ms, 25800 * ms, 35800 * ms}; !slices.Equal(times, want) {
 		t.Errorf("placed at %v, want %v", times, want)
 	}
-	s.keepFor(d, keepDelayMax, nil)
+	s.keepFor(d, starter.DelayMax, nil)
 	e, _ := s.view.Lookup(id(0))
 	s.do(&fsm.Confirm{Identity: id(0), Incarnation: inc, Epoch: e.Epoch})
-	s.keepFor(d, keepDelayReset, nil)
+	s.keepFor(d, starter.DelayReset, nil)
 	release()
 	s.apply(fsm.AppendEntry(nil, fsm.Batch{Term: 1, Barrier: s.index}, nil))
 	times, begin = nil, s.now
@@ -155,14 +157,14 @@ func TestKeeper_PacesByKind(t *testing.T) {
 
 // Identities that hang in every start take no slot from the others.
 func TestKeeper_FailingHoldUpNoOthers(t *testing.T) {
-	const hanging = 2 * keepWindowStart
+	const hanging = 2 * starter.WindowStart
 	s, d := begunKeeping(t, hanging)
 	inc := s.join("a")
 	s.keepFor(d, 10*time.Second, func() {
 		open := slices.Collect(s.view.Open())
 		s.doAll(len(open), func(i int) fsm.Body { return &fsm.Fail{Identity: open[i].Identity, Epoch: open[i].Entry.Epoch} })
 	})
-	s.keepFor(d, keepDelayMax, nil)
+	s.keepFor(d, starter.DelayMax, nil)
 	good := id(hanging)
 	s.do(&fsm.Release{Identity: good, Incarnation: inc, Epoch: s.do(&fsm.Place{Identity: good, Keep: true}).Entry.Epoch})
 	s.keepFor(d, clockTick, nil)
@@ -186,7 +188,7 @@ func TestKeeper_NotifiesOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.keepFor(d, time.Second, nil)
-		if got, want := orders(t, session), []Order{{Identity: id(1), Epoch: older}}; !slices.Equal(got, want) {
+		if got, want := queued(t, session), []orders.Order{{Identity: id(1), Epoch: older}}; !slices.Equal(got, want) {
 			t.Errorf("orders %v, want %v", got, want)
 		}
 	}

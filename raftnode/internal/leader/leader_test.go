@@ -7,12 +7,12 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -127,7 +127,7 @@ func (s *state) feed(d *Driver) {
 	s.changes = nil
 }
 
-func orders(t *testing.T, s *Session) []Order {
+func queued(t *testing.T, s *orders.Session) []orders.Order {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -135,7 +135,7 @@ func orders(t *testing.T, s *Session) []Order {
 	if err != nil && !errors.Is(err, context.Canceled) {
 		t.Errorf("next: %v", err)
 	}
-	slices.SortFunc(list, func(a, b Order) int { return a.Identity.Compare(b.Identity) })
+	slices.SortFunc(list, func(a, b orders.Order) int { return a.Identity.Compare(b.Identity) })
 	return list
 }
 
@@ -151,26 +151,26 @@ func TestAttach_ResendsOrders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := orders(t, first), []Order{{id(2), pending.Entry.Epoch, false}}; !slices.Equal(got, want) {
+	if got, want := queued(t, first), []orders.Order{{Identity: id(2), Epoch: pending.Entry.Epoch}}; !slices.Equal(got, want) {
 		t.Errorf("orders %v, want %v", got, want)
 	}
 	s.do(&fsm.Evict{Identity: id(1)})
 	third := s.do(&fsm.Place{Identity: id(3)})
 	s.feed(d)
-	both := []Order{{id(1), settled.Entry.Epoch, true}, {id(3), third.Entry.Epoch, false}}
-	if got := orders(t, first); !slices.Equal(got, both) {
+	both := []orders.Order{{Identity: id(1), Epoch: settled.Entry.Epoch, Stop: true}, {Identity: id(3), Epoch: third.Entry.Epoch}}
+	if got := queued(t, first); !slices.Equal(got, both) {
 		t.Errorf("orders %v, want %v", got, both)
 	}
 	// A resync finds the same orders and does not send them again.
 	d.resync(s.view)
-	if got := orders(t, first); len(got) != 0 {
+	if got := queued(t, first); len(got) != 0 {
 		t.Errorf("got orders %v after a resync, want none", got)
 	}
 	second, err := d.Attach(inc)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := orders(t, second), slices.Insert(both, 1, Order{id(2), pending.Entry.Epoch, false}); !slices.Equal(got, want) {
+	if got, want := queued(t, second), slices.Insert(both, 1, orders.Order{Identity: id(2), Epoch: pending.Entry.Epoch}); !slices.Equal(got, want) {
 		t.Errorf("orders %v, want %v", got, want)
 	}
 	if _, err := first.Next(t.Context()); !errors.Is(err, ErrReplaced) {
@@ -206,8 +206,8 @@ func TestSession_EndsWithMember(t *testing.T) {
 	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, ErrGone) {
 		t.Errorf("keepalive: %v, want ErrGone", err)
 	}
-	if len(d.mu.orders.byID) != 0 || d.LeaseLeft(inc) != 0 {
-		t.Errorf("the driver retains %d orders and a lease of %v, want none", len(d.mu.orders.byID), d.LeaseLeft(inc))
+	if d.mu.orders.Len() != 0 || d.LeaseLeft(inc) != 0 {
+		t.Errorf("the driver retains %d orders and a lease of %v, want none", d.mu.orders.Len(), d.LeaseLeft(inc))
 	}
 }
 
@@ -547,67 +547,6 @@ func TestWatch_CompletedRemovals(t *testing.T) {
 	}
 }
 
-func TestSession_KeepsOrderSequence(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSession(1)
-		var want []Order
-		for i := range 10 {
-			want = append(want, Order{Identity: id(i), Epoch: 1})
-		}
-		go func() {
-			time.Sleep(time.Second)
-			for _, o := range want {
-				s.add(o)
-			}
-		}()
-		begin := time.Now()
-		var got []Order
-		for len(got) < len(want) {
-			list, err := s.Next(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			got = append(got, list...)
-		}
-		if !slices.Equal(got, want) || time.Since(begin) != time.Second {
-			t.Errorf("got %v after %v, want %v after 1s", got, time.Since(begin), want)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if _, err := s.Next(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Next without orders = %v, want DeadlineExceeded", err)
-		}
-	})
-}
-
-func TestSession_KeepsFirstError(t *testing.T) {
-	s := newSession(1)
-	s.end(ErrGone)
-	s.end(ErrReplaced)
-	s.add(make([]Order, ordersMax+1)...)
-	if _, err := s.Next(t.Context()); !errors.Is(err, ErrGone) {
-		t.Errorf("next: %v, want ErrGone", err)
-	}
-}
-
-// A member that does not take its orders loses its session, so the leader's memory stays bounded.
-func TestSession_EndsIfTooSlow(t *testing.T) {
-	s := newSession(1)
-	s.add(make([]Order, ordersMax)...)
-	if list, err := s.Next(t.Context()); err != nil || len(list) != ordersMax {
-		t.Fatalf("got %d orders, %v; want ordersMax", len(list), err)
-	}
-	s.add(make([]Order, ordersMax)...)
-	s.add(Order{})
-	if _, err := s.Next(t.Context()); !errors.Is(err, ErrTooSlow) {
-		t.Errorf("next: %v, want ErrTooSlow", err)
-	}
-	s.add(make([]Order, 5)...)
-	if len(s.orders) != 0 {
-		t.Errorf("an ended session retains %d orders, want 0", len(s.orders))
-	}
-}
-
 // A member runs a limited number of activations concurrently. Those that time out in its queue were
 // never attempted and do not count as crashes. The member still gets stop orders for them.
 func TestOverdue_QueuedIsNoCrash(t *testing.T) {
@@ -623,7 +562,7 @@ func TestOverdue_QueuedIsNoCrash(t *testing.T) {
 	}
 	s.doAll(n, func(i int) fsm.Body { return &fsm.Place{Identity: id(i)} })
 	s.feed(d)
-	orders(t, session)
+	queued(t, session)
 	s.now = s.now.Add(activate)
 	d.proposeFailures(t.Context(), d.takeOverdue(s.now))
 	s.feed(d)
@@ -637,7 +576,7 @@ func TestOverdue_QueuedIsNoCrash(t *testing.T) {
 			t.Errorf("%v: got %d crashes and failures %v, want %d crashes and one failure", id(i), crash.Count, f, want)
 		}
 	}
-	if list := orders(t, session); len(list) != n || !list[0].Stop {
+	if list := queued(t, session); len(list) != n || !list[0].Stop {
 		t.Errorf("got %d orders, want %d stops", len(list), n)
 	}
 }

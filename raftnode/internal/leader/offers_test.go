@@ -7,11 +7,12 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/snapshot"
 )
 
 // withSession returns a driver at the highest level, and the session of its only member.
-func withSession(t *testing.T) (*state, *Driver, *Session) {
+func withSession(t *testing.T) (*state, *Driver, *orders.Session) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		s.do(&fsm.RegisterServer{Server: snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: fsm.FeatureLevel}})
@@ -59,7 +60,7 @@ func TestOffer_BecomesOrdinaryOrder(t *testing.T) {
 		} else {
 			s.feed(d)
 		}
-		if got, want := orders(t, session), []Order{{id(1), o.Epoch, false}}; !slices.Equal(got, want) {
+		if got, want := queued(t, session), []orders.Order{{Identity: id(1), Epoch: o.Epoch}}; !slices.Equal(got, want) {
 			t.Errorf("resync %t: got orders %v, want %v", resync, got, want)
 		}
 		if late := d.takeOverdue(s.now); len(late) != 1 {
@@ -79,7 +80,7 @@ func TestOffer_SurvivesEarlierChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := orders(t, next), []Order{{id(1), o.Epoch, false}}; !slices.Equal(got, want) {
+	if got, want := queued(t, next), []orders.Order{{Identity: id(1), Epoch: o.Epoch}}; !slices.Equal(got, want) {
 		t.Errorf("a new session got orders %v, want %v", got, want)
 	}
 }
@@ -87,10 +88,10 @@ func TestOffer_SurvivesEarlierChanges(t *testing.T) {
 func TestOffer_Withdrawn(t *testing.T) {
 	s, d, session := withSession(t)
 	o := s.sendOffer(d, session.Incarnation)
-	orders(t, session)
+	queued(t, session)
 	offerOrders{d}.Withdraw(o, true)
-	if got, want := orders(t, session), []Order{{id(1), o.Epoch, true}}; !slices.Equal(got, want) || len(d.mu.orders.byID) != 0 {
-		t.Errorf("got orders %v with %d open, want %v and none", got, len(d.mu.orders.byID), want)
+	if got, want := queued(t, session), []orders.Order{{Identity: id(1), Epoch: o.Epoch, Stop: true}}; !slices.Equal(got, want) || d.mu.orders.Len() != 0 {
+		t.Errorf("got orders %v with %d open, want %v and none", got, d.mu.orders.Len(), want)
 	}
 	d.Detach(session)
 	if unsent := (offerOrders{d}).Send([]offer.Order{o}); len(unsent) != 1 {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 )
 
 // confirm confirms the identities numbered from up to to.
@@ -77,7 +78,7 @@ func TestOverdue_UnreportedStarts(t *testing.T) {
 
 // The same queue saturates a slow member and not a fast one.
 func TestSaturated(t *testing.T) {
-	for each, want := range map[time.Duration]Saturation{activate / 500: 0, activate / 18: Busy, activate / 5: Full} {
+	for each, want := range map[time.Duration]orders.Saturation{activate / 500: 0, activate / 18: orders.Busy, activate / 5: orders.Full} {
 		var inc placement.Incarnation
 		s, d := begun(t, func(s *state) { inc = s.join("a") })
 		const n = 10 * placement.ActivatingMax

@@ -23,8 +23,8 @@ func TestResync_KeepsNewMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.resync(before)
-	if over := session.err; over != nil {
-		t.Errorf("the resync ended the new member's session: %v", over)
+	if session.Ended() {
+		t.Error("the resync ended the new member's session")
 	}
 	s.feed(d)
 	if left := d.LeaseLeft(inc); left != full {
@@ -71,7 +71,7 @@ func TestResync_TimeoutStartsWithOrder(t *testing.T) {
 	s.do(&fsm.Place{Identity: id(1)})
 	s.looked = func() { s.looked, s.now = nil, s.now.Add(activate) }
 	d.resync(s.view)
-	if list := orders(t, session); len(list) != 1 {
+	if list := queued(t, session); len(list) != 1 {
 		t.Fatalf("got orders %v, want one", list)
 	}
 	if late := d.takeOverdue(s.now); len(late) != 0 {

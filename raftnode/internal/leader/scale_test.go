@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 )
 
 // doAll applies n commands in full batches.
@@ -35,16 +36,16 @@ func TestAttach_MoreOrdersThanLimit(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		inc = s.join("a")
-		s.doAll(ordersMax+1, func(i int) fsm.Body { return &fsm.Place{Identity: id(i)} })
+		s.doAll(orders.QueueMax+1, func(i int) fsm.Body { return &fsm.Place{Identity: id(i)} })
 	})
 	session, err := d.Attach(inc)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.do(&fsm.Place{Identity: id(ordersMax + 1)}) // before it has taken the others
+	s.do(&fsm.Place{Identity: id(orders.QueueMax + 1)}) // before it has taken the others
 	s.feed(d)
-	if list, err := session.Next(t.Context()); err != nil || len(list) != ordersMax+2 {
-		t.Errorf("%d orders, %v; want %d", len(list), err, ordersMax+2)
+	if list, err := session.Next(t.Context()); err != nil || len(list) != orders.QueueMax+2 {
+		t.Errorf("%d orders, %v; want %d", len(list), err, orders.QueueMax+2)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -120,7 +121,7 @@ func (d *Driver) reinstate(ctx context.Context, incarnations []placement.Incarna
 // overdueActivation is a placement whose owner did not confirm in time, or is blocked.
 type overdueActivation struct {
 	id  placement.Identity
-	o   *pendingOrder
+	o   *orders.Pending
 	why placement.Failure
 }
 
@@ -130,30 +131,28 @@ func (d *Driver) takeOverdue(now lease.Instant) (out []overdueActivation) {
 	v := d.group.View()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for inc, m := range d.mu.orders.byOwner {
-		owner := v.Incarnation(inc)
-		for o := range ordersIn(m.activationLists()...) {
-			why := failureTimeout
-			switch {
-			case o.failed || o.offered || len(out) == placement.BatchCommandsMax:
-				continue
-			case owner != nil && owner.State.Barred():
-				why = failureOwnerBlocked // it may no longer confirm
-			case now < m.deadline(o, d.config.confirmTimeout(v, o.Identity.Kind)):
-				continue
-			case o.started == 0 && (o.behind || m.reportsStarts && d.responsiveLocked(inc)):
-				why = failureNotAttempted
-			}
-			if why != failureOwnerBlocked && d.mu.faults.deaths.Abandoned(inc, o.Identity, o.Epoch) {
-				why = failureOwnerDied // it might kill the next candidate as well
-			}
-			o.failed = true
-			out = append(out, overdueActivation{o.Identity, o, why})
+	for o := range d.mu.orders.Activations() {
+		owner := v.Incarnation(o.Owner)
+		why := failureTimeout
+		switch {
+		case o.Failed || o.Offered || len(out) == placement.BatchCommandsMax:
+			continue
+		case owner != nil && owner.State.Barred():
+			why = failureOwnerBlocked // it may no longer confirm
+		case now < o.Deadline(d.config.confirmTimeout(v, o.Identity.Kind)):
+			continue
+		case o.Queued(d.responsiveLocked(o.Owner)):
+			why = failureNotAttempted
 		}
+		if why != failureOwnerBlocked && d.mu.faults.deaths.Abandoned(o.Owner, o.Identity, o.Epoch) {
+			why = failureOwnerDied // it might kill the next candidate as well
+		}
+		o.Failed = true
+		out = append(out, overdueActivation{o.Identity, o, why})
 	}
 	for _, l := range out {
 		if l.why != failureOwnerDied {
-			d.failureLocked(l.id, l.o.owner, l.why)
+			d.failureLocked(l.id, l.o.Owner, l.why)
 		}
 	}
 	for id, f := range d.mu.failures {
@@ -196,7 +195,7 @@ func (d *Driver) proposeFailures(ctx context.Context, list []overdueActivation) 
 	var dead []placement.Incarnation
 	for _, l := range list {
 		if l.why == failureOwnerDied {
-			dead = append(dead, l.o.owner)
+			dead = append(dead, l.o.Owner)
 		}
 	}
 	d.recordDeaths(ctx, dead)
@@ -205,7 +204,7 @@ func (d *Driver) proposeFailures(ctx context.Context, list []overdueActivation) 
 	defer d.mu.Unlock()
 	for i, l := range list {
 		if outcomes[i].Err != nil {
-			l.o.failed = false // retry on the next tick
+			l.o.Failed = false // retry on the next tick
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 )
 
 // spawn runs f in a new goroutine. It blocks while requestsInFlight such goroutines are running.
@@ -54,7 +55,7 @@ func (m *memberStream) handleStarting(list []*apiv1.Held) error {
 	if len(list) > apimsg.HeldMax {
 		return apimsg.Invalid("%d activations in one message, at most %d are allowed", len(list), apimsg.HeldMax)
 	}
-	var stops []leader.Order
+	var stops []orders.Order
 	for _, h := range list {
 		id, err := apimsg.IdentityOf(h.GetKind(), h.GetKey())
 		if err != nil {
@@ -62,7 +63,7 @@ func (m *memberStream) handleStarting(list []*apiv1.Held) error {
 		}
 		epoch := placement.Epoch(h.GetEpoch())
 		if m.phaseOf(id, epoch) == placement.Absent {
-			stops = append(stops, leader.Order{Identity: id, Epoch: epoch, Stop: true})
+			stops = append(stops, orders.Order{Identity: id, Epoch: epoch, Stop: true})
 		}
 	}
 	if len(stops) == 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -114,7 +115,7 @@ type memberStream struct {
 	ctx      context.Context // canceled to end the stream
 	cancel   context.CancelFunc
 	tasks    sync.WaitGroup       // the goroutines that Serve waits for
-	session  *leader.Session      // nil until the handshake has attached the member
+	session  *orders.Session      // nil until the handshake has attached the member
 	slots    chan struct{}        // semaphore of size requestsInFlight
 	reports  reportQueue          // waiting to be proposed
 	deferred chan deferredOutcome // responses that wait for a removal to complete
@@ -271,32 +272,32 @@ func joinError(err error) error {
 // forwardOrders sends the driver's orders to the member until the stream ends.
 func (m *memberStream) forwardOrders() {
 	for {
-		orders, err := m.session.Next(m.ctx)
+		queued, err := m.session.Next(m.ctx)
 		if err != nil {
 			m.endSession(err)
 			return
 		}
-		for len(orders) > 0 {
+		for len(queued) > 0 {
 			n := 1
-			for n < len(orders) && n < apimsg.HeldMax && orders[n].Stop == orders[0].Stop {
+			for n < len(queued) && n < apimsg.HeldMax && queued[n].Stop == queued[0].Stop {
 				n++
 			}
-			if m.sendOrders(orders[:n]) != nil {
+			if m.sendOrders(queued[:n]) != nil {
 				m.cancel()
 				return
 			}
-			orders = orders[n:]
+			queued = queued[n:]
 		}
 	}
 }
 
-func (m *memberStream) sendOrders(orders []leader.Order) error {
-	list := heldMessages(orders, func(o leader.Order) (placement.Identity, placement.Epoch) { return o.Identity, o.Epoch })
-	if orders[0].Stop {
+func (m *memberStream) sendOrders(queued []orders.Order) error {
+	list := heldMessages(queued, func(o orders.Order) (placement.Identity, placement.Epoch) { return o.Identity, o.Epoch })
+	if queued[0].Stop {
 		return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: list}}}, false)
 	}
 	if v := m.Group.View(); v.KeptCount() > 0 {
-		for i, o := range orders {
+		for i, o := range queued {
 			_, list[i].Kept = v.Kept(o.Identity)
 		}
 	}

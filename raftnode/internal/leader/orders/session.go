@@ -1,18 +1,17 @@
-package leader
+package orders
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 
 	"github.com/berth/berth/placement"
 )
 
-// ordersMax is how many orders may be queued for a member, in addition to those that its session
+// QueueMax is how many orders may be queued for a member, in addition to those that its session
 // starts with. If the queue overflows, the session ends, and the member gets its orders again when
 // it reconnects.
-const ordersMax = 1 << 16
+const QueueMax = 1 << 16
 
 // Order tells the owner of a placement to activate it or, if Stop is set, to stop and release it. A
 // candidate that was skipped also gets a stop order.
@@ -34,21 +33,16 @@ type Session struct {
 	signal chan struct{}
 }
 
-func newSession(inc placement.Incarnation, orders ...Order) *Session {
-	return &Session{Incarnation: inc, orders: orders, limit: len(orders) + ordersMax, signal: make(chan struct{}, 1)}
+// NewSession returns a session whose queue starts with the given orders.
+func NewSession(inc placement.Incarnation, orders ...Order) *Session {
+	return &Session{Incarnation: inc, orders: orders, limit: len(orders) + QueueMax, signal: make(chan struct{}, 1)}
 }
 
-// Errors that end a [Session].
-var (
-	// ErrGone means that the incarnation has ended.
-	ErrGone = errors.New("the incarnation has ended")
-	// ErrReplaced means that the member has opened another session.
-	ErrReplaced = errors.New("the member has another session")
-	// ErrTooSlow means that the member's order queue overflowed.
-	ErrTooSlow = fmt.Errorf("more than %d orders are queued for the member", ordersMax)
-)
+// ErrTooSlow ends a session whose queue has overflowed.
+var ErrTooSlow = fmt.Errorf("more than %d orders are queued for the member", QueueMax)
 
-func (s *Session) add(orders ...Order) {
+// Send queues orders. It does not block.
+func (s *Session) Send(orders ...Order) {
 	s.mu.Lock()
 	switch {
 	case s.err != nil: // the session has ended
@@ -61,7 +55,8 @@ func (s *Session) add(orders ...Order) {
 	s.notify()
 }
 
-func (s *Session) end(err error) {
+// End ends the session with err, unless it has ended.
+func (s *Session) End(err error) {
 	s.mu.Lock()
 	if s.err == nil {
 		s.err = err
@@ -70,8 +65,8 @@ func (s *Session) end(err error) {
 	s.notify()
 }
 
-// ended reports whether the leader has ended the session.
-func (s *Session) ended() bool {
+// Ended reports whether the leader has ended the session.
+func (s *Session) Ended() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err != nil

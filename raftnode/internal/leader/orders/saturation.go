@@ -1,11 +1,10 @@
-package leader
+package orders
 
 import (
 	"iter"
 	"sync/atomic"
 	"time"
 
-	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/lease"
 )
@@ -51,37 +50,28 @@ func (b Backlog) Add(n int) {
 	}
 }
 
-// Backlogs returns the queues of the members that are slow to activate a kind. The caller must not
-// modify the map. Backlogs takes no lock.
-func (d *Driver) Backlogs(kind string) map[placement.Incarnation]Backlog {
-	if byKind := d.backlogs.Load(); byKind != nil {
-		return (*byKind)[kind]
-	}
-	return nil
-}
-
-// updateBacklogs computes what Backlogs returns. A member has a backlog only for the kinds that it
-// has not confirmed within a clock tick: a kind without an Activate function does not wait in its
-// queue.
-func (d *Driver) updateBacklogs(now lease.Instant) {
-	v := d.group.View()
+// Backlogs returns the members' queues by kind, and lets the estimates of their speed decay. timeout
+// returns the confirmation timeout of a kind.
+func (b *Book) Backlogs(now lease.Instant, timeout func(kind string) time.Duration) map[string]map[placement.Incarnation]Backlog {
 	byKind := map[string]map[placement.Incarnation]Backlog{}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for inc, m := range d.mu.orders.byOwner {
+	for inc, m := range b.byOwner {
 		for _, q := range m.queues {
-			for kind, b := range q.backlogs(now) {
+			for kind, backlog := range q.backlogs(now) {
 				if byKind[kind] == nil {
 					byKind[kind] = map[placement.Incarnation]Backlog{}
 				}
-				b.timeout = d.config.confirmTimeout(v, kind)
-				byKind[kind][inc] = b
+				backlog.timeout = timeout(kind)
+				byKind[kind][inc] = backlog
 			}
 			q.decay()
 		}
 	}
-	d.backlogs.Store(&byKind)
+	return byKind
 }
+
+// backlogAge is how long an activation must be unconfirmed before its kind has a backlog. A kind
+// without an Activate function does not wait in its member's queue.
+const backlogAge = 100 * time.Millisecond
 
 // backlogs yields the queue's backlog for each kind that is held up in it, possibly repeatedly.
 func (q *activationQueue) backlogs(now lease.Instant) iter.Seq2[string, Backlog] {
@@ -89,7 +79,7 @@ func (q *activationQueue) backlogs(now lease.Instant) iter.Seq2[string, Backlog]
 		var b Backlog
 		kind := ""
 		for o := range ordersIn(&q.orders) {
-			if now.Sub(o.added) < clockTick {
+			if now.Sub(o.added) < backlogAge {
 				return
 			}
 			if o.Identity.Kind == kind {
@@ -105,10 +95,4 @@ func (q *activationQueue) backlogs(now lease.Instant) iter.Seq2[string, Backlog]
 			}
 		}
 	}
-}
-
-// Refusal returns the command that passes a pending placement from a saturated member to the next
-// candidate. It counts neither as a crash nor against the member's health.
-func Refusal(id placement.Identity, epoch placement.Epoch) *fsm.Fail {
-	return &fsm.Fail{Identity: id, Epoch: epoch, Failure: failureNotAttempted}
 }

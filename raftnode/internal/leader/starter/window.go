@@ -1,4 +1,4 @@
-package leader
+package starter
 
 import (
 	"time"
@@ -6,14 +6,14 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// These bound how many kept identities of one kind are starting concurrently in the whole cluster.
-const keepWindowMin, keepWindowStart, keepWindowMax = 4, 32, 8192
+// These bound how many identities of one kind are starting concurrently in the whole cluster.
+const windowMin, WindowStart, windowMax = 4, 32, 8192
 
-// keepWindow limits the concurrent starts of one kind, like a congestion window. Members often load
+// window limits the concurrent starts of one kind, like a congestion window. Members often load
 // from one database, so more starts only lengthen its queue until all of them time out. The window
 // doubles while activations take little longer than they would without a queue, and shrinks if they
 // come near their timeout or fail.
-type keepWindow struct {
+type window struct {
 	size     int
 	starting int                  // placements that have not settled
 	quickest time.Duration        // the shortest time that one took to settle
@@ -24,7 +24,7 @@ type keepWindow struct {
 
 // finish records a start that has ended after took. alone reports whether the window had its
 // minimum size when the start began. timeout is the kind's confirmation timeout.
-func (w *keepWindow) finish(settled, alone bool, took, timeout time.Duration) {
+func (w *window) finish(settled, alone bool, took, timeout time.Duration) {
 	w.starting--
 	if settled && (w.quickest == 0 || took < w.quickest) {
 		w.quickest = took
@@ -40,8 +40,8 @@ func (w *keepWindow) finish(settled, alone bool, took, timeout time.Duration) {
 	usual := max(w.quickest, w.unqueued)
 	switch delay, slack := took-usual, timeout-usual; {
 	case !settled || delay > slack/2:
-		w.size = max(w.size-1, keepWindowMin)
+		w.size = max(w.size-1, windowMin)
 	case delay <= slack/4 && len(w.waiting) > 0:
-		w.size = min(w.size+1, keepWindowMax)
+		w.size = min(w.size+1, windowMax)
 	}
 }

@@ -1,0 +1,93 @@
+package leader
+
+import (
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
+	"github.com/berth/berth/raftnode/lease"
+)
+
+// This file connects the driver to package orders.
+
+// needsOrder reports whether the owner of a placement has to activate or stop it.
+func needsOrder(e placement.Entry) bool { return e.Phase == placement.Pending || e.Draining }
+
+// orderLocked orders the owner of e to activate or stop it. The order for a suspect may have to wait.
+func (d *Driver) orderLocked(id placement.Identity, e placement.Entry, now lease.Instant) {
+	order := orders.Order{Identity: id, Epoch: e.Epoch, Stop: e.Draining}
+	if !order.Stop {
+		if until, divert := d.mu.faults.deaths.Separate(d.group.View(), id, e, now); until > now {
+			d.mu.faults.held = append(d.mu.faults.held, heldOrder{order, until, divert})
+			return
+		}
+	}
+	d.sendOrderLocked(order, e.Owner, now)
+}
+
+// sendOrderLocked records an order, and sends it if the owner is attached.
+func (d *Driver) sendOrderLocked(order orders.Order, owner placement.Incarnation, now lease.Instant) {
+	d.mu.orders.Add(owner, order, now)
+	if s := d.mu.sessions[owner]; s != nil {
+		s.Send(order)
+	}
+}
+
+// cancelActivationLocked orders a candidate that was skipped to stop, so that it does not finish a
+// useless activation.
+func (d *Driver) cancelActivationLocked(id placement.Identity, owner placement.Incarnation, epoch placement.Epoch) {
+	if s := d.mu.sessions[owner]; s != nil {
+		s.Send(orders.Order{Identity: id, Epoch: epoch, Stop: true})
+	}
+}
+
+// DescribeQueues is [orders.Book.DescribeQueues] for an incarnation that is alive. Call it before
+// [Driver.Attach].
+func (d *Driver) DescribeQueues(inc placement.Incarnation, limits map[string]uint32, reportsStarts bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if m := d.group.View().Incarnation(inc); m != nil && m.State.Alive() {
+		d.mu.orders.DescribeQueues(inc, limits, reportsStarts, d.config.Now())
+	}
+}
+
+// Started records that an incarnation has started an activation.
+func (d *Driver) Started(inc placement.Incarnation, id placement.Identity, epoch placement.Epoch) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.orders.Started(inc, id, epoch, d.config.Now())
+}
+
+// OldestPending returns how long the oldest pending placement has waited for its current candidate
+// to confirm, or zero if there is none. A wait that began before the tenure counts from the start of
+// the tenure.
+func (d *Driver) OldestPending() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.mu.orders.OldestActivation(d.config.Now())
+}
+
+// Backlogs returns the queues of the members that are slow to activate a kind. The caller must not
+// modify the map. Backlogs takes no lock.
+func (d *Driver) Backlogs(kind string) map[placement.Incarnation]orders.Backlog {
+	if byKind := d.backlogs.Load(); byKind != nil {
+		return (*byKind)[kind]
+	}
+	return nil
+}
+
+// updateBacklogs computes what Backlogs returns.
+func (d *Driver) updateBacklogs(now lease.Instant) {
+	v := d.group.View()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	byKind := d.mu.orders.Backlogs(now, func(kind string) time.Duration { return d.config.confirmTimeout(v, kind) })
+	d.backlogs.Store(&byKind)
+}
+
+// Refusal returns the command that passes a pending placement from a saturated member to the next
+// candidate. It counts neither as a crash nor against the member's health.
+func Refusal(id placement.Identity, epoch placement.Epoch) *fsm.Fail {
+	return &fsm.Fail{Identity: id, Epoch: epoch, Failure: failureNotAttempted}
+}

@@ -1,0 +1,156 @@
+// Package starter paces the placements that the leader makes without a caller. A source enqueues the
+// identities that need an owner, and a [Starter] decides when each is placed: it limits the concurrent
+// starts of a kind, backs off from an identity that keeps ending, and waits while no member has room.
+//
+// The package starts no goroutine, reads no clock and proposes nothing.
+package starter
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/lease"
+	"github.com/berth/berth/snapshot"
+)
+
+const (
+	// stepMax is how many identities one step places.
+	stepMax = 1024
+	// DelayMin and DelayMax bound the time between two placements of one identity. It
+	// doubles while the identity keeps ending, which the crash backoff does not cover if it ends
+	// without an error or is refused.
+	DelayMin, DelayMax = 250 * time.Millisecond, 10 * time.Second
+	// DelayReset is how long after its last placement an identity's delay is reset.
+	DelayReset = 2 * DelayMax
+)
+
+// Config connects a [Starter] to the leader.
+type Config struct {
+	// Wanted reports whether any source still wants an identity to have an owner.
+	Wanted func(v *snapshot.View, id placement.Identity) bool
+	// Outage reports whether a kind waits for members although the view does not show that.
+	Outage func(kind string) (members int, waits bool)
+	// ConfirmTimeout returns how long an owner may take to confirm an identity of a kind.
+	ConfirmTimeout func(v *snapshot.View, kind string) time.Duration
+}
+
+// Starter holds the identities that wait for their start, or are starting. It is not safe for
+// concurrent use.
+type Starter struct {
+	config   Config
+	attempts map[placement.Identity]attempt // the latest attempts to place each identity
+	starting []placement.Identity           // placed, and not known to have settled or failed
+	windows  map[laneKey]*window            // how many identities may be starting concurrently
+}
+
+// New returns a starter without identities.
+func New(c Config) *Starter {
+	return &Starter{config: c, attempts: map[placement.Identity]attempt{}, windows: map[laneKey]*window{}}
+}
+
+// laneKey names a window. Identities whose last start failed have their own, so that those that
+// always fail do not hold up the others.
+type laneKey struct {
+	kind   string
+	failed bool
+}
+
+// attempt is the last time that the starter placed an identity, and the delay until the next.
+type attempt struct {
+	at     lease.Instant
+	delay  time.Duration
+	failed bool // the last placement that has ended did not settle
+	alone  bool // its window had the minimum size when it was placed
+	active bool // it is waiting in a window, or starting
+}
+
+// Observe passes the outcome of the starter's placements to their windows.
+func (s *Starter) Observe(v *snapshot.View, now lease.Instant) {
+	s.starting = slices.DeleteFunc(s.starting, func(id placement.Identity) bool {
+		e, _ := v.Lookup(id)
+		if e.Phase == placement.Pending {
+			return false
+		}
+		a, settled := s.attempts[id], e.Phase == placement.Settled
+		s.windows[laneKey{id.Kind, a.failed}].finish(settled, a.alone, now.Sub(a.at), s.config.ConfirmTimeout(v, id.Kind))
+		a.failed, a.active = !settled, false
+		s.attempts[id] = a
+		return true
+	})
+}
+
+// Enqueue adds an identity without an owner to its window, unless it is there or has to wait.
+func (s *Starter) Enqueue(v *snapshot.View, id placement.Identity, now lease.Instant) {
+	a := s.attempts[id]
+	if a.active || now < a.at.Add(a.delay) || isBlocked(v, id) {
+		return
+	}
+	lane := laneKey{id.Kind, a.failed}
+	if s.windows[lane] == nil {
+		s.windows[lane] = &window{size: WindowStart}
+	}
+	a.active = true
+	s.attempts[id], s.windows[lane].waiting = a, append(s.windows[lane].waiting, id)
+}
+
+// Begin returns as many waiting identities as the members and the windows have room for. The caller
+// must propose their placements, and wait for the outcomes before it calls [Starter.Observe].
+func (s *Starter) Begin(v *snapshot.View, now lease.Instant) (place []placement.Identity) {
+	for lane, w := range s.windows {
+		if len(w.waiting) == 0 {
+			continue
+		}
+		room := min(s.quota(v, lane.kind), w.size-w.starting, stepMax-len(place))
+		for room > 0 && len(w.waiting) > 0 {
+			id := w.waiting[0]
+			w.waiting = w.waiting[1:]
+			e, _ := v.Lookup(id)
+			a := s.attempts[id]
+			a.active = e.Phase == placement.Absent && s.config.Wanted(v, id) && !isBlocked(v, id)
+			if a.active {
+				a.at = now
+				a.delay = min(max(2*a.delay, DelayMin), DelayMax)
+				a.alone = w.size == windowMin
+				w.starting++
+				room--
+				place = append(place, id)
+			}
+			s.attempts[id] = a
+		}
+	}
+	s.starting = append(s.starting, place...)
+	return place
+}
+
+func isBlocked(v *snapshot.View, id placement.Identity) bool {
+	_, blocked := v.Block(snapshot.Subject{Identity: id})
+	return blocked
+}
+
+// quota returns how many identities of a kind one step may place. It is zero while no member
+// can take one, so waiting for a member writes nothing to the log.
+func (s *Starter) quota(v *snapshot.View, kind string) (n int) {
+	if _, outage := s.config.Outage(kind); outage || v.AwaitsMembers(kind) {
+		return 0
+	}
+	_, room := v.WithRoom(kind)
+	for _, r := range room {
+		n += int(min(r, stepMax))
+	}
+	return n
+}
+
+// Prune discards what the starter no longer needs. It retains the attempts of identities that are
+// starting or still failing.
+func (s *Starter) Prune(v *snapshot.View, now lease.Instant) {
+	maps.DeleteFunc(s.windows, func(_ laneKey, w *window) bool { return w.starting+len(w.waiting) == 0 })
+	maps.DeleteFunc(s.attempts, func(id placement.Identity, a attempt) bool {
+		if a.active || now < a.at.Add(DelayReset) {
+			return false
+		}
+		e, _ := v.Lookup(id)
+		return e.Phase == placement.Settled || !s.config.Wanted(v, id) || !a.failed
+	})
+}
