@@ -9,6 +9,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -174,7 +175,7 @@ func TestDrain_ResumesInNextTenure(t *testing.T) {
 		t.Fatal(err)
 	}
 	list := queued(t, session)
-	if len(list) != drainWindow || !list[0].Stop {
+	if len(list) != drainWindow || list[0].Action != orders.Stop {
 		t.Fatalf("the next tenure orders %d stops, want %d", len(list), drainWindow)
 	}
 	for _, o := range list[:50] {

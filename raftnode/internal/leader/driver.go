@@ -183,15 +183,16 @@ func (d *Driver) resync(v *snapshot.View) {
 		}
 	}
 	for id, o := range d.mu.orders.All() {
-		if o.Offered = o.Offered && (offerOrders{d}).isNewer(o, v); o.Offered {
+		o.Offered = o.Offered && (offerOrders{d}).isNewer(o, v)
+		if o.Offered {
 			continue
 		}
 		e, _ := v.Lookup(id)
-		if e.Epoch == o.Epoch && needsOrder(e) && e.Draining == o.Stop {
+		if needsOrder(e) && o.Order == orders.For(id, e) {
 			continue
 		}
 		d.mu.orders.Remove(id, now)
-		if !o.Stop && e.Epoch != o.Epoch {
+		if o.Action == orders.Activate && e.Epoch != o.Epoch {
 			d.cancelActivationLocked(id, o.Owner, o.Epoch)
 		}
 	}
@@ -228,8 +229,7 @@ func (d *Driver) applyChanges(changes []fsm.Change) {
 			if !offered {
 				d.mu.orders.Remove(c.Identity, now)
 			}
-			reportedByOwner := c.Cause == fsm.CauseRelease || c.Failed != nil && c.Failed.Code != placement.FailureTimeout && *c.Failed != failureNotAttempted // then it needs no stop order
-			if c.Before.Phase == placement.Pending && c.Before.Epoch != c.Entry.Epoch && !reportedByOwner {
+			if c.Before.Phase == placement.Pending && c.Before.Epoch != c.Entry.Epoch && !reportedByOwner(c) {
 				d.cancelActivationLocked(c.Identity, c.Before.Owner, c.Before.Epoch)
 			}
 			if c.Cause != fsm.CauseFail && !offered { // only a failure continues the same placement with another candidate
@@ -295,6 +295,7 @@ func (d *Driver) Attach(inc placement.Incarnation) (*orders.Session, error) {
 // Detach unregisters a session, unless it was already replaced. Unless the leader has ended the
 // session, the member may have died.
 func (d *Driver) Detach(s *orders.Session) {
+	d.owned.unsubscribe(s)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.sessions[s.Incarnation] != s {
@@ -307,7 +308,7 @@ func (d *Driver) Detach(s *orders.Session) {
 	starting := map[placement.Identity]placement.Epoch{}
 	var offers []offer.Order
 	for o := range d.mu.orders.Of(s.Incarnation) {
-		if !o.Stop {
+		if o.Action == orders.Activate {
 			starting[o.Identity] = o.Epoch
 		}
 		if o.Offered {

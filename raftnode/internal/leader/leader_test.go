@@ -157,7 +157,7 @@ func TestAttach_ResendsOrders(t *testing.T) {
 	s.do(&fsm.Evict{Identity: id(1)})
 	third := s.do(&fsm.Place{Identity: id(3)})
 	s.feed(d)
-	both := []orders.Order{{Identity: id(1), Epoch: settled.Entry.Epoch, Stop: true}, {Identity: id(3), Epoch: third.Entry.Epoch}}
+	both := []orders.Order{{Identity: id(1), Epoch: settled.Entry.Epoch, Action: orders.Stop}, {Identity: id(3), Epoch: third.Entry.Epoch}}
 	if got := queued(t, first); !slices.Equal(got, both) {
 		t.Errorf("orders %v, want %v", got, both)
 	}
@@ -576,7 +576,7 @@ func TestOverdue_QueuedIsNoCrash(t *testing.T) {
 			t.Errorf("%v: got %d crashes and failures %v, want %d crashes and one failure", id(i), crash.Count, f, want)
 		}
 	}
-	if list := queued(t, session); len(list) != n || !list[0].Stop {
+	if list := queued(t, session); len(list) != n || list[0].Action != orders.Stop {
 		t.Errorf("got %d orders, want %d stops", len(list), n)
 	}
 }

@@ -90,7 +90,7 @@ func TestOffer_Withdrawn(t *testing.T) {
 	o := s.sendOffer(d, session.Incarnation)
 	queued(t, session)
 	offerOrders{d}.Withdraw(o, true)
-	if got, want := queued(t, session), []orders.Order{{Identity: id(1), Epoch: o.Epoch, Stop: true}}; !slices.Equal(got, want) || d.mu.orders.Len() != 0 {
+	if got, want := queued(t, session), []orders.Order{{Identity: id(1), Epoch: o.Epoch, Action: orders.Stop}}; !slices.Equal(got, want) || d.mu.orders.Len() != 0 {
 		t.Errorf("got orders %v with %d open, want %v and none", got, d.mu.orders.Len(), want)
 	}
 	d.Detach(session)

@@ -14,10 +14,18 @@ import (
 // needsOrder reports whether the owner of a placement has to activate or stop it.
 func needsOrder(e placement.Entry) bool { return e.Phase == placement.Pending || e.Draining }
 
+// reportedByOwner reports whether the owner itself has ended a placement, and so needs no stop order.
+func reportedByOwner(c *fsm.Change) bool {
+	if c.Cause == fsm.CauseRelease {
+		return true
+	}
+	return c.Failed != nil && c.Failed.Code != placement.FailureTimeout && *c.Failed != failureNotAttempted
+}
+
 // orderLocked orders the owner of e to activate or stop it. The order for a suspect may have to wait.
 func (d *Driver) orderLocked(id placement.Identity, e placement.Entry, now lease.Instant) {
-	order := orders.Order{Identity: id, Epoch: e.Epoch, Stop: e.Draining}
-	if !order.Stop {
+	order := orders.For(id, e)
+	if order.Action == orders.Activate {
 		if until, divert := d.mu.faults.deaths.Separate(d.group.View(), id, e, now); until > now {
 			d.mu.faults.held = append(d.mu.faults.held, heldOrder{order, until, divert})
 			return
@@ -38,7 +46,7 @@ func (d *Driver) sendOrderLocked(order orders.Order, owner placement.Incarnation
 // useless activation.
 func (d *Driver) cancelActivationLocked(id placement.Identity, owner placement.Incarnation, epoch placement.Epoch) {
 	if s := d.mu.sessions[owner]; s != nil {
-		s.Send(orders.Order{Identity: id, Epoch: epoch, Stop: true})
+		s.Send(orders.Order{Identity: id, Epoch: epoch, Action: orders.Stop})
 	}
 }
 

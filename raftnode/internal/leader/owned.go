@@ -1,12 +1,11 @@
 package leader
 
 import (
-	"context"
-	"iter"
 	"sync"
 	"time"
 
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -16,9 +15,6 @@ const (
 	ownedScan = 8192
 	// ownedCheck is how often the scanner checks whether a pass is due.
 	ownedCheck = 500 * time.Millisecond
-	// ownedBacklog is how many steps' placements may wait for a member's stream. Further ones are
-	// left to the next pass.
-	ownedBacklog = 4
 )
 
 // ownedScanner tells members about their placements of kinds that settle on placement. They get no
@@ -41,44 +37,27 @@ type ownerKind struct {
 type ownedSubscriber struct {
 	timeouts map[string]time.Duration // idle timeouts, by kind
 	next     map[string]lease.Instant // when each kind is due again
-	out      chan []placement.OwnedIdentity
+	session  *orders.Session
 }
 
-// Owned yields the settled placements of an incarnation, about twice per idle timeout of their kind,
-// until ctx ends. It omits kept identities, and kinds that are not in timeouts or need a
-// confirmation.
-func (d *Driver) Owned(ctx context.Context, inc placement.Incarnation, timeouts map[string]time.Duration) iter.Seq[[]placement.OwnedIdentity] {
-	return func(yield func([]placement.OwnedIdentity) bool) {
-		out, cancel := d.owned.subscribe(inc, timeouts)
-		defer cancel()
-		for {
-			select {
-			case list := <-out:
-				if !yield(list) {
-					return
-				}
-			case <-ctx.Done():
-				return
-			}
-		}
-	}
-}
-
-// subscribe replaces the incarnation's subscription.
-func (s *ownedScanner) subscribe(inc placement.Incarnation, timeouts map[string]time.Duration) (_ <-chan []placement.OwnedIdentity, cancel func()) {
-	sub := &ownedSubscriber{timeouts, map[string]lease.Instant{}, make(chan []placement.OwnedIdentity, ownedBacklog)}
+// SendOwned makes the driver send a session the settled placements of its member, about twice per idle
+// timeout of their kind, until the session is detached. The driver omits kept identities, and kinds that
+// are not in timeouts or need a confirmation.
+func (d *Driver) SendOwned(session *orders.Session, timeouts map[string]time.Duration) {
+	s := &d.owned
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.subscribers == nil {
 		s.subscribers = map[placement.Incarnation]*ownedSubscriber{}
 	}
-	s.subscribers[inc] = sub
-	return sub.out, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.subscribers[inc] == sub {
-			delete(s.subscribers, inc)
-		}
+	s.subscribers[session.Incarnation] = &ownedSubscriber{timeouts, map[string]lease.Instant{}, session}
+}
+
+func (s *ownedScanner) unsubscribe(session *orders.Session) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if sub := s.subscribers[session.Incarnation]; sub != nil && sub.session == session {
+		delete(s.subscribers, session.Incarnation)
 	}
 }
 
@@ -93,12 +72,12 @@ func (s *ownedScanner) step(v *snapshot.View, now lease.Instant) {
 	if len(s.due) == 0 {
 		return
 	}
-	found := map[placement.Incarnation][]placement.OwnedIdentity{}
+	found := map[placement.Incarnation][]orders.Order{}
 	var done bool
 	s.cursor, done = v.Scan(snapshot.Filter{Phase: placement.Settled}, s.cursor, ownedScan, func(p snapshot.Placement) bool {
 		if e := &p.Entry; !e.Draining && s.due[ownerKind{e.Owner, p.Identity.Kind}] {
 			if _, kept := v.Kept(p.Identity); !kept {
-				found[e.Owner] = append(found[e.Owner], placement.OwnedIdentity{Identity: p.Identity, Owner: e.Owner, Epoch: e.Epoch})
+				found[e.Owner] = append(found[e.Owner], orders.Order{Identity: p.Identity, Epoch: e.Epoch, Action: orders.Adopt})
 			}
 		}
 		return true
@@ -108,10 +87,7 @@ func (s *ownedScanner) step(v *snapshot.View, now lease.Instant) {
 	}
 	for inc, list := range found { // any order: members are independent
 		if sub := s.subscribers[inc]; sub != nil {
-			select {
-			case sub.out <- list:
-			default:
-			}
+			sub.session.SendDroppable(list...)
 		}
 	}
 }

@@ -1,20 +1,17 @@
 package memberstream
 
 import (
-	"slices"
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/apimsg"
 )
 
 // idleTimeoutMax bounds the idle timeout that a member declares. A longer one counts as this long.
 const idleTimeoutMax = 365 * 24 * time.Hour
 
-// forwardOwned tells the member about placements for which it gets no order, until the stream ends.
+// subscribeOwned makes the driver inform the member of the placements that it does not confirm.
 // first is its Join or Resume.
-func (m *memberStream) forwardOwned(first *apiv1.FromMember) {
+func (m *memberStream) subscribeOwned(first *apiv1.FromMember) {
 	declared := first.GetJoin().GetIdleTimeoutMs()
 	if r := first.GetResume(); r != nil {
 		declared = r.IdleTimeoutMs
@@ -29,15 +26,7 @@ func (m *memberStream) forwardOwned(first *apiv1.FromMember) {
 			timeouts[kind] = time.Duration(min(ms, uint64(idleTimeoutMax.Milliseconds()))) * time.Millisecond
 		}
 	}
-	if len(timeouts) == 0 {
-		return
-	}
-	for owned := range m.Driver.Owned(m.ctx, member.Incarnation, timeouts) {
-		for part := range slices.Chunk(owned, apimsg.HeldMax) {
-			held := heldMessages(part, func(o placement.OwnedIdentity) (placement.Identity, placement.Epoch) { return o.Identity, o.Epoch })
-			if m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Owned{Owned: &apiv1.Owned{Held: held}}}, false) != nil {
-				return
-			}
-		}
+	if len(timeouts) > 0 {
+		m.Driver.SendOwned(m.session, timeouts)
 	}
 }

@@ -63,7 +63,7 @@ func (m *memberStream) handleStarting(list []*apiv1.Held) error {
 		}
 		epoch := placement.Epoch(h.GetEpoch())
 		if m.phaseOf(id, epoch) == placement.Absent {
-			stops = append(stops, orders.Order{Identity: id, Epoch: epoch, Stop: true})
+			stops = append(stops, orders.Order{Identity: id, Epoch: epoch, Action: orders.Stop})
 		}
 	}
 	if len(stops) == 0 {

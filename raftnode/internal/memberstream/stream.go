@@ -68,8 +68,8 @@ func Serve(s *serving.Base, stream grpc.BidiStreamingServer[apiv1.FromMember, ap
 		}
 		return err
 	}
+	m.subscribeOwned(first)
 	m.tasks.Go(m.forwardOrders)
-	m.tasks.Go(func() { m.forwardOwned(first) })
 	m.tasks.Go(m.watchEnd)
 	m.tasks.Go(m.sendDeferredOutcomes)
 	return m.receive()
@@ -269,41 +269,6 @@ func joinError(err error) error {
 	return apimsg.OutcomeError(err)
 }
 
-// forwardOrders sends the driver's orders to the member until the stream ends.
-func (m *memberStream) forwardOrders() {
-	for {
-		queued, err := m.session.Next(m.ctx)
-		if err != nil {
-			m.endSession(err)
-			return
-		}
-		for len(queued) > 0 {
-			n := 1
-			for n < len(queued) && n < apimsg.HeldMax && queued[n].Stop == queued[0].Stop {
-				n++
-			}
-			if m.sendOrders(queued[:n]) != nil {
-				m.cancel()
-				return
-			}
-			queued = queued[n:]
-		}
-	}
-}
-
-func (m *memberStream) sendOrders(queued []orders.Order) error {
-	list := heldMessages(queued, func(o orders.Order) (placement.Identity, placement.Epoch) { return o.Identity, o.Epoch })
-	if queued[0].Stop {
-		return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: list}}}, false)
-	}
-	if v := m.Group.View(); v.KeptCount() > 0 {
-		for i, o := range queued {
-			_, list[i].Kept = v.Kept(o.Identity)
-		}
-	}
-	return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Activate{Activate: &apiv1.Activate{Held: list}}}, false)
-}
-
 // endSession notifies the member of the reason for ending the stream, and cancels it.
 func (m *memberStream) endSession(err error) {
 	switch {
@@ -414,15 +379,4 @@ func memberOf(m *apiv1.Member) placement.Member {
 		out.Labels = append(out.Labels, placement.Label{Name: name, Value: value}) // Normalize sorts them
 	}
 	return out
-}
-
-// heldMessages returns the messages that identify a list of activations. They share one allocation.
-func heldMessages[T any](activations []T, identify func(T) (placement.Identity, placement.Epoch)) []*apiv1.Held {
-	list, block := make([]*apiv1.Held, len(activations)), make([]apiv1.Held, len(activations))
-	for i, a := range activations {
-		id, epoch := identify(a)
-		h := &block[i]
-		h.Kind, h.Key, h.Epoch, list[i] = id.Kind, id.Key, uint64(epoch), h
-	}
-	return list
 }

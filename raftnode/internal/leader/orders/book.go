@@ -98,7 +98,7 @@ func (b *Book) Add(owner placement.Incarnation, order Order, now lease.Instant) 
 	m := b.member(owner)
 	o := &Pending{Order: order, Owner: owner, added: now, member: m}
 	b.byID[order.Identity] = o
-	if order.Stop {
+	if order.Action == Stop {
 		o.place = m.stops.PushBack(o)
 	} else {
 		m.enqueue(o, now)

@@ -13,12 +13,38 @@ import (
 // it reconnects.
 const QueueMax = 1 << 16
 
-// Order tells the owner of a placement to activate it or, if Stop is set, to stop and release it. A
-// candidate that was skipped also gets a stop order.
+const (
+	// droppableMax is how many droppable orders may be queued for a member.
+	droppableMax = 1 << 15
+	// droppableBatch is how many of them [Session.Next] returns, and so how many another order waits for.
+	droppableBatch = 1 << 10
+)
+
+// Action is what an [Order] asks of a member.
+type Action uint8
+
+const (
+	// Activate asks the owner of a placement to start it.
+	Activate Action = iota
+	// Stop asks the owner to stop and release it. A candidate that was skipped also gets this order.
+	Stop
+	// Adopt informs the owner of a placement that settled without an activation.
+	Adopt
+)
+
+// Order is a message to a member about one placement.
 type Order struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
-	Stop     bool
+	Action   Action
+}
+
+// For returns the order for a placement that is pending or draining.
+func For(id placement.Identity, e placement.Entry) Order {
+	if e.Draining {
+		return Order{id, e.Epoch, Stop}
+	}
+	return Order{id, e.Epoch, Activate}
 }
 
 // Session is the queue of orders for one connected member.
@@ -26,11 +52,12 @@ type Session struct {
 	// Incarnation identifies the member.
 	Incarnation placement.Incarnation
 
-	mu     sync.Mutex
-	orders []Order
-	limit  int // maximum length of orders
-	err    error
-	signal chan struct{}
+	mu        sync.Mutex
+	orders    []Order
+	limit     int // maximum length of orders
+	droppable []Order
+	err       error
+	signal    chan struct{}
 }
 
 // NewSession returns a session whose queue starts with the given orders.
@@ -50,6 +77,17 @@ func (s *Session) Send(orders ...Order) {
 		s.err, s.orders = ErrTooSlow, nil
 	default:
 		s.orders = append(s.orders, orders...)
+	}
+	s.mu.Unlock()
+	s.notify()
+}
+
+// SendDroppable queues orders that the leader will repeat anyway. They follow all others, and are
+// dropped if too many are queued.
+func (s *Session) SendDroppable(orders ...Order) {
+	s.mu.Lock()
+	if s.err == nil && len(s.droppable)+len(orders) <= droppableMax {
+		s.droppable = append(s.droppable, orders...)
 	}
 	s.mu.Unlock()
 	s.notify()
@@ -79,14 +117,11 @@ func (s *Session) notify() {
 	}
 }
 
-// Next waits for orders and returns all that are queued. It returns the context's error, or the
+// Next waits for orders and returns them in sequence. It returns the context's error, or the
 // error that ended the session.
 func (s *Session) Next(ctx context.Context) ([]Order, error) {
 	for {
-		s.mu.Lock()
-		orders, err := s.orders, s.err
-		s.orders = nil
-		s.mu.Unlock()
+		orders, err := s.take()
 		if err != nil {
 			return nil, err
 		}
@@ -99,4 +134,17 @@ func (s *Session) Next(ctx context.Context) ([]Order, error) {
 			return nil, context.Cause(ctx)
 		}
 	}
+}
+
+// take removes all queued orders, and one batch of the droppable ones.
+func (s *Session) take() ([]Order, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := min(len(s.droppable), droppableBatch)
+	orders := append(s.orders, s.droppable[:n]...)
+	s.orders, s.droppable = nil, s.droppable[n:]
+	if len(s.droppable) == 0 {
+		s.droppable = nil // frees the array
+	}
+	return orders, s.err
 }

@@ -75,3 +75,19 @@ func TestSession_EndsIfTooSlow(t *testing.T) {
 		t.Errorf("an ended session retains %d orders, want 0", len(s.orders))
 	}
 }
+
+// Droppable orders neither delay others nor end the session.
+func TestSession_Droppable(t *testing.T) {
+	s := NewSession(1)
+	for range 2 * QueueMax {
+		s.SendDroppable(Order{Action: Adopt})
+	}
+	s.Send(Order{Action: Stop})
+	list, err := s.Next(t.Context())
+	if err != nil || len(list) != 1+droppableBatch || list[0].Action != Stop {
+		t.Fatalf("got %d orders, %v; want the stop and then %d others", len(list), err, droppableBatch)
+	}
+	if got, want := len(s.droppable), droppableMax-droppableBatch; got != want {
+		t.Errorf("%d are still queued, want %d", got, want)
+	}
+}
