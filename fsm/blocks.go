@@ -14,7 +14,7 @@ import (
 // A blocked member receives no placements and may not join. Its existing incarnations keep their
 // placements until they release them or their leases expire. They stay blocked even after the block
 // ends. A blocked identity cannot be placed, and its current owner is asked to release it.
-// From [FinalizedLevel] on, a block by [BlockedByCrashes] never replaces that of another author.
+// From [OfferLevel] on, a block by [BlockedByCrashes] never replaces that of another author.
 //
 // Verdicts: Done, Already, LimitReached. For an identity, Done comes with the resulting entry.
 type Block struct {
@@ -77,7 +77,7 @@ func (m *Machine) applyBlock(b []byte) (Result, error) {
 		next.Until = next.Since + min(c.Lasts, timeMax-next.Since)
 	}
 	old, blocked := m.edit.View().Block(c.Subject)
-	if blocked && c.By == BlockedByCrashes && old.By != BlockedByCrashes && m.finalized() {
+	if blocked && c.By == BlockedByCrashes && old.By != BlockedByCrashes && m.atOfferLevel() {
 		return Result{Verdict: placement.Already}, nil
 	}
 	if blocked {

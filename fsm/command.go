@@ -43,10 +43,10 @@ type Command struct {
 	Caller string
 	// Prefer is the incarnation that a [Place] chooses in place of the strategy's choice, if it is
 	// eligible and not unhealthy. It is not part of the body, so it may differ between the attempts of
-	// one request. It must be zero until the cluster has reached [FinalizedLevel].
+	// one request. It must be zero until the cluster has reached [OfferLevel].
 	Prefer placement.Incarnation
 	// Offer is the placement that a [Place] makes if it still holds. Like Prefer, it is not part of the
-	// body, and must be zero until the cluster has reached [FinalizedLevel].
+	// body, and must be zero until the cluster has reached [OfferLevel].
 	Offer Offer
 }
 
@@ -161,7 +161,7 @@ type Release struct {
 // Evict asks the owner of an identity to stop and release it. A zero Epoch matches any placement.
 // It also cancels a [Move] of the identity and stops keeping it, even if the owner has already
 // released it. With an Epoch, it does that only if the identity is placed under that epoch. Below
-// [FinalizedLevel], any epoch matches an identity without an owner.
+// [OfferLevel], any epoch matches an identity without an owner.
 //
 // Verdicts: Done or Already with the entry, Done for an absent identity that was kept, Unsettled,
 // NotPlaced, EpochMismatch.

@@ -10,7 +10,7 @@ import (
 const CordonFeature = "cordoning members"
 
 // Cordon stops new placements on an incarnation or, if Off is set, allows them again. The
-// incarnation keeps its state and its placements. It needs [FinalizedLevel].
+// incarnation keeps its state and its placements. It needs [OfferLevel].
 //
 // Verdicts: Done, Already, MemberGone.
 type Cordon struct {

@@ -35,7 +35,7 @@ func (m *Machine) recordCrash(id placement.Identity, before placement.Entry, f p
 	}
 	c.Identity, c.Count, c.Last = cloneIdentity(id), min(c.Count, 1<<32-2)+1, v.Time
 	backoff, owner := placement.CrashBackoffMs(c.Count), m.edit.Incarnation(before.Owner)
-	if m.finalized() {
+	if m.atOfferLevel() {
 		backoff = min(backoff, placement.ShortBlockMs)
 		if owner != nil {
 			c.Member = owner.ID
@@ -64,17 +64,17 @@ func (m *Machine) recordCrash(id placement.Identity, before placement.Entry, f p
 	m.recordChange(Change{Type: RetryThrottled, Identity: c.Identity, Before: before, Failed: &failed, Former: owner, Block: change})
 }
 
-// finalized reports whether the cluster has reached [FinalizedLevel].
-func (m *Machine) finalized() bool { return m.edit.View().Cluster.FeatureLevel >= FinalizedLevel }
+// atOfferLevel reports whether the cluster has reached [OfferLevel].
+func (m *Machine) atOfferLevel() bool { return m.edit.View().Cluster.FeatureLevel >= OfferLevel }
 
 // failureAllowed reports whether a failure is valid at the cluster's feature level.
 func (m *Machine) failureAllowed(f *placement.Failure) bool {
-	return validateFailure(f) == nil && (f.Code != placement.FailureCrashAfterWork || m.finalized())
+	return validateFailure(f) == nil && (f.Code != placement.FailureCrashAfterWork || m.atOfferLevel())
 }
 
 // recordCleanStop resets the crash count of an identity that has run and stopped without an error.
 func (m *Machine) recordCleanStop(id placement.Identity) {
-	if m.edit.View().CrashCount() > 0 && m.finalized() {
+	if m.edit.View().CrashCount() > 0 && m.atOfferLevel() {
 		m.edit.DropCrash(id)
 	}
 }

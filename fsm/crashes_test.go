@@ -83,7 +83,7 @@ func TestCrash_ByLevel(t *testing.T) {
 		members   int
 		backoffMs uint64
 		afterWork placement.Verdict
-	}{{LifecycleLevel, 1, 16_000, placement.Invalid}, {FinalizedLevel, 3, placement.ShortBlockMs, placement.Done}} {
+	}{{LifecycleLevel, 1, 16_000, placement.Invalid}, {OfferLevel, 3, placement.ShortBlockMs, placement.Done}} {
 		a, cart := newApplier(t), placement.Identity{Kind: "cart", Key: "1"}
 		for _, name := range []placement.MemberID{"a", "b", "c"} {
 			a.one(Command{Body: &Join{placement.Member{ID: name, Address: string(name) + ":1", Kinds: []string{"cart"}}}})
@@ -118,8 +118,8 @@ func TestCrash_ByLevel(t *testing.T) {
 
 func TestCrash_CleanStopAndOperatorBlock(t *testing.T) {
 	a, cart := newLifecycleApplier(t), placement.Identity{Kind: "cart", Key: "1"}
-	a.announce("s1", FinalizedLevel)
-	a.as("", 0, &SetFeatureLevel{FinalizedLevel}, placement.Done)
+	a.announce("s1", OfferLevel)
+	a.as("", 0, &SetFeatureLevel{OfferLevel}, placement.Done)
 	a.as("", 0, &Fail{cart, a.one(Command{Body: &Place{Identity: cart}}).Entry.Epoch, placement.Failure{Code: placement.FailureTimeout}}, placement.Done)
 	e := a.one(Command{Body: &Place{Identity: cart}}).Entry
 	a.as("", 0, &Confirm{cart, e.Owner, e.Epoch}, placement.Done)

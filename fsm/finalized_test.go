@@ -8,21 +8,21 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// atBothLevels runs f below and at FinalizedLevel, with the members m1 and m2.
+// atBothLevels runs f below and at OfferLevel, with the members m1 and m2.
 func atBothLevels(t *testing.T, f func(t *testing.T, w *testCluster, finalized bool)) {
-	for _, level := range []uint32{LifecycleLevel, FinalizedLevel} {
+	for _, level := range []uint32{LifecycleLevel, OfferLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			w := newTestCluster(t)
 			w.do(&RegisterServer{snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: level}}, &SetFeatureLevel{level})
 			for _, name := range []placement.MemberID{"m1", "m2"} {
 				w.do(&Join{placement.Member{ID: name, Address: "h:1", Kinds: []string{"cart"}}})
 			}
-			f(t, w, level == FinalizedLevel)
+			f(t, w, level == OfferLevel)
 		})
 	}
 }
 
-// The results below FinalizedLevel must stay as they are, or a replayed log would diverge.
+// The results below OfferLevel must stay as they are, or a replayed log would diverge.
 func TestEvict_OutdatedEpoch(t *testing.T) {
 	for _, phase := range []placement.Phase{placement.Tombstone, placement.Absent} {
 		atBothLevels(t, func(t *testing.T, w *testCluster, finalized bool) {
@@ -65,8 +65,8 @@ func TestAwaitMembers(t *testing.T) {
 
 func TestPlace_Prefer(t *testing.T) {
 	a := newApplier(t)
-	a.announce("s1", FinalizedLevel)
-	a.one(Command{Body: &SetFeatureLevel{FinalizedLevel}})
+	a.announce("s1", OfferLevel)
+	a.one(Command{Body: &SetFeatureLevel{OfferLevel}})
 	a.one(Command{Body: &SetKind{Kind: "cart", Settings: placement.KindSettings{Strategy: "prefer-local"}}})
 	join := func(name placement.MemberID, kind string, capacity uint32) placement.Incarnation {
 		return a.one(Command{Body: &Join{placement.Member{ID: name, Address: "h:1", Kinds: []string{kind}, Capacity: capacity}}}).Incarnation

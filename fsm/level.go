@@ -20,6 +20,10 @@ const CallerLevel = 2
 // identities running, balances members, and isolates faulty identities and members.
 const LifecycleLevel = 3
 
+// OfferLevel is the feature level at which the leader may choose an owner itself, in an [Offer] or with
+// [Command.Prefer]. It also adds cordons, and moves a crashed identity to another member.
+const OfferLevel = 4
+
 // FinalizedLevel is the first feature level that no use of a feature raises a cluster to. Only a new
 // cluster reaches it by itself. An upgraded one needs an operator to finalize the upgrade.
 const FinalizedLevel = 4
@@ -32,12 +36,12 @@ var features = []Feature{
 	{LifecycleLevel, "a minimum of members"},
 	{LifecycleLevel, "the rebalancer"},
 	{LifecycleLevel, "skipping unhealthy members"},
-	{FinalizedLevel, CordonFeature},
-	{FinalizedLevel, "retrying a crashed identity on another member"},
-	{FinalizedLevel, "choosing a member that is not saturated"},
-	{FinalizedLevel, "confirming a placement in one commit"},
-	{FinalizedLevel, "recording that a kind waits for members after an outage"},
-	{FinalizedLevel, "ignoring a remove with an outdated epoch during a move"},
+	{OfferLevel, CordonFeature},
+	{OfferLevel, "retrying a crashed identity on another member"},
+	{OfferLevel, "choosing a member that is not saturated"},
+	{OfferLevel, "confirming a placement in one commit"},
+	{OfferLevel, "recording that a kind waits for members after an outage"},
+	{OfferLevel, "ignoring a remove with an outdated epoch during a move"},
 }
 
 // Feature is a behavior that a cluster has from a feature level on.
@@ -69,8 +73,8 @@ const firstLevel = 1
 var minLevels = map[op]uint32{
 	opSetRebalancer: LifecycleLevel,
 	opSetHealth:     LifecycleLevel,
-	opCordon:        FinalizedLevel,
-	opAwaitMembers:  FinalizedLevel,
+	opCordon:        OfferLevel,
+	opAwaitMembers:  OfferLevel,
 }
 
 // SetFeatureLevel raises the cluster's feature level. The leader proposes it only if all servers

@@ -12,7 +12,7 @@ import (
 
 // AwaitMembers makes a kind wait for its minimum of members again. The leader proposes it if all
 // members of the kind were down at once, but one came back before the others' leases expired. The
-// log does not show that. Existing placements stay. It needs [FinalizedLevel].
+// log does not show that. Existing placements stay. It needs [OfferLevel].
 //
 // Verdicts: Done, or Already if the kind is waiting or is not below its minimum.
 type AwaitMembers struct{ Kind string }

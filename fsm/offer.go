@@ -67,7 +67,7 @@ func decodeOffer(b []byte) (o Offer, err error) {
 func (m *Machine) placeOffered(c *Place, o *Offer) (r Result, ok bool) {
 	v := m.edit.View()
 	earlier := o.Epoch != 0 && o.Epoch < placement.MakeEpoch(v.Cluster.Generation, v.Index-v.Cluster.EpochBase, 0)
-	if !earlier || !m.finalized() || o.Reason == placement.ReasonNone || o.Reason >= placement.ReasonMoved || !isPlain(v, c) {
+	if !earlier || !m.atOfferLevel() || o.Reason == placement.ReasonNone || o.Reason >= placement.ReasonMoved || !isPlain(v, c) {
 		return r, false
 	}
 	if owner := m.aliveMember(o.Owner); owner == nil || !m.isEligible(owner, c.Identity) { // O3
@@ -132,7 +132,7 @@ func NewOfferer(v *snapshot.View) *Offerer {
 // the least-loaded strategy, or if the kind or the chosen member has a capacity.
 func (o *Offerer) Offer(c *Command, epoch placement.Epoch) (offer Offer, ok bool) {
 	place, _ := c.Body.(*Place)
-	if place == nil || c.Again || o.view.Cluster.FeatureLevel < FinalizedLevel {
+	if place == nil || c.Again || o.view.Cluster.FeatureLevel < OfferLevel {
 		return Offer{}, false
 	}
 	if c.Since != 0 && o.view.ForgottenIndex() >= c.Since { // the verdict will be Late

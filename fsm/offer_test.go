@@ -26,7 +26,7 @@ func (a *applier) offer(c Command) (Offer, bool) {
 
 func TestOffer_Accepted(t *testing.T) {
 	for confirmed, phase := range map[bool]placement.Phase{false: placement.Pending, true: placement.Settled} {
-		a := newOfferApplier(t, FinalizedLevel)
+		a := newOfferApplier(t, OfferLevel)
 		c := Command{Request: snapshot.RequestID{1}, Body: &Place{Identity: cart1}}
 		c.Offer, _ = a.offer(c)
 		c.Offer.Confirmed = confirmed
@@ -47,7 +47,7 @@ func TestOffer_Accepted(t *testing.T) {
 
 // A confirmed offer has the changes of a Place and a Confirm.
 func TestOffer_Changes(t *testing.T) {
-	a := newOfferApplier(t, FinalizedLevel)
+	a := newOfferApplier(t, OfferLevel)
 	a.m.Observed = true
 	c := Command{Request: snapshot.RequestID{1}, Body: &Place{Identity: cart1}}
 	c.Offer, _ = a.offer(c)
@@ -91,7 +91,7 @@ func TestOffer_Outdated(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var results [2]Result
 			for i := range results {
-				a, c := newOfferApplier(t, FinalizedLevel), Command{Body: &Place{Identity: cart1}}
+				a, c := newOfferApplier(t, OfferLevel), Command{Body: &Place{Identity: cart1}}
 				offer, _ := a.offer(c)
 				offer.Confirmed = true
 				a.one(Command{Body: change(&offer, a.m.Publish().Incarnation(offer.Owner).ID)})
@@ -109,7 +109,7 @@ func TestOffer_Outdated(t *testing.T) {
 
 func TestOfferer_ChoosesAsMachine(t *testing.T) {
 	for _, strategy := range []placement.Strategy{placement.Rendezvous{}, placement.PreferLocal{}, placement.ProtoActorGo1{}} {
-		a := newOfferApplier(t, FinalizedLevel)
+		a := newOfferApplier(t, OfferLevel)
 		a.one(Command{Body: &SetKind{Kind: "cart", Settings: placement.KindSettings{Strategy: strategy.Name()}}})
 		roster := a.m.Publish().Roster
 		a.one(Command{Body: &SetHealth{roster.Find("m3").Incarnation, "cart", placement.Unhealthy}})
@@ -164,7 +164,7 @@ func TestOfferer_Declines(t *testing.T) {
 			return &Release{cart1, e.Owner, e.Epoch, placement.Failure{Code: placement.FailureCrash}}
 		}), plain},
 	} {
-		a := newOfferApplier(t, FinalizedLevel)
+		a := newOfferApplier(t, OfferLevel)
 		if tt.prepare != nil {
 			tt.prepare(a)
 		}
@@ -173,13 +173,13 @@ func TestOfferer_Declines(t *testing.T) {
 		}
 	}
 	if o, ok := newOfferApplier(t, LifecycleLevel).offer(plain); ok {
-		t.Errorf("below level %d: got %+v, want no offer", FinalizedLevel, o)
+		t.Errorf("below level %d: got %+v, want no offer", OfferLevel, o)
 	}
 }
 
 // The machine rejects a request whose known index is too old, so its activation would be wasted.
 func TestOfferer_LateRequest(t *testing.T) {
-	a := newOfferApplier(t, FinalizedLevel)
+	a := newOfferApplier(t, OfferLevel)
 	e := snapshot.NewEditor(a.m.Publish())
 	for i := range snapshot.ResultsMax + 1 {
 		e.Remember(snapshot.Result{Request: snapshot.RequestID{1, byte(i), byte(i >> 8), byte(i >> 16)}, Index: a.index})

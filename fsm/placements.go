@@ -56,7 +56,7 @@ func (m *Machine) place(c *Place, prefer placement.Incarnation) Result {
 
 // mayPrefer reports whether id may be placed on the incarnation that [Command.Prefer] names.
 func (m *Machine) mayPrefer(inc placement.Incarnation, id placement.Identity) bool {
-	if inc == 0 || m.edit.View().Cluster.FeatureLevel < FinalizedLevel {
+	if inc == 0 || m.edit.View().Cluster.FeatureLevel < OfferLevel {
 		return false
 	}
 	member := m.aliveMember(inc)
@@ -134,7 +134,7 @@ func (m *Machine) applyEvict(b []byte) (Result, error) {
 	r := m.transition(h.identity, func(e placement.Entry) (placement.Entry, placement.Verdict) {
 		return e.Evict(h.epoch)
 	})
-	if h.epoch != 0 && !r.Verdict.OK() && m.edit.View().Cluster.FeatureLevel >= FinalizedLevel {
+	if h.epoch != 0 && !r.Verdict.OK() && m.edit.View().Cluster.FeatureLevel >= OfferLevel {
 		if _, kept := m.edit.View().Kept(h.identity); kept && !h.drain {
 			r.Verdict = placement.EpochMismatch // other verdicts would mean that the identity is gone
 		}

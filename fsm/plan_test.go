@@ -34,8 +34,8 @@ func TestPlan_FollowsTheRoster(t *testing.T) {
 		return slices.Concat(out.Results, []Result{{}})[0]
 	}
 	apply(nil)
-	apply(&RegisterServer{snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: FinalizedLevel}})
-	apply(&SetFeatureLevel{FinalizedLevel})
+	apply(&RegisterServer{snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: OfferLevel}})
+	apply(&SetFeatureLevel{OfferLevel})
 	kinds := []string{"cart", "room", "device"}
 	zone := func(i int) placement.Label { return placement.Label{Name: "zone", Value: fmt.Sprint(i)} }
 	followed, longest := 0, 0

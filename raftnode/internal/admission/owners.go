@@ -17,7 +17,7 @@ import (
 // for a kind that no member is slow to activate.
 //
 // It predicts the strategy's choice. If that member is saturated, it names another in the command.
-// Below [fsm.FinalizedLevel] a command cannot do that, so it passes the placement to the next
+// Below [fsm.OfferLevel] a command cannot do that, so it passes the placement to the next
 // candidate as soon as it is committed.
 type ownerChooser struct {
 	serving.Leader
@@ -83,7 +83,7 @@ func (c *ownerChooser) assign(k *kindCandidates, command *fsm.Command) {
 	owner := c.best(k, first)
 	switch {
 	case owner == first && !k.unpredictable():
-	case c.view.Cluster.FeatureLevel >= fsm.FinalizedLevel:
+	case c.view.Cluster.FeatureLevel >= fsm.OfferLevel:
 		command.Prefer = owner
 	default:
 		c.doubtful = append(c.doubtful, predictedOwner{k.query.Identity, first, owner})
@@ -116,7 +116,7 @@ func (c *ownerChooser) below(k *kindCandidates, first placement.Incarnation, lim
 	if k.backlogs[first].Saturation() < limit {
 		return first
 	}
-	if c.view.Cluster.FeatureLevel < fsm.FinalizedLevel {
+	if c.view.Cluster.FeatureLevel < fsm.OfferLevel {
 		q := k.query
 		q.Attempt, q.Failed = 1, first
 		if next := k.strategy.Choose(&q, k.members).Owner; k.attempts > 1 && k.backlogs[next].Saturation() < limit {

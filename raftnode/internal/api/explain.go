@@ -63,7 +63,7 @@ func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placem
 		return
 	}
 	from, to := v.When(index)
-	if v.Cluster.FeatureLevel >= fsm.FinalizedLevel {
+	if v.Cluster.FeatureLevel >= fsm.OfferLevel {
 		_, to = v.When(min(index+1, v.Index)) // an offer is made between the entry of its epoch and the next
 	}
 	x.PlacedIndex, x.PlacedFrom, x.PlacedTo = index, apimsg.Timestamp(from), apimsg.Timestamp(to)

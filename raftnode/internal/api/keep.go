@@ -183,7 +183,7 @@ func kindWaitsFor(v *snapshot.View, kind string) string {
 	if members, _ := v.WithRoom(kind); len(members) == 0 {
 		return "a member with spare capacity"
 	}
-	if len(eligible) < int(settings.MinMembers) && v.Cluster.FeatureLevel < fsm.FinalizedLevel { // only the leader knows which
+	if len(eligible) < int(settings.MinMembers) && v.Cluster.FeatureLevel < fsm.OfferLevel { // only the leader knows which
 		return fmt.Sprintf("the leader's next attempt or, if all members were down at once, %d eligible members; there are %d", settings.MinMembers, len(eligible))
 	}
 	return ""

@@ -11,7 +11,7 @@ import (
 
 // Below the finalized level, the view does not show that a kind waits after an outage.
 func TestKindWaitsFor_StartedBelowMinimum(t *testing.T) {
-	for level, want := range map[uint32]bool{fsm.LifecycleLevel: true, fsm.FinalizedLevel: false} {
+	for level, want := range map[uint32]bool{fsm.LifecycleLevel: true, fsm.OfferLevel: false} {
 		m := newStepped(t)
 		for _, body := range []fsm.Body{
 			&fsm.RegisterServer{Server: snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: level}},

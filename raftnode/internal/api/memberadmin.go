@@ -175,7 +175,7 @@ func (s *memberService) CordonMember(ctx context.Context, req *apiv1.CordonMembe
 	if err != nil {
 		return nil, err
 	}
-	if err := t.RequireLevel(ctx, fsm.FinalizedLevel, fsm.CordonFeature); err != nil {
+	if err := t.RequireLevel(ctx, fsm.OfferLevel, fsm.CordonFeature); err != nil {
 		return nil, err
 	}
 	m := v.Roster.Find(name)

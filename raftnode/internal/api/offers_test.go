@@ -29,7 +29,7 @@ type offerCluster struct {
 func withOffers(t *testing.T, f func(*testing.T, *offerCluster)) {
 	nodetest.WithCluster(t, 3, nil, func(t *testing.T, cluster *raftnodetest.Cluster) {
 		c := &offerCluster{Cluster: cluster}
-		for cluster.Save().Cluster.FeatureLevel < fsm.FinalizedLevel {
+		for cluster.Save().Cluster.FeatureLevel < fsm.OfferLevel {
 			time.Sleep(100 * time.Millisecond)
 		}
 		activate := func(_ context.Context, a *lookupclient.Activation) error {

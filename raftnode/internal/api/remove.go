@@ -56,10 +56,10 @@ func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.R
 }
 
 // checkKeptEpoch returns EPOCH_MISMATCH if id is kept and is not placed under epoch. It stands in for
-// the state machine, which below [fsm.FinalizedLevel] ends the keeping of an identity without an
+// the state machine, which below [fsm.OfferLevel] ends the keeping of an identity without an
 // owner for any epoch.
 func (s *Server) checkKeptEpoch(ctx context.Context, t serving.Leader, id placement.Identity, epoch placement.Epoch) error {
-	if v := t.Group.View(); epoch == 0 || v.KeptCount() == 0 || v.Cluster.FeatureLevel >= fsm.FinalizedLevel {
+	if v := t.Group.View(); epoch == 0 || v.KeptCount() == 0 || v.Cluster.FeatureLevel >= fsm.OfferLevel {
 		return nil
 	}
 	v, err := s.ReadView(ctx)

@@ -33,9 +33,9 @@ func leaderLevelFor(req any) (level uint32, part string) {
 	case *apiv1.GetRebalancerRequest, *apiv1.SetRebalancerRequest:
 		return fsm.LifecycleLevel, "the rebalancer"
 	case *apiv1.CordonMemberRequest:
-		return fsm.FinalizedLevel, fsm.CordonFeature
+		return fsm.OfferLevel, fsm.CordonFeature
 	case *apiv1.FinalizeUpgradeRequest:
-		return fsm.FinalizedLevel, "finalizing an upgrade"
+		return fsm.OfferLevel, "finalizing an upgrade"
 	}
 	return 0, ""
 }

@@ -71,7 +71,7 @@ func (o *outageDetector) step(v *snapshot.View, livenessOf func(placement.Incarn
 		}
 		waiting[kind] = up
 		// While a witness is alive, it may yet respond.
-		if best == ended && registered < minimum && v.Cluster.FeatureLevel >= fsm.FinalizedLevel {
+		if best == ended && registered < minimum && v.Cluster.FeatureLevel >= fsm.OfferLevel {
 			commands = append(commands, &fsm.AwaitMembers{Kind: kind})
 		}
 	}

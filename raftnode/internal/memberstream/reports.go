@@ -99,7 +99,7 @@ func (m *memberStream) handleReleased(r *apiv1.Released) error {
 		if i >= len(r.Held) {
 			f := r.Crashed[i-len(r.Held)]
 			c.Failure = placement.Failure{Code: placement.FailureCrash, Text: placement.FitText(f.GetReason(), placement.ReasonBytesMax)}
-			if f.GetWorked() && m.Group.View().Cluster.FeatureLevel >= fsm.FinalizedLevel {
+			if f.GetWorked() && m.Group.View().Cluster.FeatureLevel >= fsm.OfferLevel {
 				c.Failure.Code = placement.FailureCrashAfterWork
 			}
 		}
@@ -310,7 +310,7 @@ func (m *memberStream) handleCordon() {
 	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
 	defer cancel()
 	response := &apiv1.Cordoned{}
-	if err := m.RequireLevel(ctx, fsm.FinalizedLevel, fsm.CordonFeature); err != nil {
+	if err := m.RequireLevel(ctx, fsm.OfferLevel, fsm.CordonFeature); err != nil {
 		response.Unsupported = status.Convert(err).Message()
 	} else if !m.proposeOwn(ctx, &fsm.Cordon{Incarnation: m.session.Incarnation}) {
 		return

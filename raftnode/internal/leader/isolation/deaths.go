@@ -352,7 +352,7 @@ func (d *Deaths) convict(v *snapshot.View, id placement.Identity, x *death) *fsm
 	if x.explained || s.followed > followedMin && s.member != x.member.ID {
 		lasts = min(max(2*s.block, blockMin), blockMax)
 	}
-	if v.Cluster.FeatureLevel < fsm.FinalizedLevel {
+	if v.Cluster.FeatureLevel < fsm.OfferLevel {
 		lasts = min(lasts, shortBlock)
 	}
 	s.block, s.blocked, s.expires = max(s.block, lasts), true, s.expires.Add(lasts)
@@ -366,7 +366,7 @@ func newBlock(id placement.Identity, lasts time.Duration, reason string) *fsm.Bl
 	return &fsm.Block{Subject: snapshot.Subject{Identity: id}, By: fsm.BlockedByCrashes, Lasts: uint64(lasts.Milliseconds()), Reason: reason}
 }
 
-// Step discards expired suspects, about once per second. Below [fsm.FinalizedLevel] the state machine
+// Step discards expired suspects, about once per second. Below [fsm.OfferLevel] the state machine
 // still lets a crash backoff grow to minutes, so Step returns commands that end such blocks.
 func (d *Deaths) Step(v *snapshot.View, now lease.Instant) (commands []fsm.Body) {
 	if now < d.nextSweep {
@@ -374,7 +374,7 @@ func (d *Deaths) Step(v *snapshot.View, now lease.Instant) (commands []fsm.Body)
 	}
 	d.nextSweep = now.Add(time.Second)
 	maps.DeleteFunc(d.suspects, func(_ placement.Identity, s *suspect) bool { return now > s.expires })
-	if v.Cluster.FeatureLevel >= fsm.FinalizedLevel {
+	if v.Cluster.FeatureLevel >= fsm.OfferLevel {
 		return nil
 	}
 	for b := range v.Blocks() {

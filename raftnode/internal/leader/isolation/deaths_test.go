@@ -140,7 +140,7 @@ func TestDeaths_InnocentRecover(t *testing.T) {
 	for name, choose := range victims {
 		for seed := range uint64(longtest.Rounds(200, 10)) {
 			r := rand.New(rand.NewPCG(seed, 0))
-			f := newFleet(t, fsm.FinalizedLevel, 1+r.IntN(4), 1+r.IntN(12), tick*time.Duration(1+r.IntN(32)))
+			f := newFleet(t, fsm.OfferLevel, 1+r.IntN(4), 1+r.IntN(12), tick*time.Duration(1+r.IntN(32)))
 			uptime, jitter := tick*time.Duration(1+r.IntN(60)), 1+r.IntN(2)*12
 			for round := range 3 + r.IntN(6) {
 				f.run(f.restart + uptime + tick*time.Duration(r.IntN(jitter)))
@@ -162,7 +162,7 @@ func TestDeaths_FatalCostsEverFewer(t *testing.T) {
 		{3, 1, 0, time.Second}, {3, 1, 0, 9 * time.Second}, {1, 1, 0, time.Second}, {1, 1, 0, 12 * time.Second}, {5, 2, 0, time.Second},
 		{3, 1, 2 * time.Second, time.Second}, {2, 1, 8 * time.Second, time.Second}, {4, 1, 20 * time.Second, 8 * time.Second},
 	} {
-		f := newFleet(t, fsm.FinalizedLevel, tt.members, 20, tt.restart)
+		f := newFleet(t, fsm.OfferLevel, tt.members, 20, tt.restart)
 		f.poison(tt.fatal, tt.after)
 		f.run(10 * time.Minute)
 		first := f.killed
@@ -180,7 +180,7 @@ func TestDeaths_FatalCostsEverFewer(t *testing.T) {
 
 // convicted returns a fleet whose first identity has a long block.
 func convicted(t *testing.T) *fleet {
-	f := newFleet(t, fsm.FinalizedLevel, 3, 6, time.Second)
+	f := newFleet(t, fsm.OfferLevel, 3, 6, time.Second)
 	f.poison(1, 0)
 	for i := 0; f.blockLeft(job(0)) < time.Minute; i++ {
 		f.run(time.Second)
@@ -237,7 +237,7 @@ func TestDeaths_NoLongBlockBeforeFinalizing(t *testing.T) {
 func TestDeaths_FatalKindRecovers(t *testing.T) {
 	for seed := range uint64(longtest.Rounds(200, 10)) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		f := newFleet(t, fsm.FinalizedLevel, 1+r.IntN(4), 2+r.IntN(11), tick*time.Duration(1+r.IntN(32)))
+		f := newFleet(t, fsm.OfferLevel, 1+r.IntN(4), 2+r.IntN(11), tick*time.Duration(1+r.IntN(32)))
 		after := tick * time.Duration(r.IntN(2)*r.IntN(12))
 		f.poison(f.jobs, after)
 		f.run(time.Duration(60+r.IntN(240)) * time.Second)

@@ -45,7 +45,7 @@ func (c *cluster) healthAfter(d time.Duration, inc placement.Incarnation) placem
 
 func TestHealth_MarksAndExpires(t *testing.T) {
 	for _, code := range []placement.FailureCode{placement.FailureActivation, placement.FailureCrash} {
-		c := newCluster(t, fsm.FinalizedLevel)
+		c := newCluster(t, fsm.OfferLevel)
 		c.join("a")
 		sick := c.join("sick")
 		c.host(code, sick)
@@ -62,7 +62,7 @@ func TestHealth_MarksAndExpires(t *testing.T) {
 
 func TestHealth_SharedFaultMarksNone(t *testing.T) {
 	for _, code := range []placement.FailureCode{placement.FailureActivation, placement.FailureCrash} {
-		c := newCluster(t, fsm.FinalizedLevel)
+		c := newCluster(t, fsm.OfferLevel)
 		all := []placement.Incarnation{c.join("a"), c.join("b")}
 		c.host(code, all...)
 		for _, inc := range all {
@@ -74,7 +74,7 @@ func TestHealth_SharedFaultMarksNone(t *testing.T) {
 }
 
 func TestFailureCounter(t *testing.T) {
-	c := newCluster(t, fsm.FinalizedLevel)
+	c := newCluster(t, fsm.OfferLevel)
 	inc := c.join("a")
 	c.host(placement.FailureActivation, inc)
 	want := []FailureSummary{{Count: 60, Identity: job(0), Member: "a", Failure: "failed: disk full"}}
