@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/placement"
 )
 
@@ -92,7 +93,7 @@ func (r *Resolver) resolve(ctx context.Context, id placement.Identity, f *resolu
 	defer f.cancel()
 	for try := range resolveTries {
 		f.a, f.err = r.try(ctx, id)
-		if f.err == nil || errors.Is(f.err, placement.ErrNoHost) || !sleep(ctx, time.Duration(try+1)*resolveBackoff) {
+		if f.err == nil || errors.Is(f.err, placement.ErrNoHost) || !ctxtime.Wait(ctx, time.Duration(try+1)*resolveBackoff) {
 			break
 		}
 	}
@@ -101,18 +102,6 @@ func (r *Resolver) resolve(ctx context.Context, id placement.Identity, f *resolu
 		delete(r.flights, id)
 	}
 	r.mu.Unlock()
-}
-
-// sleep waits for d and returns true, or returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // try finds the existing activation or creates one.

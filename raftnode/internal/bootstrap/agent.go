@@ -13,7 +13,6 @@
 package bootstrap
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
@@ -109,15 +108,5 @@ func (a *Agent) cluster() string { return a.server.Identity().Cluster }
 func (a *Agent) warn(address, message string, args ...any) {
 	if a.warnings.Allow(address + " " + message) {
 		a.config.Logger.Warn(message, append([]any{"address", address}, args...)...)
-	}
-}
-
-// sleep waits for d. It returns false if ctx is canceled first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

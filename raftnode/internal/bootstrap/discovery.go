@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/dnsname"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/raftnode/internal/membership"
@@ -42,7 +43,7 @@ func (a *Agent) Discover(ctx context.Context) {
 		if a.server.Group() != nil {
 			interval = helloInterval
 		}
-		if !sleep(ctx, interval) {
+		if !ctxtime.Wait(ctx, interval) {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
@@ -56,7 +57,7 @@ func (a *Agent) FindCluster(ctx context.Context) error {
 			a.logWaiting()
 			logged = time.Now()
 		}
-		if !sleep(ctx, helloIntervalForming) {
+		if !ctxtime.Wait(ctx, helloIntervalForming) {
 			return context.Cause(ctx)
 		}
 	}

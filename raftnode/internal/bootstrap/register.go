@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/membership"
@@ -68,7 +69,7 @@ func (a *Agent) KeepRegistered(ctx context.Context, g *group.Group, r Registrati
 			return err
 		}
 		saved = a.saveAddresses(g, saved)
-		if !sleep(ctx, interval) {
+		if !ctxtime.Wait(ctx, interval) {
 			return nil
 		}
 	}

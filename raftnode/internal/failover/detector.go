@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
@@ -107,7 +108,7 @@ func (d *Detector) seekAgreement(ctx context.Context, c rafttransport.Contact, c
 			d.config.Logger.Warn("starting an election: a majority has lost the leader", "leader", c.Leader, "term", c.Term, "cause", cause)
 			return
 		}
-		if !sleep(ctx, min(max(time.Since(begin)/8, d.config.Election/100), d.config.Election/2)) {
+		if !ctxtime.Wait(ctx, min(max(time.Since(begin)/8, d.config.Election/100), d.config.Election/2)) {
 			return
 		}
 	}

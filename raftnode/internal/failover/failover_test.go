@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
 )
 
 const ms = time.Millisecond
@@ -83,7 +85,7 @@ func TestDiskRace(t *testing.T) {
 			var tasks sync.WaitGroup
 			defer tasks.Wait()
 			race := diskRace{leader: "a", followers: servers[1:], least: 500 * ms, tasks: &tasks, probe: func(ctx context.Context, server string) error {
-				if d := tt.probes[slices.Index(servers, server)]; d == fails || !sleep(ctx, d) {
+				if d := tt.probes[slices.Index(servers, server)]; d == fails || !ctxtime.Wait(ctx, d) {
 					return errors.New("probe failed")
 				}
 				return nil

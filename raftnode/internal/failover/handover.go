@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
 )
 
 // Handover makes a leader resign if its disk is much slower than those of a majority. Such a leader
@@ -30,7 +32,7 @@ func (h *Handover) Run(ctx context.Context, term uint64, resign func(successor s
 	h.successor.Store(nil)
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	for wait := c.Election / 4; sleep(ctx, wait); {
+	for wait := c.Election / 4; ctxtime.Wait(ctx, wait); {
 		wait = c.Election / 4
 		if h.writes.SlowFor(time.Now()) < c.Election {
 			continue

@@ -56,13 +56,3 @@ func (c *Config) opinions(ctx context.Context, servers []string, term uint64) []
 func without(servers []string, names ...string) []string {
 	return slices.DeleteFunc(slices.Clone(servers), func(s string) bool { return slices.Contains(names, s) })
 }
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
