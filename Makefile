@@ -27,10 +27,10 @@ TEST_SEED := $(shell printf %d 0x$$(git rev-parse HEAD 2>/dev/null | cut -c1-12 
 endif
 export TEST_SEED
 
-# PARTS=n divides the costliest tests of test-system and race into n parts, and the commit chooses one.
-# $(call tests,FILES,==) is a pattern for the tests of that part, and $(call tests,FILES,!=) for the others.
+# PARTS=n divides the costliest tests of race into n parts, and the commit chooses one.
+# $(call tests,FILES,CONDITION) is a pattern for the tests in FILES that meet a condition of awk.
 PARTS ?= 1
-tests = ^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(1) | awk '(NR + $(TEST_SEED)) % $(PARTS) $(2) 0' | paste -s -d '|' -))$$
+tests = ^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(1) | awk '$(2)' | paste -s -d '|' -))$$
 
 # $(call install,CHECK,PACKAGES) installs Debian packages unless the shell command CHECK succeeds.
 install = if ! { $(1); } >/dev/null 2>&1; then \
@@ -71,7 +71,7 @@ test-long: ## run the tests of `make test SLOW=1` with all their rounds, and the
 	TEST_LONG=1 $(GO) test -count=1 -timeout 1h $(ATONCE) $(ALL)
 
 # System tests are the tests in files named *_system_test.go, which have the build tag "system".
-SYSTEM_FILES = $(shell find . -name '.?*' -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -name '*_system_test.go' -print)
+SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -name '*_system_test.go' -print))
 
 test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
 	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-system must run as root on Linux: it creates network namespaces and mounts"; exit 1; }
@@ -80,7 +80,7 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 	@$(MAKE) --no-print-directory test-console
 	@$(MAKE) --no-print-directory -j 1 test-node test-etcd test-protoactor agenttools
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
-	$(GO) test -count=1 -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),==)' $(sort $(dir $(SYSTEM_FILES)))
+	$(GO) test -count=1 -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),1)' $(sort $(dir $(SYSTEM_FILES)))
 	@rm -rf $(FAILED)/$@
 
 test-console: build jstools ## run the part of test-system that tests the web console in Chromium; needs Node.js 20 or later
@@ -182,7 +182,7 @@ race-full: ## run all tests of `make test-long` with the race detector
 race race-full:
 	@scratch=$$(mktemp -d $(addsuffix /berth.XXXXXX,$(MEMORY))) || exit 1; trap 'rm -rf "$$scratch"' EXIT; trap 'exit 1' INT TERM; \
 	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; echo "go test $(RACE)"; \
-	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 -skip '$(call tests,$(CLUSTER_TESTS),!=)' $(RACED)
+	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 -skip '$(call tests,$(CLUSTER_TESTS),(NR + $(TEST_SEED)) % $(PARTS) != 0)' $(RACED)
 	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "TestView_ReadWhileItIsEdited is missing from ./snapshot"; exit 1; }
 	$(GO) test -count=1 -race -run '^TestView_ReadWhileItIsEdited$$' ./snapshot
 
