@@ -4,7 +4,11 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strings"
 )
+
+// lastRelease is the newest release in the changelog.
+const lastRelease = "v0.3.0"
 
 // Version describes the build of a berth binary.
 type Version struct {
@@ -18,14 +22,12 @@ type Version struct {
 
 // BuildVersion returns the version of the running binary.
 func BuildVersion() Version {
-	v := Version{Version: "devel", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	v := Version{Version: versionOf(""), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return v
 	}
-	if info.Main.Version != "" && info.Main.Version != "(devel)" {
-		v.Version = info.Main.Version
-	}
+	v.Version = versionOf(info.Main.Version)
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
@@ -37,6 +39,19 @@ func BuildVersion() Version {
 		}
 	}
 	return v
+}
+
+// versionOf returns the version to show for one that Go has recorded. If Go found no tag, that is the
+// last release, with the commit as build metadata.
+func versionOf(recorded string) string {
+	if recorded == "" || recorded == "(devel)" {
+		return lastRelease + "+devel"
+	}
+	if rest, untagged := strings.CutPrefix(recorded, "v0.0.0-"); untagged {
+		_, commit, _ := strings.Cut(rest, "-") // after the time
+		return lastRelease + "+" + strings.Replace(commit, "+dirty", ".dirty", 1)
+	}
+	return recorded
 }
 
 // String returns the version as one line of text.

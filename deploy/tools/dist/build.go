@@ -2,10 +2,13 @@ package main
 
 import (
 	"debug/buildinfo"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
 )
@@ -34,7 +37,22 @@ func clone(repository, dir string) error {
 	if err != nil {
 		return fmt.Errorf("git clone: %w: %s", err, out)
 	}
-	return nil
+	return tagReleases(dir)
+}
+
+// tagReleases adds the tags of the releases to a clone, so that Go's version of a later commit sorts
+// after them even if the repository has no tags.
+func tagReleases(dir string) error {
+	releases, err := os.ReadFile(filepath.Join(dir, ".ci", "compat", "releases.txt"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // an old commit
+	}
+	for line := range strings.Lines(string(releases)) {
+		version, commit, _ := strings.Cut(strings.TrimSpace(line), " ")
+		// This fails if the tag exists, or if a shallow clone lacks the commit.
+		_ = exec.Command("git", "-C", dir, "tag", "--no-sign", "v"+version, commit).Run()
+	}
+	return err
 }
 
 // build compiles a static binary at path.
