@@ -27,6 +27,8 @@ type MemberInfo struct {
 	// State is MemberLive, MemberDraining, MemberBlocked or MemberSuperseded. In
 	// [MemberUpdate.Ended] it is MemberLeft or MemberExpired, or zero if the watch missed the event.
 	State placement.MemberState
+	// Cordoned indicates that the member gets no new placements. It needs [MemberFilter.Cordons].
+	Cordoned bool
 }
 
 // MemberFilter selects members. The zero value selects all.
@@ -35,6 +37,9 @@ type MemberFilter struct {
 	Kind string
 	// Labels selects the members that have all of these labels, with equal values.
 	Labels map[string]string
+	// Cordons sets [MemberInfo.Cordoned], and makes a watch report its changes. A server that
+	// predates cordons rejects such a watch with [ErrInvalid].
+	Cordons bool
 }
 
 // validate rejects a kind that no member can host, for which a watch would wait forever.
@@ -85,8 +90,8 @@ type MemberUpdate struct {
 	// Members are all matching incarnations that are alive.
 	Members []MemberInfo
 	// Joined, Changed and Ended are the differences from the previous update. Changed holds the
-	// incarnations whose State has changed. A member that rejoins has a new incarnation, so it is
-	// in both Ended and Joined, possibly of different updates and in either order.
+	// incarnations whose State or Cordoned has changed. A member that rejoins has a new incarnation,
+	// so it is in both Ended and Joined, possibly of different updates and in either order.
 	Joined, Changed, Ended []MemberInfo
 	// Position is the point in the log that Members describes.
 	Position Position
@@ -105,6 +110,9 @@ func (c *Client) WatchMembers(ctx context.Context, filter MemberFilter) iter.Seq
 			return
 		}
 		types := append(slices.Sorted(maps.Keys(stateAfterEvent)), apiv1.Event_MEMBER_JOINED)
+		if filter.Cordons {
+			types = append(types, apiv1.Event_MEMBER_CORDONED, apiv1.Event_MEMBER_UNCORDONED)
+		}
 		current, first := memberSet{}, true
 		var reported memberSet
 		for u, err := range c.Watch(ctx, WatchConfig{Types: types, Snapshot: true}) {
@@ -155,6 +163,7 @@ func (s memberSet) add(m *apiv1.Member, filter MemberFilter) {
 	s[placement.Incarnation(m.Incarnation)] = MemberInfo{
 		Name: placement.MemberID(m.Name), Incarnation: placement.Incarnation(m.Incarnation), Address: m.Address, Kinds: m.Kinds,
 		Labels: m.Labels, Weight: m.Weight, Capacity: m.Capacity, State: cmp.Or(memberStates[m.State], placement.MemberLive),
+		Cordoned: filter.Cordons && m.Cordoned,
 	}
 }
 
@@ -170,6 +179,9 @@ func (s memberSet) apply(u Update, filter MemberFilter) {
 		s.add(e.Joined, filter)
 		if m, ok := s[placement.Incarnation(e.Incarnation)]; ok {
 			m.State = cmp.Or(stateAfterEvent[e.Type], m.State)
+			if e.Type == apiv1.Event_MEMBER_CORDONED || e.Type == apiv1.Event_MEMBER_UNCORDONED {
+				m.Cordoned = e.Type == apiv1.Event_MEMBER_CORDONED
+			}
 			s[m.Incarnation] = m
 		}
 	}
@@ -180,7 +192,7 @@ func (s memberSet) diff(before memberSet) (u MemberUpdate) {
 	for _, m := range s {
 		if old, known := before[m.Incarnation]; !known && m.State.Alive() {
 			u.Joined = append(u.Joined, m)
-		} else if m.State.Alive() && m.State != old.State {
+		} else if m.State.Alive() && (m.State != old.State || m.Cordoned != old.Cordoned) {
 			u.Changed = append(u.Changed, m)
 		}
 	}

@@ -24,6 +24,12 @@ type Config struct {
 	Upstream string
 	// Routes select a request's identity, and Pass lists path prefixes that need none.
 	Routes, Pass []string
+	// Create lists the requests whose responses have a new key, and Release those that end a key.
+	Create, Release []string
+	// CreatedIdleTimeout replaces IdleTimeout for the keys of Create. Zero means never.
+	CreatedIdleTimeout time.Duration
+	// AccessLog logs each request.
+	AccessLog bool
 	// Hooks is the path prefix of the service's hooks, and Health the path of its health check.
 	Hooks, Health string
 
@@ -70,6 +76,9 @@ func (c *Config) validate() error {
 	if c.IdleTimeout != 0 {
 		errs = append(errs, checkDuration("idle-timeout", c.IdleTimeout, 365*24*time.Hour))
 	}
+	if c.CreatedIdleTimeout != 0 {
+		errs = append(errs, checkDuration("created-idle-timeout", c.CreatedIdleTimeout, 365*24*time.Hour))
+	}
 	if c.Member.Linger != 0 {
 		errs = append(errs, checkDuration("linger", c.Member.Linger, lookupclient.LingerMax))
 	}
@@ -88,7 +97,7 @@ func (c *Config) validate() error {
 // validateGateway rejects the settings that suggest a forgotten command.
 func (c *Config) validateGateway() (err error) {
 	for _, f := range [][2]string{
-		{"upstream", c.Upstream}, {"hooks", c.Hooks}, {"health", c.Health}, {"pass", strings.Join(c.Pass, ",")}, {"peer-listen", c.PeerListen},
+		{"upstream", c.Upstream}, {"hooks", c.Hooks}, {"health", c.Health}, {"peer-listen", c.PeerListen},
 	} {
 		if f[1] != "" {
 			err = errors.Join(err, invalid(f[0], f[1], "a gateway has no service; add the service's command after --"))

@@ -14,7 +14,10 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-const headerRoute = "Berth-Route" // of package httproute
+const (
+	headerRoute   = "Berth-Route"   // of package httproute
+	headerRelease = "Berth-Release" // in a response of the service
+)
 
 // forwardMargin is how much longer a forwarder waits for a response than the owner's agent does, so
 // that the client gets the owner's status.
@@ -22,9 +25,13 @@ const forwardMargin = 5 * time.Second
 
 // frontend handles the requests of clients and of other agents.
 type frontend struct {
-	table  *routeTable
-	report *reporter
-	router httproute.Router // without a member
+	table     *routeTable
+	report    *reporter
+	router    httproute.Router // without a member
+	peers     *peerList
+	usage     *usageTable
+	creator   *creator
+	accessLog bool
 
 	backend atomic.Pointer[backend]
 }
@@ -39,7 +46,10 @@ type backend struct {
 func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, keys *mtls.Keys, report *reporter) *frontend {
 	transport := httproute.NewTransport(nil)
 	transport.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
-	f := &frontend{table: table, report: report}
+	f := &frontend{table: table, report: report, accessLog: c.AccessLog}
+	f.peers = newPeerList(c, client, report)
+	f.usage = &usageTable{report: report, keys: map[placement.Identity]*keyUsage{}}
+	f.creator = &creator{config: c, client: client, peers: f.peers, usage: f.usage, report: report, stopped: make(chan struct{})}
 	f.router = httproute.Router{Client: client, Transport: transport, Scheme: "http", ErrorHandler: report.routingError}
 	if keys != nil {
 		f.router.Scheme = "https"
@@ -63,7 +73,9 @@ func (f *frontend) attach(proxy *serviceProxy, member *lookupclient.Member) {
 	if member != nil {
 		router := f.router
 		router.Member = member
-		b.keyed = router.Handler(identityOf, proxy.serve)
+		b.keyed = router.Handler(identityOf, func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
+			f.serveOwned(b, w, req, a)
+		})
 	}
 	f.backend.Store(b)
 }
@@ -76,40 +88,79 @@ func (f *frontend) memberState() (s lookupclient.MemberState) {
 	return s
 }
 
-func identityOf(req *http.Request) placement.Identity {
-	return placement.Identity{Kind: req.PathValue("kind"), Key: req.PathValue("key")}
-}
+func identityOf(req *http.Request) placement.Identity { return accessOf(req).target.id }
 
 // handler returns the handler of a listener. If other agents do not use that listener, a routing
 // header can only be forged, and is dropped.
 func (f *frontend) handler(forPeers bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		f.report.received.Inc()
-		id, rejected := f.table.match(req)
-		if rejected != nil {
-			f.report.respond(w, rejected.status, rejected.text)
-			return
-		}
-		if !forPeers || id.Kind == "" {
+		to, rejected := f.table.match(req)
+		isOffer := strings.HasPrefix(req.Header.Get(headerRoute), anyCopyPrefix)
+		if !forPeers || (to.id.Key == "" && !isOffer) {
 			delete(req.Header, headerRoute)
 		}
-		if req.Header[headerRoute] == nil {
-			addForwardedFor(req)
+		x := &access{ResponseWriter: w, report: f.report, req: req, target: to, fromAgent: req.Header[headerRoute] != nil}
+		x.start()
+		defer x.finish(f.accessLog)
+		if rejected != nil {
+			f.report.respond(x, rejected.status, rejected.text)
+		} else {
+			f.serve(x, req.WithContext(context.WithValue(req.Context(), accessKey{}, x)), to)
 		}
-		// After an upgrade to h2c, the client could send any request past the routes.
-		if upgrade := req.Header["Upgrade"]; len(upgrade) != 1 || !strings.EqualFold(upgrade[0], "websocket") {
-			delete(req.Header, "Upgrade")
+		x.returned = true
+	})
+}
+
+func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to target) {
+	if req.Header[headerRoute] == nil {
+		addForwardedFor(req)
+	}
+	// After an upgrade to h2c, the client could send any request past the routes.
+	if upgrade := req.Header["Upgrade"]; len(upgrade) != 1 || !strings.EqualFold(upgrade[0], "websocket") {
+		delete(req.Header, "Upgrade")
+	}
+	if to.creation != nil {
+		if _, inBody := to.creation.source.(jsonField); inBody {
+			req.Header.Set("Accept-Encoding", "identity")
 		}
-		switch b := f.backend.Load(); {
-		case id.Kind != "":
-			req.SetPathValue("kind", id.Kind)
-			req.SetPathValue("key", id.Key)
-			b.keyed.ServeHTTP(w, req)
-		case b.proxy != nil:
-			b.proxy.serve(w, req, nil)
-		default:
-			f.report.respond(w, http.StatusServiceUnavailable, "the service is not running")
+	}
+	if to.id.Key == "" {
+		f.serveKeyless(w, req, to)
+		return
+	}
+	f.usage.enter(to.id)
+	defer f.usage.leave(to.id)
+	f.backend.Load().keyed.ServeHTTP(w, req)
+}
+
+// serveOwned serves a request for a key of this agent.
+func (f *frontend) serveOwned(b *backend, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
+	leftState := true // unless a response shows otherwise
+	defer func() { f.usage.record(a, leftState) }()
+	f.callService(b, w, req, a, func(resp *http.Response) {
+		ended := accessOf(req).target.releases && isSuccess(resp.StatusCode)
+		if ended || strings.EqualFold(resp.Header.Get(headerRelease), "true") {
+			f.usage.release(a, releaseService)
+		} else if isRejection(resp.StatusCode) || req.Method == http.MethodOptions {
+			leftState = false
 		}
+	})
+}
+
+// callService passes a request to this agent's service. a is nil if it has no key. Before the client
+// sees the response, callService places the key that it may have, and then calls onResponse.
+func (f *frontend) callService(b *backend, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation, onResponse func(*http.Response)) {
+	begin := time.Now()
+	b.proxy.serveInspected(w, req, a, func(resp *http.Response) error {
+		f.report.serviceSeconds.Observe(time.Since(begin).Seconds())
+		if to := accessOf(req).target; to.creation != nil {
+			if err := f.creator.adopt(req.Context(), b.member, to, resp); err != nil {
+				return err
+			}
+		}
+		onResponse(resp)
+		delete(resp.Header, headerRelease)
+		return nil
 	})
 }
 

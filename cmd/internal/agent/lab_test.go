@@ -132,7 +132,9 @@ type labAgent struct {
 	// the name of a hook, or the method of any other request. ctx ends with the process.
 	handle             func(ctx context.Context, what, key string) int
 	exitTime, killTime time.Duration // how long the service survives SIGTERM and SIGKILL
-	failsToStart       atomic.Bool
+	// serve, if not nil, handles the requests of clients instead.
+	serve        http.HandlerFunc
+	failsToStart atomic.Bool
 
 	process  atomic.Pointer[fakeProcess] // the latest
 	shutDown context.CancelFunc
@@ -292,6 +294,9 @@ func (p *fakeProcess) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		}
 	} else if key == "/" {
 		what = "health"
+	} else if p.agent.serve != nil {
+		p.agent.serve(w, req)
+		return
 	}
 	status := http.StatusOK
 	if p.agent.handle != nil {

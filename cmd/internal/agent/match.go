@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -20,42 +21,73 @@ type rejection struct {
 	text   string
 }
 
-var noRoute = &rejection{http.StatusNotFound, "no route matches this path"}
+var (
+	noRoute       = &rejection{http.StatusNotFound, "no route matches this path"}
+	ambiguousPath = badRequest("the path is ambiguous: once normalized, it matches another route")
+)
 
 func badRequest(format string, args ...any) *rejection {
 	return &rejection{http.StatusBadRequest, fmt.Sprintf(format, args...)}
 }
 
-// match returns the identity that a request is for, which is zero below a prefix of --pass.
-func (t *routeTable) match(req *http.Request) (placement.Identity, *rejection) {
-	var none placement.Identity
-	path, ok := strings.CutPrefix(req.URL.EscapedPath(), "/")
-	if !ok {
-		return none, noRoute
+// target is what a request is for.
+type target struct {
+	// id has no key if any copy that hosts its kind may serve the request.
+	id       placement.Identity
+	secret   bool      // the key is a cookie, so it is not logged
+	creation *creation // non-nil if the response may have a new key
+	releases bool      // a successful response ends the key
+}
+
+// match returns the target of a request.
+func (t *routeTable) match(req *http.Request) (target, *rejection) {
+	if !strings.HasPrefix(req.URL.EscapedPath(), "/") {
+		return target{}, noRoute
 	}
-	segments := strings.Split(path, "/")
-	for i, s := range segments {
-		segments[i], _ = url.PathUnescape(s) // EscapedPath returns a valid encoding
-	}
+	segments := splitPath(req.URL)
 	normalized, dots := normalize(segments)
 	if t.isHook(normalized) {
-		return none, noRoute
+		return target{}, noRoute
 	}
 	if dots {
-		return none, badRequest("the path has a . or .. segment")
+		return target{}, badRequest("the path has a . or .. segment")
 	}
-	r := t.find(segments, func(a, b string) bool { return a == b })
-	if r == nil {
-		return none, t.explainMiss(segments)
+	r := t.find(segments, equal)
+	c := t.findCreation(req, normalized)
+	if r == nil && c == nil {
+		return target{}, t.explainMiss(segments)
 	}
 	if other := t.find(normalized, strings.EqualFold); other != nil && other != r && other.kind != "" {
-		return none, badRequest("the path is ambiguous: once normalized, it matches another route")
+		return target{}, ambiguousPath
 	}
-	if r.kind == "" {
-		return none, nil
+
+	var to target
+	if !isPreflight(req) {
+		to.creation = c
 	}
-	return r.identity(req, segments)
+	switch {
+	case r == nil || r.kind == "":
+		to.id.Kind = t.kinds[0]
+	case c != nil && c.shadows(r):
+		if !hasPrefix(segments, c.segments, equal) { // /games/CREATE may be the path of a key
+			return target{}, ambiguousPath
+		}
+	default:
+		var rejected *rejection
+		optional := r.optional || c != nil || isPreflight(req)
+		if to.id, rejected = r.identity(req, segments, optional); rejected != nil {
+			return target{}, rejected
+		}
+		_, to.secret = r.source.(cookieSource)
+		to.releases = slices.ContainsFunc(t.releases, func(e endpoint) bool { return e.matches(req.Method, normalized) })
+	}
+	if c != nil && to.id.Key == "" {
+		to.id.Kind = c.kind
+	}
+	return to, nil
 }
+
+func equal(a, b string) bool { return a == b }
 
 // normalize returns the segments as the most lenient service would read them, and reports whether
 // it has resolved dots.
@@ -113,8 +145,9 @@ func (t *routeTable) explainMiss(segments []string) *rejection {
 	return noRoute
 }
 
-// identity reads the key of a request that matches r.
-func (r *route) identity(req *http.Request, segments []string) (id placement.Identity, _ *rejection) {
+// identity reads the key of a request that matches r. If an optional key is missing or empty, the
+// result has only the kind.
+func (r *route) identity(req *http.Request, segments []string, optional bool) (id placement.Identity, _ *rejection) {
 	for i := range r.segments {
 		if strings.Contains(segments[i], "/") && (i != r.keySegment || !r.keyIsRest) {
 			return id, badRequest("the path has an encoded slash in segment %d", i+1)
@@ -122,35 +155,25 @@ func (r *route) identity(req *http.Request, segments []string) (id placement.Ide
 	}
 	var keys []string
 	switch {
-	case r.query != "":
-		query, err := url.ParseQuery(req.URL.RawQuery)
-		if err != nil {
-			return id, badRequest("invalid query: %v", err)
-		}
-		keys = query[r.query]
-	case r.header != "":
-		for name, values := range req.Header {
-			if sameHeader(name, r.header) {
-				keys = append(keys, values...)
-			}
+	case r.source != nil:
+		var err error
+		if keys, err = r.source.keys(req); err != nil {
+			return id, badRequest("%.300v", err)
 		}
 	case r.keyIsRest:
 		keys = []string{strings.Join(segments[r.keySegment:], "/")}
 	default:
 		keys = segments[r.keySegment:][:1]
 	}
+	if optional && cmp.Or(keys...) == "" {
+		return placement.Identity{Kind: r.kind}, nil
+	}
 	if len(keys) != 1 {
-		return id, badRequest("the request must have its key in %s exactly once, not %d times", r.query+r.header, len(keys))
+		return id, badRequest("the request must have its key in %s exactly once, not %d times", r.source, len(keys))
 	}
 	id = placement.Identity{Kind: r.kind, Key: keys[0]}
 	if err := id.Validate(); err != nil {
 		return id, badRequest("%.300v", err)
 	}
 	return id, nil
-}
-
-// sameHeader reports whether a service may read two header names as one. CGI and WSGI do not tell
-// an underscore from a dash.
-func sameHeader(a, b string) bool {
-	return len(a) == len(b) && strings.EqualFold(strings.ReplaceAll(a, "_", "-"), strings.ReplaceAll(b, "_", "-"))
 }

@@ -29,12 +29,14 @@ type reporter struct {
 	received, served               prometheus.Counter
 	connections                    prometheus.Gauge
 	errors, restarts, hookFailures *prometheus.CounterVec
+
+	requestSeconds, serviceSeconds prometheus.Observer
+	waiting                        prometheus.Gauge
+	cut                            prometheus.Counter
+	created, released              *prometheus.CounterVec
 }
 
 func newReporter(logger *slog.Logger) *reporter {
-	counters := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
-	}
 	r := &reporter{
 		log: logger, httpLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug), warnings: throttle.New[string](10 * time.Second),
 
@@ -51,7 +53,36 @@ func newReporter(logger *slog.Logger) *reporter {
 	}
 	r.registry.MustRegister(r.received, r.served, r.errors, r.restarts, r.hookFailures, r.connections,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	r.addRequestMetrics()
 	return r
+}
+
+func counters(name, help string, labels ...string) *prometheus.CounterVec {
+	return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
+}
+
+func (r *reporter) addRequestMetrics() {
+	buckets := prometheus.ExponentialBuckets(0.001, 2, 16)
+	requests := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name:    "berth_agent_request_duration_seconds",
+		Help:    "Time from a client's request to the response's headers, including the wait for an owner.",
+		Buckets: buckets,
+	}, nil)
+	service := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name:    "berth_agent_service_duration_seconds",
+		Help:    "Time that this agent's service took to send a response's headers.",
+		Buckets: buckets,
+	}, nil)
+	r.requestSeconds, r.serviceSeconds = requests.WithLabelValues(), service.WithLabelValues()
+	r.waiting = prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "berth_agent_waiting_requests",
+		Help: "Requests of clients that wait for an owner, or for the response's headers.",
+	})
+	r.cut = counters("berth_agent_cut_responses_total", "Responses that ended early while their client was connected.").WithLabelValues()
+	r.created = counters("berth_agent_created_keys_total", "Keys that the service generated, by result: placed or failed.", "result")
+	r.created.WithLabelValues("failed") // so that a rate shows the first failure
+	r.released = counters("berth_agent_released_keys_total", "Keys that were released after a response, by reason: rejected or service.", "reason")
+	r.registry.MustRegister(requests, service, r.waiting, r.cut, r.created, r.released)
 }
 
 func (r *reporter) addGauge(name, help string, value func() float64) {
@@ -74,12 +105,20 @@ func (r *reporter) respond(w http.ResponseWriter, status int, text string) {
 // routingError responds to a request that got no response from an owner. Only the log has the
 // details, because they name members and their addresses.
 func (r *reporter) routingError(w http.ResponseWriter, req *http.Request, err error) {
-	if req.Context().Err() == nil {
-		r.warn("cannot route a request", "error", err)
+	if clientIsGone(req) {
+		w.WriteHeader(httproute.Status(err)) // it may have closed only its sending half
+		return
 	}
+	if errors.Is(err, lookupclient.ErrNoSuchIdentity) {
+		r.respond(w, http.StatusNotFound, "the service has no such key")
+		return
+	}
+	r.warn("cannot route a request", "error", err)
 	text := "the request was not handled"
 	if errors.Is(err, httproute.ErrOutcomeUnknown) {
 		text = "the owner did not respond, and may have handled the request"
+	} else if errors.Is(err, errNoCopy) {
+		text = errNoCopy.Error()
 	} else if e, ok := errors.AsType[*lookupclient.Error](err); ok {
 		text += ": " + string(e.Reason)
 		if e.RetryAfter > 0 {
@@ -91,6 +130,15 @@ func (r *reporter) routingError(w http.ResponseWriter, req *http.Request, err er
 
 // serviceError responds to a request that got no response from this agent's service.
 func (r *reporter) serviceError(w http.ResponseWriter, req *http.Request, err error) {
+	if clientIsGone(req) {
+		w.WriteHeader(http.StatusBadGateway)
+		return
+	}
+	if errors.Is(err, errNotPlaced) {
+		r.warn("cannot place a key that the service generated", "error", err)
+		r.respond(w, http.StatusBadGateway, errNotPlaced.Error())
+		return
+	}
 	if req.Context().Err() == nil {
 		r.warn("the service did not respond to a request", "error", err)
 	}

@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
-
-	"golang.org/x/net/http/httpguts"
 
 	"github.com/berth/berth/placement"
 )
@@ -20,24 +17,26 @@ type route struct {
 	kind       string   // empty if the requests need no key
 	segments   []string // of the path; "" is a wildcard
 
-	// The key is in one of these.
-	keySegment    int  // an index into segments, or -1
-	keyIsRest     bool // the key continues to the end of the path
-	query, header string
+	keySegment int       // an index into segments, or -1
+	keyIsRest  bool      // the key continues to the end of the path
+	source     keySource // nil if the key is in the path
+	optional   bool      // a request without the key goes to any copy
 }
 
 var (
 	wildcardSegment = regexp.MustCompile(`^\{\w+\}$`)
 	literalSegment  = regexp.MustCompile(`^[\pL\pN._~:@+$!=-]+$`)
-	queryName       = regexp.MustCompile(`^[\w.~-]+$`)
 )
 
-const routeForms = "must be KIND=/path/{key}, KIND=/path?NAME={key} or 'KIND=/path HEADER:{key}'"
+const routeForms = "must be KIND=/path/{key}, KIND=/path?NAME={key}, 'KIND=/path HEADER:{key}', " +
+	"'KIND=/path Cookie:NAME={key}' or 'KIND=/path Host:{key}.DOMAIN'"
 
 // parseRoute parses the value of --route.
 func parseRoute(text string) (*route, error) {
 	kind, path, ok := strings.Cut(text, "=")
 	r := &route{flag: "route", text: text, kind: strings.TrimSpace(kind), keySegment: -1}
+	r.optional = strings.Contains(path, "{key?}")
+	path = strings.ReplaceAll(path, "{key?}", "{key}")
 	if !ok || strings.Count(path, "{key}")+strings.Count(path, "{key...}") != 1 {
 		return nil, errors.New(routeForms + ", with exactly one {key}")
 	}
@@ -46,21 +45,19 @@ func parseRoute(text string) (*route, error) {
 	}
 	path, header, hasHeader := strings.Cut(strings.TrimSpace(path), " ")
 	path, query, hasQuery := strings.Cut(path, "?")
-	if hasHeader {
-		name, value, _ := strings.Cut(strings.TrimSpace(header), ":")
-		r.header = http.CanonicalHeaderKey(name)
-		if strings.TrimSpace(value) != "{key}" || !httpguts.ValidHeaderFieldName(name) {
-			return nil, errors.New(routeForms)
-		}
-		if strings.HasPrefix(r.header, "Berth-") || r.header == "Host" {
-			return nil, fmt.Errorf("the header %s cannot hold the key", r.header)
-		}
+	var err error
+	switch {
+	case hasHeader && hasQuery:
+		err = errors.New(routeForms)
+	case hasHeader:
+		r.source, err = parseHeaderSource(header)
+	case hasQuery:
+		r.source, err = parseQuerySource(query)
+	case r.optional:
+		err = errors.New("a key in the path cannot be optional; use --pass for the path without it")
 	}
-	if hasQuery {
-		r.query, ok = strings.CutSuffix(query, "={key}")
-		if !ok || !queryName.MatchString(r.query) {
-			return nil, errors.New(routeForms)
-		}
+	if err != nil {
+		return nil, err
 	}
 	return r, r.parsePath(path)
 }
@@ -117,10 +114,13 @@ func compareRoutes(a, b *route) int {
 	return 0
 }
 
-// routeTable holds the routes and the prefixes of --pass.
+// routeTable holds the values of --route, --pass, --hooks, --create and --release.
 type routeTable struct {
-	routes []*route // the most specific first
-	hooks  *route   // nil without --hooks
+	routes    []*route // the most specific first
+	kinds     []string // of each --route, in the user's order
+	hooks     *route   // nil without --hooks
+	creations []*creation
+	releases  []endpoint
 }
 
 func newRouteTable(c *Config) (*routeTable, error) {
@@ -136,28 +136,47 @@ func newRouteTable(c *Config) (*routeTable, error) {
 			t.hooks = hooks
 		}
 	}
-	add := func(flag, text string, r *route, err error) {
-		if err == nil {
-			err = t.add(r)
+	addAll := func(flag string, values []string, add func(text string) error) {
+		for _, text := range values {
+			if err := add(text); err != nil {
+				errs = append(errs, invalid(flag, text, "%v", err))
+			}
 		}
-		if err != nil {
-			errs = append(errs, invalid(flag, text, "%v", err))
-		}
 	}
-	for _, text := range c.Routes {
-		r, err := parseRoute(text)
-		add("route", text, r, err)
-	}
-	for _, text := range c.Pass {
-		r, err := parsePrefix("pass", text)
-		add("pass", text, r, err)
-	}
+	addAll("route", c.Routes, t.addRoute)
+	addAll("pass", c.Pass, t.addPass)
+	addAll("create", c.Create, t.addCreation)
+	addAll("release", c.Release, t.addRelease)
 	return t, errors.Join(errs...)
 }
 
-func (t *routeTable) add(r *route) error {
-	if t.isHook(r.segments) {
+func (t *routeTable) addRoute(text string) error {
+	r, err := parseRoute(text)
+	if err != nil {
+		return err
+	}
+	t.kinds = append(t.kinds, r.kind)
+	return t.add(r)
+}
+
+func (t *routeTable) addPass(text string) error {
+	r, err := parsePrefix("pass", text)
+	if err != nil {
+		return err
+	}
+	return t.add(r)
+}
+
+func (t *routeTable) checkReachable(segments []string) error {
+	if t.isHook(segments) {
 		return fmt.Errorf("it is below --hooks %s, which no request may reach", t.hooks.text)
+	}
+	return nil
+}
+
+func (t *routeTable) add(r *route) error {
+	if err := t.checkReachable(r.segments); err != nil {
+		return err
 	}
 	i, found := slices.BinarySearchFunc(t.routes, r, compareRoutes)
 	if found {

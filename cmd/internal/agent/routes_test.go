@@ -20,23 +20,27 @@ func validConfig() Config {
 
 func TestInvalidRoutes(t *testing.T) {
 	for route, want := range map[string]string{
-		"/x/{key}":             "exactly one {key}",
-		"a=/x/{id}":            "exactly one {key}",
-		"a=/{key}/{key}":       "exactly one {key}",
-		"a=/{key}?k={key}":     "exactly one {key}",
-		"a b=/x/{key}":         "kind",
-		"a=x/{key}":            "start with /",
-		"a=/x//{key}":          `segment ""`,
-		"a=/x/../{key}":        `segment ".."`,
-		"a=/x-{key}":           `segment "x-{key}"`,
-		"a=/{key...}/x":        "last segment",
-		"a=/x?a=1&k={key}":     "must be KIND=",
-		"a=/x?k={key...}":      "must be KIND=",
-		"a=GET /x/{key}":       "must be KIND=",
-		"a=/x Host:{key}":      "cannot hold the key",
-		"a=/Docs/{key...}":     "same paths as --route",
-		"a=/docs/{x}?k={key}":  "same paths as --route",
-		"a=/berth/hooks/{key}": "below --hooks",
+		"/x/{key}":               "exactly one {key}",
+		"a=/x/{id}":              "exactly one {key}",
+		"a=/{key}/{key}":         "exactly one {key}",
+		"a=/{key}?k={key}":       "exactly one {key}",
+		"a b=/x/{key}":           "kind",
+		"a=x/{key}":              "start with /",
+		"a=/x//{key}":            `segment ""`,
+		"a=/x/../{key}":          `segment ".."`,
+		"a=/x-{key}":             `segment "x-{key}"`,
+		"a=/{key...}/x":          "last segment",
+		"a=/x?a=1&k={key}":       "must be KIND=",
+		"a=/x?k={key...}":        "must be KIND=",
+		"a=GET /x/{key}":         "must be KIND=",
+		"a=/x Berth-Epoch:{key}": "cannot hold the key",
+		"a=/x Host:a.{key}":      "must be KIND=",
+		"a=/x Host:{key}.b:80":   "must be KIND=",
+		"a=/x Cookie:={key}":     "must be KIND=",
+		"a=/x/{key?}":            "cannot be optional",
+		"a=/Docs/{key...}":       "same paths as --route",
+		"a=/docs/{x}?k={key}":    "same paths as --route",
+		"a=/berth/hooks/{key}":   "below --hooks",
 	} {
 		c := validConfig()
 		c.Routes = append(c.Routes, route)
@@ -104,6 +108,80 @@ func TestMatch_PassAll(t *testing.T) {
 	checkMatches(t, c, want)
 }
 
+func TestMatch_Sources(t *testing.T) {
+	c := validConfig()
+	c.Routes = []string{"user=/me Cookie:sid={key?}", "shop=/shop Host:{key}.Example.com", "site=/site Host:{key}", "room=/ws?room={key?}"}
+	checkMatches(t, c, map[string]string{
+		"/me\nCookie: a=1; sid=s%3A7":       "user/s:7",
+		"/me\nCookie: sid=\"7\"; sid=7":     "user/7",
+		"/me\nCookie: sid = é%":             "user/é%",
+		"/me\nCookie: sid=7\nCookie: sid=8": "400",
+		"/me\nCookie: xsid=7; sid=":         "pass",
+		"/shop\nHost: ACME.example.com.:80": "shop/acme",
+		"/shop\nHost: a.b.example.com":      "400",
+		"/shop\nHost: example.com":          "400",
+		"/site\nHost: a.test:80":            "site/a.test",
+		"/ws":                               "pass",
+		"/ws?room=7":                        "room/7",
+		"/ws?room=&room=7":                  "400",
+	})
+}
+
+func TestMatch_Endpoints(t *testing.T) {
+	const preflight = "\nAccess-Control-Request-Method: POST"
+	c := validConfig()
+	c.Routes = append(c.Routes, "s=/mcp Id:{key}", "user=/app Cookie:sid={key}")
+	c.Create = []string{
+		"doc=POST /docs json:id={key}", "doc=POST /docs/new json:id={key}", "doc=POST /docs/{id}/copy json:id={key}",
+		"s=POST /mcp Id:{key}", "user=/app/{path...} Set-Cookie:sid={key}",
+	}
+	c.Release = []string{"DELETE /docs/{key}"}
+	checkMatches(t, c, map[string]string{
+		"/docs":                       "pass creates",
+		"/docs/":                      "pass creates",
+		"/docs/new":                   "pass creates",
+		"/docs/NEW":                   "400",
+		"GET /docs/new":               "doc/new",
+		"/docs/1/copy":                "doc/1 creates",
+		"/docs/1/comments":            "doc/1",
+		"/mcp":                        "pass creates",
+		"/mcp\nId: 1":                 "s/1 creates",
+		"GET /mcp":                    "400",
+		"GET /app/a/b":                "pass creates",
+		"DELETE /docs/1":              "doc/1 releases",
+		"DELETE /docs/1/title":        "doc/1",
+		"OPTIONS /mcp/x":              "400",
+		"OPTIONS /mcp/x" + preflight:  "pass",
+		"OPTIONS /docs" + preflight:   "pass",
+		"OPTIONS /docs/1" + preflight: "doc/1",
+	})
+}
+
+func TestInvalidEndpoints(t *testing.T) {
+	for _, test := range []struct{ flag, value, want string }{
+		{"create", "doc=POST /docs", "must be 'KIND="},
+		{"create", "doc=POST /docs/{key}", "must be 'KIND="},
+		{"create", "doc=POST /docs json:a..b={key}", "must be 'KIND="},
+		{"create", "doc=POST /docs Location:{key}", "must be 'KIND="},
+		{"create", "doc=POST docs Id:{key}", "start with /"},
+		{"create", "dog=POST /docs Id:{key}", "no --route has the kind"},
+		{"create", "doc=POST /berth/x Id:{key}", "below --hooks"},
+		{"release", "/docs/{key}", "must be 'METHOD"},
+		{"release", "DELETE /docs", "no --route matches"},
+	} {
+		c := validConfig()
+		if test.flag == "create" {
+			c.Create = []string{test.value}
+		} else {
+			c.Release = []string{test.value}
+		}
+		_, err := newRouteTable(&c)
+		if err == nil || !strings.HasPrefix(err.Error(), "invalid --"+test.flag) || !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s: got %v, want an invalid --%s with %q", test.value, err, test.flag, test.want)
+		}
+	}
+}
+
 // checkMatches takes request targets, which header lines may follow, and their results.
 func checkMatches(t *testing.T, c Config, cases map[string]string) {
 	t.Helper()
@@ -113,16 +191,25 @@ func checkMatches(t *testing.T, c Config, cases map[string]string) {
 	}
 	for request, want := range cases {
 		target, header, _ := strings.Cut(request, "\n")
-		req, err := http.ReadRequest(bufio.NewReader(strings.NewReader("POST " + target + " HTTP/1.1\n" + header + "\n\n")))
+		if !methodPrefix.MatchString(target) {
+			target = "POST " + target
+		}
+		req, err := http.ReadRequest(bufio.NewReader(strings.NewReader(target + " HTTP/1.1\n" + header + "\n\n")))
 		if err != nil {
 			t.Fatalf("%q: %v", request, err)
 		}
-		id, rejected := table.match(req)
-		got := id.String()
+		to, rejected := table.match(req)
+		got := to.id.String()
 		if rejected != nil {
 			got = strconv.Itoa(rejected.status)
-		} else if id.Kind == "" {
+		} else if to.id.Key == "" {
 			got = "pass"
+		}
+		if to.creation != nil {
+			got += " creates"
+		}
+		if to.releases {
+			got += " releases"
 		}
 		if got != want {
 			t.Errorf("%.80q: got %s, want %s", request, got, want)

@@ -166,6 +166,7 @@ func (r *run) serve() (runState, error) {
 
 // leave deactivates and releases all keys, and lets the requests without a key finish.
 func (r *run) leave() (runState, error) {
+	r.front.creator.stop(r.service.ctx)
 	finishing, cancel := r.linger.countdown(r.service.ctx, r.config.StopTimeout)
 	defer cancel()
 	r.report.log.Info("leaving the cluster", "keys", r.member.State().Held, "linger", r.linger.limit)

@@ -45,9 +45,18 @@ accepts every request, and forwards it to the key's owner. Without a command, it
 
 A route matches a path and everything below it, and says where the key is:
 
-  doc=/docs/{key}            in the path; {key...} takes the rest of it
-  room=/ws?room={key}        in a query parameter
-  'cart=/api X-Cart:{key}'   in a header
+  doc=/docs/{key}                   in the path; {key...} takes the rest of it
+  room=/ws?room={key}               in a query parameter
+  'cart=/api X-Cart:{key}'          in a header
+  'user=/ Cookie:sid={key?}'        in a cookie; with {key?}, any copy serves a request without it
+  'shop=/ Host:{key}.example.com'   in the host name
+
+If the service generates its keys, --create says where they are in the response:
+
+  'session=POST /mcp Mcp-Session-Id:{key}'
+  'doc=POST /docs json:id={key}'
+  'doc=POST /docs Location:/docs/{key}'
+  'user=POST /login Set-Cookie:sid={key}'
 
 The service gets the headers Berth-Identity and Berth-Epoch. With --hooks PATH, the agent also posts
 to PATH/activate, PATH/start and PATH/deactivate. Without hooks, the service must drop a key's state
@@ -77,7 +86,11 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	cli.AddConfigFlag(f)
 	f.StringVar((*string)(&c.Member.Name), "name", "", "member name, unique among the agents (required with a command)")
 	f.StringSliceVar(&c.Routes, "route", nil, "KIND=PATTERN: which requests have a key, and where it is; repeatable (required)")
-	f.StringSliceVar(&c.Pass, "pass", nil, "path prefix whose requests go to this agent's service without a key; repeatable")
+	f.StringSliceVar(&c.Pass, "pass", nil, "path prefix whose requests need no key, and go to this agent's service or else to any ready copy; repeatable")
+	f.StringSliceVar(&c.Create, "create", nil, "'KIND=[METHOD] PATH SOURCE': a request whose response has a key that the service generated; repeatable")
+	f.StringSliceVar(&c.Release, "release", nil, "'METHOD PATH': a request that releases its key if the response has status 2xx; repeatable")
+	f.DurationVar(&c.CreatedIdleTimeout, "created-idle-timeout", 0, "replaces --idle-timeout for the keys of --create (0: never)")
+	f.BoolVar(&c.AccessLog, "access-log", false, "log each request, at level info")
 	f.StringVar(&c.Upstream, "upstream", "", "where the service listens: a loopback HOST:PORT, or unix:PATH (required with a command)")
 	f.StringVar(&c.Hooks, "hooks", "", "path prefix of the service's hooks (default: none)")
 	f.StringVar(&c.Health, "health", "", "path that returns 2xx while the service is healthy (default: any response to GET /)")

@@ -1,0 +1,116 @@
+package agent
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"strings"
+	"sync/atomic"
+
+	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/lookupclient/httproute"
+)
+
+// This file serves requests without a key. If its own service cannot take one, an agent offers it to
+// the others, with the routing header "any;attempt=ID". They never forward it, and decline it by
+// echoing the ID. An agent that predates this drops the header, and serves the request.
+
+const (
+	anyCopyPrefix    = "any;attempt="
+	headerNotHandled = "Berth-Not-Handled" // of package httproute
+	// offersMax is how many agents are offered one request.
+	offersMax = 8
+)
+
+var errNoCopy = errors.New("no copy of the service can take the request")
+
+func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to target) {
+	attempt, offered := strings.CutPrefix(req.Header.Get(headerRoute), anyCopyPrefix)
+	delete(req.Header, headerRoute)
+	switch {
+	case f.tryLocally(w, req, to):
+	case offered:
+		w.Header().Set(headerNotHandled, attempt)
+		w.Header().Set("Cache-Control", "no-store")
+		w.WriteHeader(http.StatusMisdirectedRequest)
+	default:
+		proxy := relay.Proxy{
+			Transport: anyCopyTransport{f.router.Transport, f.peers, to.id.Kind},
+			Rewrite:   func(out *http.Request) { out.URL.Scheme = f.router.Scheme },
+			Fail:      f.report.routingError,
+		}
+		proxy.ServeHTTP(w, req)
+	}
+}
+
+// tryLocally passes a request to this agent's service, and returns false if that cannot take it.
+func (f *frontend) tryLocally(w http.ResponseWriter, req *http.Request, to target) bool {
+	b := f.backend.Load()
+	if b.proxy == nil {
+		return false
+	}
+	finish := func() {}
+	if to.creation != nil {
+		if finish = f.creator.admit(req.Context(), b.member, to.creation.kind); finish == nil {
+			return false
+		}
+		defer finish()
+	}
+	f.callService(b, w, req, nil, func(*http.Response) { finish() })
+	return true
+}
+
+// anyCopyTransport sends a request to the first of the other agents that takes it.
+type anyCopyTransport struct {
+	transport http.RoundTripper
+	peers     *peerList
+	kind      string
+}
+
+func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	body, replayable, err := retainBody(req)
+	if err != nil {
+		return nil, fmt.Errorf("%w: read the request: %w", httproute.ErrInvalid, err)
+	}
+	peers := t.peers.others(req.Context(), t.kind)
+	for _, peer := range peers[:min(len(peers), offersMax)] {
+		var connected atomic.Bool
+		trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+		attempt := rand.Text()
+		out := req.Clone(httptrace.WithClientTrace(req.Context(), trace))
+		out.URL.Host, out.Body = peer.Address, body()
+		out.Header.Set(headerRoute, anyCopyPrefix+attempt)
+
+		resp, err := t.transport.RoundTrip(out)
+		switch {
+		case err != nil && connected.Load():
+			return nil, fmt.Errorf("%w: %w", httproute.ErrOutcomeUnknown, err)
+		case err != nil:
+			continue
+		case resp.Header.Get(headerNotHandled) != attempt:
+			return resp, nil
+		}
+		_ = resp.Body.Close()
+		if !replayable {
+			break
+		}
+	}
+	return nil, errNoCopy
+}
+
+// retainBody returns a function that returns the body for one attempt. A body that is long, or of
+// unknown length, is streamed and cannot be replayed.
+func retainBody(req *http.Request) (body func() io.ReadCloser, replayable bool, err error) {
+	if req.ContentLength == 0 {
+		return func() io.ReadCloser { return req.Body }, true, nil
+	}
+	if req.ContentLength < 0 || req.ContentLength > httproute.ReplayBytesDefault {
+		return func() io.ReadCloser { return io.NopCloser(req.Body) }, false, nil
+	}
+	data, err := io.ReadAll(req.Body)
+	return func() io.ReadCloser { return io.NopCloser(bytes.NewReader(data)) }, true, err
+}

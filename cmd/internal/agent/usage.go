@@ -1,0 +1,111 @@
+package agent
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
+)
+
+// Why the agent releases a key early. These are labels of a metric.
+const (
+	releaseRejected = "rejected"
+	releaseService  = "service"
+)
+
+// usageTable releases the keys for which the service has rejected every request. A request enters
+// the table before the member admits it, so none can be accepted while its key is being released.
+type usageTable struct {
+	report *reporter
+
+	mu   sync.Mutex
+	keys map[placement.Identity]*keyUsage // those with a request or an activation
+}
+
+type keyUsage struct {
+	requests   int // running, including those that wait or are forwarded
+	lastUsed   time.Time
+	activation *lookupclient.Activation // nil until the service has had a request
+	hasState   bool                     // the service may have state for activation
+}
+
+// enter counts a request for id, until leave is called.
+func (t *usageTable) enter(id placement.Identity) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.keys[id] == nil {
+		t.keys[id] = &keyUsage{}
+	}
+	t.keys[id].requests++
+}
+
+func (t *usageTable) leave(id placement.Identity) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u := t.keys[id]
+	u.requests--
+	u.lastUsed = time.Now()
+	switch {
+	case u.requests > 0:
+	case u.activation == nil:
+		delete(t.keys, id)
+	case !u.hasState && !u.activation.Kept():
+		t.release(u.activation, releaseRejected)
+		delete(t.keys, id)
+	}
+}
+
+// record records the outcome of a request that has entered the table.
+func (t *usageTable) record(a *lookupclient.Activation, leftState bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u := t.keys[a.Identity]
+	if u.activation == nil || u.activation.Epoch < a.Epoch {
+		u.activation, u.hasState = a, false
+		context.AfterFunc(a.Context(), func() { t.discard(a) })
+	}
+	u.hasState = u.hasState || leftState
+}
+
+// discard removes an activation that has ended.
+func (t *usageTable) discard(a *lookupclient.Activation) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if u := t.keys[a.Identity]; u != nil && u.activation == a {
+		u.activation = nil
+		if u.requests == 0 {
+			delete(t.keys, a.Identity)
+		}
+	}
+}
+
+func (t *usageTable) release(a *lookupclient.Activation, reason string) {
+	t.report.released.WithLabelValues(reason).Inc()
+	a.Stop()
+}
+
+// stopIfIdle stops a if it has had no request for timeout. It returns when to check again.
+func (t *usageTable) stopIfIdle(a *lookupclient.Activation, timeout time.Duration) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if u := t.keys[a.Identity]; u != nil && u.requests == 0 {
+		if left := timeout - time.Since(u.lastUsed); left > 0 {
+			return left
+		}
+		a.Stop()
+	}
+	return timeout
+}
+
+// isRejection reports whether a status indicates that the request left no state in the service. A
+// conflict, a lock and a rate limit are evidence of state.
+func isRejection(status int) bool {
+	switch status {
+	case http.StatusConflict, http.StatusLocked, http.StatusTooManyRequests:
+		return false
+	}
+	return status/100 == 4
+}
