@@ -18,6 +18,7 @@ type security struct {
 	config     *Config
 	advertised *addresses // the server's certificate must be valid for these
 	keys       *mtls.Keys // nil without TLS
+	roles      role.Policy
 	guard      *access.Guard
 
 	// certificateProblem is the result of tlsProblem.
@@ -67,8 +68,9 @@ func newSecurity(c *Config, advertised *addresses) *security {
 	if c.AuditLogger != nil {
 		audit = safeLogger{c.AuditLogger}
 	}
-	guard := access.NewGuard(access.Config{Grants: grants, RequireRoles: c.RequireRoles, Logger: audit, LogInterval: logInterval})
-	return &security{config: c, advertised: advertised, guard: guard}
+	roles := role.Policy{Grants: grants, Required: c.RequireRoles}
+	guard := access.NewGuard(access.Config{Roles: roles, Logger: audit, LogInterval: logInterval})
+	return &security{config: c, advertised: advertised, roles: roles, guard: guard}
 }
 
 // accessFieldErrors returns a [FieldError] for each invalid setting of access control.

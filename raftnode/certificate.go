@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -22,6 +21,7 @@ import (
 func (sec *security) openKeys() (err error) {
 	if sec.keys, err = mtls.OpenWithCRL(sec.config.TLS, sec.config.CRLFile); err == nil {
 		sec.keys.AdmitServers(sec.admitServer)
+		sec.keys.Configure(sec.roles, sec.config.Logger.Warn)
 	}
 	return err
 }
@@ -77,10 +77,8 @@ func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", ";
 // certificateInterval is how often a server checks its TLS files.
 const certificateInterval = time.Second
 
-// certificateMonitor logs and counts changes in the status of the server's certificate, and closes
-// the connections of revoked peers.
+// certificateMonitor logs and counts changes in the status of the server's certificate.
 type certificateMonitor struct {
-	keys     *mtls.Keys
 	status   func() mtls.Status
 	problem  *atomic.Pointer[string] // receives the problems of reported
 	logger   hclog.Logger
@@ -94,7 +92,7 @@ func (n *Node) monitorCertificate() {
 		return
 	}
 	m := &certificateMonitor{
-		keys: n.keys, problem: &n.certificateProblem, status: n.certificateStatus, logger: n.config.Logger,
+		problem: &n.certificateProblem, status: n.certificateStatus, logger: n.config.Logger,
 		failures: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "berth_tls_reload_failures_total",
 			Help: "Changes of the TLS files that could not be loaded, or whose certificate failed verification. Absent without TLS.",
@@ -117,20 +115,10 @@ func (m *certificateMonitor) run(ctx context.Context) {
 			return
 		}
 		s := m.status()
-		m.closeRevoked()
 		if sameStatus(s, previous) && !sameStatus(s, m.reported) {
 			m.report(s)
 		}
 		previous = s
-	}
-}
-
-// closeRevoked closes the connections of revoked peers, and logs one line for each certificate.
-func (m *certificateMonitor) closeRevoked() {
-	peers := map[string][]net.Addr{}
-	m.keys.CloseRevoked(func(peer net.Addr, cause error) { peers[cause.Error()] = append(peers[cause.Error()], peer) })
-	for cause, list := range peers {
-		m.logger.Warn("closed the connections of a revoked certificate", "connections", len(list), "address", list[0], "cause", cause)
 	}
 }
 

@@ -79,7 +79,7 @@ func TestRevoke_ClosesClientConnections(t *testing.T) {
 		if _, err := apiv1.NewClusterClient(again).Status(t.Context(), &apiv1.StatusRequest{}); err == nil {
 			t.Error("gRPC accepts the revoked certificate")
 		}
-		if n := c.Logged(`closed the connections of a revoked certificate: connections=2 .*CN=alice`); n != 1 {
+		if n := c.Logged(`closed the connections of a certificate that is no longer trusted: connections=2 .*CN=alice`); n != 1 {
 			t.Errorf("got %d log lines about the closed connections, want 1", n)
 		}
 	})

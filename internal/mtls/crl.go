@@ -16,9 +16,10 @@ import (
 // (CRL).
 var ErrRevoked = errors.New("is revoked")
 
-// revocations holds the contents of a CRL file. It is immutable. A nil *revocations revokes nothing.
+// revocations holds the contents of a CRL file. It is immutable.
 type revocations struct {
 	revoked    map[revocationKey]crlVersion // with the version of the list that has the entry
+	summary    string                       // of revoked
 	nextUpdate time.Time                    // the earliest of the lists, or zero if none states one
 	ignored    error                        // reports lists that no known CA has signed
 	retained   error                        // reports entries that only an earlier file had
@@ -84,6 +85,11 @@ func loadRevocations(path string, issuers []*x509.Certificate, previous *revocat
 	if n := r.retain(previous, versions); n > 0 {
 		r.retained = &FileError{"CRL", path, fmt.Errorf("the file lacks %d of the earlier revocations, and has no newer list of their CA; they stay in force only until a restart: install the newest list", n)}
 	}
+	var entries []string
+	for key := range r.revoked {
+		entries = append(entries, key.issuerKey+key.serial)
+	}
+	r.summary = summarize(entries, "revoked")
 	return r, nil
 }
 
@@ -104,17 +110,12 @@ func (r *revocations) retain(previous *revocations, versions map[string][]crlVer
 	return n
 }
 
-// check returns an error that wraps [ErrRevoked] if a certificate in one of the verified chains is
-// revoked. Its prefix makes [Failed] report it.
-func (r *revocations) check(chains [][]*x509.Certificate) error {
-	if r == nil {
-		return nil
-	}
-	for _, chain := range chains {
-		for i, c := range chain[:len(chain)-1] {
-			if _, ok := r.revoked[keyOf(chain[i+1], c.SerialNumber)]; ok {
-				return fmt.Errorf("tls: the certificate %q with the serial number %X %w", c.Subject, c.SerialNumber.Bytes(), ErrRevoked)
-			}
+// check returns an error that wraps [ErrRevoked] if a certificate in a verified chain is revoked.
+// Its prefix makes [Failed] report it.
+func (r *revocations) check(chain []*x509.Certificate) error {
+	for i, c := range chain[:len(chain)-1] {
+		if _, ok := r.revoked[keyOf(chain[i+1], c.SerialNumber)]; ok {
+			return fmt.Errorf("tls: the certificate %q with the serial number %X %w", c.Subject, c.SerialNumber.Bytes(), ErrRevoked)
 		}
 	}
 	return nil

@@ -115,7 +115,7 @@ func TestCRL_ReloadsIndependently(t *testing.T) {
 			t.Errorf("with %s empty: got %v, want ErrRevoked", broken, err)
 		}
 	}
-	if n := len(server.open.chains); n != 0 {
+	if n := len(server.open.peers); n != 0 {
 		t.Errorf("got %d tracked connections after all were closed, want 0", n)
 	}
 	_, err = a.Revoke(big.NewInt(1))

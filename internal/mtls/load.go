@@ -22,6 +22,7 @@ type credentials struct {
 	chain       []*x509.Certificate // the parsed certificates of the certificate file
 	authorities *x509.CertPool
 	issuers     []*x509.Certificate // the CAs and the intermediates of chain, which may sign CRLs
+	summary     string              // of the CAs
 	skipped     error               // reports unreadable certificates in the CA file
 }
 
@@ -40,9 +41,12 @@ func load(f Files) (*credentials, error) {
 		return nil, &FileError{"CA", f.CA, err}
 	}
 	c := &credentials{certificate: &certificate, chain: chain, authorities: x509.NewCertPool(), issuers: slices.Concat(authorities, chain[1:])}
+	var raw []string
 	for _, a := range authorities {
 		c.authorities.AddCert(a)
+		raw = append(raw, string(a.Raw))
 	}
+	c.summary = summarize(raw, "trusted")
 	if err != nil { // not fatal: public bundles contain certificates that crypto/x509 rejects
 		c.skipped = &FileError{"CA", f.CA, err}
 	}

@@ -5,7 +5,8 @@
 // each connection with [Keys.Client]. Both reload the files when they change, so a certificate can
 // be rotated without a restart. Open returns nil for the zero Files, and nil Keys leave connections
 // unencrypted. [Keys.Status] tells a server whether its peers will accept its certificate.
-// [OpenWithCRL] adds a certificate revocation list.
+// [OpenWithCRL] adds a certificate revocation list. A connection is closed once its peer would fail
+// a new handshake.
 //
 // An [Authority] creates such files for users who have no CA.
 package mtls
@@ -19,6 +20,8 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+
+	"github.com/berth/berth/internal/role"
 )
 
 // Files holds the paths of a process's PEM-encoded credentials and trust roots. The zero value
@@ -68,7 +71,11 @@ type Keys struct {
 	files Files
 	crl   string // the path of the CRL file, or ""
 	open  openConns
-	admit func(*x509.Certificate) error // the rule for Servers
+
+	admit    func(*x509.Certificate) error // the rule for Servers
+	isServer bool                          // AdmitServers was called
+	roles    role.Policy
+	warn     func(message string, args ...any)
 
 	state    atomic.Pointer[fileState]
 	checking chan struct{} // held while the files are checked
@@ -80,24 +87,33 @@ type Keys struct {
 func Open(f Files) (*Keys, error) { return OpenWithCRL(f, "") }
 
 // OpenWithCRL is like [Open], and also loads a file of certificate revocation lists, unless its path
-// is empty. Handshakes with revoked peers then fail. See also [Keys.CloseRevoked].
+// is empty. Revoked peers are then rejected.
 func OpenWithCRL(f Files, crl string) (*Keys, error) {
+	if crl != "" && f == (Files{}) {
+		return nil, &FileError{"CRL", crl, errors.New("requires a certificate, a key and a CA")}
+	}
 	if err := f.Validate(); err != nil || f == (Files{}) {
 		return nil, err
 	}
 	k := &Keys{files: f, crl: crl, admit: func(c *x509.Certificate) error { return CheckServer(c) }, checking: make(chan struct{}, 1)}
-	k.open.chains = map[*trackedConn][][]*x509.Certificate{}
+	k.open.peers = map[*trackedConn]*admission{}
+	k.warn = func(string, ...any) {}
 	s := fileState{}.check(f, crl, true)
 	k.state.Store(s)
 	return k, s.err
 }
 
-// current returns the current credentials. If the files cannot be loaded, for example halfway
-// through a rotation, it returns the previous ones.
-func (k *Keys) current() (*tls.Certificate, *x509.CertPool) {
-	c := k.refresh(false).credentials // Reload and Status report the error
-	return c.certificate, c.authorities
+// Configure sets how the roles of peers are determined, and the function that logs why connections
+// were closed. Call it before k is used.
+func (k *Keys) Configure(roles role.Policy, warn func(message string, args ...any)) {
+	if k != nil {
+		k.roles, k.warn = roles, warn
+	}
 }
+
+// current returns the current credentials. If the files cannot be loaded, for example halfway
+// through a rotation, it returns the previous ones. Reload and Status report that.
+func (k *Keys) current() *credentials { return k.refresh(false).credentials }
 
 // Callers selects which peers a listener accepts.
 type Callers int
@@ -118,9 +134,9 @@ func (k *Keys) Listener(l net.Listener, from Callers, protocols ...string) net.L
 	if k == nil {
 		return l
 	}
-	l = trackingListener{l, k}
+	l = trackingListener{l, &k.open}
 	c := &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		return k.serverConfig(hello.Conn, from, protocols), nil
+		return k.serverConfig(hello.Conn.(*trackedConn), from, protocols), nil
 	}}
 	if from == Anybody {
 		return tls.NewListener(l, c)
@@ -143,14 +159,18 @@ func (l *listener) Accept() (net.Conn, error) {
 }
 
 // serverConfig returns the TLS configuration for a new incoming connection.
-func (k *Keys) serverConfig(raw net.Conn, from Callers, protocols []string) *tls.Config {
-	certificate, authorities := k.current()
+func (k *Keys) serverConfig(raw *trackedConn, from Callers, protocols []string) *tls.Config {
+	own := k.current()
 	c := &tls.Config{
-		Certificates: []tls.Certificate{*certificate}, ClientCAs: authorities, ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: protocols,
+		Certificates: []tls.Certificate{*own.certificate}, ClientCAs: own.authorities, ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: protocols,
 		SessionTicketsDisabled: true, // verify each connection against the current CAs
 	}
 	c.VerifyConnection = func(s tls.ConnectionState) error {
-		if err := k.admitPeer(raw, s.VerifiedChains); err != nil || from != Servers {
+		if len(s.PeerCertificates) == 0 { // only for Anybody
+			return nil
+		}
+		a := &admission{presented: s.PeerCertificates, need: requirement{usage: x509.ExtKeyUsageClientAuth}, caller: from != Servers}
+		if err := k.admitPeer(raw, a); err != nil || from != Servers {
 			return err
 		}
 		return k.admit(s.PeerCertificates[0])
@@ -168,20 +188,39 @@ func Failed(err error) bool {
 }
 
 // Client performs a TLS handshake on c. The server's certificate must be valid for the host in
-// address. If the handshake fails, Client closes c.
+// address, and have no other role than server. If the handshake fails, Client closes c.
 func (k *Keys) Client(ctx context.Context, c net.Conn, address string, protocols ...string) (net.Conn, error) {
 	if k == nil {
 		return c, nil
 	}
-	certificate, authorities := k.current()
-	c = k.track(c)
-	tlsConn := tls.Client(c, &tls.Config{
-		ServerName: hostOf(address), RootCAs: authorities, NextProtos: protocols,
-		VerifyConnection: func(s tls.ConnectionState) error { return k.admitPeer(c, s.VerifiedChains) },
-		// Send the certificate even if the server does not list its CA, so that the server can
-		// report why it rejects it.
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil },
-	})
+	own := k.current()
+	a := &admission{need: requirement{x509.ExtKeyUsageServerAuth, role.Server}}
+	if !k.isServer { // a bad renewal on all servers must not end their working connections
+		a.own = own.chain[0]
+	}
+	return k.handshake(ctx, c, own, a, &tls.Config{ServerName: hostOf(address), RootCAs: own.authorities, NextProtos: protocols})
+}
+
+// MemberClient is like [Keys.Client] for a connection to another member. A member's certificate
+// names no host, because its address changes. So the peer is accepted at any address if a server
+// would let it join. k must not be nil.
+func (k *Keys) MemberClient(ctx context.Context, c net.Conn) (net.Conn, error) {
+	a := &admission{need: requirement{x509.ExtKeyUsageClientAuth, role.Member}}
+	// admitPeer verifies the chain. The default verification needs a host name.
+	return k.handshake(ctx, c, k.current(), a, &tls.Config{InsecureSkipVerify: true})
+}
+
+// handshake completes config and a, and performs the client's handshake.
+func (k *Keys) handshake(ctx context.Context, raw net.Conn, own *credentials, a *admission, config *tls.Config) (net.Conn, error) {
+	c := &trackedConn{Conn: raw, set: &k.open}
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		a.presented = s.PeerCertificates
+		return k.admitPeer(c, a)
+	}
+	// Send the certificate even if the server does not list its CA, so that the server can report
+	// why it rejects it.
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own.certificate, nil }
+	tlsConn := tls.Client(c, config)
 	if err := tlsConn.HandshakeContext(ctx); err != nil {
 		_ = c.Close()
 		return nil, err

@@ -107,7 +107,7 @@ func TestKeys_Admission(t *testing.T) {
 func TestKeys_ReloadsReplacedFiles(t *testing.T) {
 	a := authority(t)
 	k := open(t, a, "s1", "s1.berth")
-	before, _ := k.current()
+	before := k.current().certificate
 	key, err := os.ReadFile(k.files.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -126,14 +126,14 @@ func TestKeys_ReloadsReplacedFiles(t *testing.T) {
 		if err := os.WriteFile(k.files.Key, step.key, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if now, _ := k.current(); (now == before) != step.same {
+		if now := k.current().certificate; (now == before) != step.same {
 			t.Errorf("the certificate is the same: %v, want %v", now == before, step.same)
 		}
 	}
 	if err := os.Remove(k.files.CA); err != nil {
 		t.Fatal(err)
 	}
-	if now, authorities := k.current(); now == before || authorities == nil {
+	if now := k.current(); now.certificate == before || now.authorities == nil {
 		t.Error("removing the CA file discarded the loaded files")
 	}
 }

@@ -1,18 +1,36 @@
 package mtls
 
 import (
+	"bytes"
 	"crypto/x509"
+	"errors"
 	"maps"
 	"net"
 	"sync"
+	"time"
 )
 
+// sweepInterval is how often the files and the open connections are checked.
+const sweepInterval = time.Second
+
 // openConns holds the connections whose peer has presented a certificate, so that they can be closed
-// if it is revoked later.
+// once it is no longer trusted.
 type openConns struct {
-	mu     sync.Mutex
-	chains map[*trackedConn][][]*x509.Certificate
-	swept  *revocations // the lists against which all connections were last checked
+	mu       sync.Mutex
+	peers    map[*trackedConn]*admission
+	sweeping bool   // a sweep is scheduled or running
+	problem  string // the last one of reportFiles; only the sweep uses it
+}
+
+// admission records why a connection was accepted. Only the sweep changes it, under openConns.mu.
+type admission struct {
+	presented []*x509.Certificate
+	need      requirement
+	caller    bool              // the connection is incoming, and not on a port for servers
+	own       *x509.Certificate // if set, the connection is closed once this certificate is renewed
+
+	trust    Trust // what the peer was last judged by
+	notAfter time.Time
 }
 
 // trackedConn is a connection below TLS that leaves openConns when it is closed.
@@ -29,23 +47,15 @@ func (c *trackedConn) NetConn() net.Conn { return c.Conn }
 func (c *trackedConn) Close() error {
 	c.set.mu.Lock()
 	c.closed = true
-	delete(c.set.chains, c)
+	delete(c.set.peers, c)
 	c.set.mu.Unlock()
 	return c.Conn.Close()
 }
 
-// track prepares a connection for [Keys.admitPeer]. Without a CRL file it returns c.
-func (k *Keys) track(c net.Conn) net.Conn {
-	if k.crl == "" {
-		return c
-	}
-	return &trackedConn{Conn: c, set: &k.open}
-}
-
-// trackingListener calls [Keys.track] for each connection.
+// trackingListener returns each connection as a [trackedConn].
 type trackingListener struct {
 	net.Listener
-	keys *Keys
+	set *openConns
 }
 
 // Accept implements [net.Listener].
@@ -54,39 +64,113 @@ func (l trackingListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.keys.track(c), nil
+	return &trackedConn{Conn: c, set: l.set}, nil
 }
 
-// admitPeer rejects a revoked peer during the handshake. It records the connection before it reads
-// the lists, so that either it or [Keys.CloseRevoked] sees a concurrent revocation.
-func (k *Keys) admitPeer(raw net.Conn, chains [][]*x509.Certificate) error {
-	c, ok := raw.(*trackedConn)
-	if !ok || len(chains) == 0 {
-		return nil
+// admitPeer judges a peer during the handshake, and records its connection for later sweeps.
+func (k *Keys) admitPeer(c *trackedConn, a *admission) (err error) {
+	s := k.state.Load()
+	a.trust = s.trust()
+	if a.notAfter, err = k.judge(s, a.presented, a.need); err != nil {
+		return err
 	}
 	k.open.mu.Lock()
+	defer k.open.mu.Unlock()
 	if !c.closed {
-		k.open.chains[c] = chains
+		k.open.peers[c] = a
 	}
-	k.open.mu.Unlock()
-	return k.state.Load().revocations.check(chains)
+	if !k.open.sweeping {
+		k.open.sweeping = true
+		time.AfterFunc(sweepInterval, k.sweep)
+	}
+	return nil
 }
 
-// CloseRevoked closes the open connections, incoming and outgoing, whose peer is revoked by the
-// loaded lists, and calls closed for each. It does not reload the files, and is cheap unless the
-// lists have changed. k must not be nil.
-func (k *Keys) CloseRevoked(closed func(peer net.Addr, cause error)) {
-	var open map[*trackedConn][][]*x509.Certificate
-	lists := k.state.Load().revocations
+// sweep applies the current files to the open connections. It schedules itself while there are any,
+// so Keys need not be closed.
+func (k *Keys) sweep() {
 	k.open.mu.Lock()
-	if k.open.swept != lists {
-		k.open.swept, open = lists, maps.Clone(k.open.chains)
-	}
+	open := maps.Clone(k.open.peers)
+	k.open.sweeping = len(open) > 0
 	k.open.mu.Unlock()
-	for c, chains := range open {
-		if err := lists.check(chains); err != nil {
+	if len(open) == 0 {
+		return
+	}
+	s := k.refresh(false)
+	k.reportFiles(s)
+	k.closeUntrusted(s, open)
+	k.closeOneRenewed(s, open)
+	time.AfterFunc(sweepInterval, k.sweep)
+}
+
+// reportFiles logs a new problem with the files. A server has [Keys.Status] for that.
+func (k *Keys) reportFiles(s *fileState) {
+	problem := ""
+	if err := errors.Join(s.err, s.revocations.incomplete()); err != nil && !k.isServer {
+		problem = err.Error()
+	}
+	if problem != "" && problem != k.open.problem {
+		k.warn("the TLS files have a problem; what was loaded stays in force", "error", problem)
+	}
+	k.open.problem = problem
+}
+
+// closeUntrusted closes the connections that a handshake would now reject, and logs one line for
+// each certificate.
+func (k *Keys) closeUntrusted(s *fileState, open map[*trackedConn]*admission) {
+	trust, now := s.trust(), time.Now()
+	closed := map[string][]net.Addr{}
+	for c, a := range open {
+		if a.trust == trust && !now.After(a.notAfter) {
+			continue
+		}
+		notAfter, err := k.judge(s, a.presented, a.need)
+		if err != nil {
 			_ = c.Close()
-			closed(c.RemoteAddr(), err)
+			closed[err.Error()] = append(closed[err.Error()], c.RemoteAddr())
+			continue
+		}
+		k.open.mu.Lock()
+		a.trust, a.notAfter = trust, notAfter
+		k.open.mu.Unlock()
+	}
+	for cause, list := range closed {
+		k.warn("closed the connections of a certificate that is no longer trusted", "connections", len(list), "address", list[0], "cause", cause)
+	}
+}
+
+// closeOneRenewed makes a client reconnect with its renewed certificate, so that the servers do not
+// warn about the previous one. The client's other connections serve its calls meanwhile.
+func (k *Keys) closeOneRenewed(s *fileState, open map[*trackedConn]*admission) {
+	chain := s.credentials.chain
+	for c, a := range open {
+		renewed := a.own != nil && !a.own.Equal(chain[0]) && bytes.Equal(a.own.RawSubject, chain[0].RawSubject)
+		if !renewed {
+			continue
+		}
+		if _, err := k.judge(s, chain, requirement{usage: x509.ExtKeyUsageClientAuth}); err == nil {
+			_ = c.Close()
+		}
+		return
+	}
+}
+
+// Caller is the peer of an open incoming connection.
+type Caller struct {
+	Certificate *x509.Certificate
+	// NotAfter is the earliest expiry in the certificate's chain.
+	NotAfter time.Time
+}
+
+// Callers returns the peer of each connection that a listener for [Members] or [Anybody] has open.
+// k must not be nil.
+func (k *Keys) Callers() (list []Caller) {
+	k.open.mu.Lock()
+	defer k.open.mu.Unlock()
+	for _, a := range k.open.peers {
+		if a.caller {
+			list = append(list, Caller{a.presented[0], a.notAfter})
 		}
 	}
+	return list
 }

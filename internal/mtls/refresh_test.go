@@ -11,12 +11,12 @@ import (
 // Opening a FIFO blocks like a file system that hangs.
 func TestKeys_FileSystemHangs(t *testing.T) {
 	k := open(t, authority(t), "s1", "s1.berth")
-	before, _ := k.current()
+	before := k.current().certificate
 	ca, err := os.ReadFile(k.files.CA)
 	if err := errors.Join(err, os.Remove(k.files.CA), syscall.Mkfifo(k.files.CA, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if got, _ := k.current(); got != before {
+	if got := k.current().certificate; got != before {
 		t.Error("the loaded certificate was replaced")
 	}
 	if s := k.Status("s1.berth:1"); !errors.Is(s.Unloaded, errUnresponsive) || s.Invalid != nil {

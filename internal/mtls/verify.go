@@ -33,10 +33,10 @@ func CheckServer(c *x509.Certificate, servers ...string) error {
 func AnyUsage(c *x509.Certificate) bool { return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 }
 
 // AdmitServers sets the rule that decides whether a verified certificate is one of [Servers]. The
-// default is [CheckServer] without addresses. Call it before k is used.
+// default is [CheckServer] without addresses. Only a server calls it, before k is used.
 func (k *Keys) AdmitServers(rule func(*x509.Certificate) error) {
 	if k != nil {
-		k.admit = rule
+		k.admit, k.isServer = rule, true
 	}
 }
 
@@ -64,8 +64,8 @@ func (k *Keys) Status(addresses ...string) Status {
 	files := k.refresh(false)
 	c := files.credentials
 	leaf := c.chain[0]
-	chains, notAfter, err := c.verify(x509.ExtKeyUsageAny)
-	errs := []error{err, k.admit(leaf), files.revocations.check(chains)}
+	chains, notAfter, err := c.verify(c.chain, x509.ExtKeyUsageAny)
+	errs := []error{err, k.admit(leaf), files.checkRevoked(chains)}
 	if err == nil {
 		for _, use := range []struct {
 			usage         x509.ExtKeyUsage
@@ -74,7 +74,7 @@ func (k *Keys) Status(addresses ...string) Status {
 			{x509.ExtKeyUsageServerAuth, "serverAuth", "accept connections"},
 			{x509.ExtKeyUsageClientAuth, "clientAuth", "connect to other servers"},
 		} {
-			if _, end, err := c.verify(use.usage); err != nil {
+			if _, end, err := c.verify(c.chain, use.usage); err != nil {
 				errs = append(errs, fmt.Errorf("the certificate or one of its issuers lacks the extended key usage %s, which a server needs to %s", use.name, use.purpose))
 			} else if end.Before(notAfter) {
 				notAfter = end
@@ -94,15 +94,15 @@ func (k *Keys) Status(addresses ...string) Status {
 	}
 }
 
-// verify verifies the chain for one use, and returns when it expires. If there are several chains,
+// verify verifies a chain for one use, and returns when it expires. If there are several chains,
 // as after a CA certificate is renewed, the one that lasts longest counts. If there is none, it
 // returns the earliest expiry that it knows.
-func (c *credentials) verify(usage x509.ExtKeyUsage) (chains [][]*x509.Certificate, notAfter time.Time, err error) {
+func (c *credentials) verify(presented []*x509.Certificate, usage x509.ExtKeyUsage) (chains [][]*x509.Certificate, notAfter time.Time, err error) {
 	intermediates := x509.NewCertPool()
-	for _, i := range c.chain[1:] {
+	for _, i := range presented[1:] {
 		intermediates.AddCert(i)
 	}
-	chains, err = c.chain[0].Verify(x509.VerifyOptions{Roots: c.authorities, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
+	chains, err = presented[0].Verify(x509.VerifyOptions{Roots: c.authorities, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
 	if err == nil {
 		for _, chain := range chains {
 			if end := earliestExpiry(chain); end.After(notAfter) {
@@ -111,12 +111,12 @@ func (c *credentials) verify(usage x509.ExtKeyUsage) (chains [][]*x509.Certifica
 		}
 		return chains, notAfter, nil
 	}
-	known := c.chain
+	known := presented
 	if e, ok := errors.AsType[x509.CertificateInvalidError](err); ok && e.Reason == x509.Expired {
 		known = append(slices.Clip(known), e.Cert)
-		err = validityError(e.Cert, e.Cert == c.chain[0])
+		err = validityError(e.Cert, e.Cert == presented[0])
 	} else if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		err = fmt.Errorf("%w: add the issuer %q to the certificate file if it is an intermediate CA, or else to the CA file", err, c.chain[len(c.chain)-1].Issuer)
+		err = fmt.Errorf("%w: add the issuer %q to the certificate file if it is an intermediate CA, or else to the CA file", err, presented[len(presented)-1].Issuer)
 	}
 	return nil, earliestExpiry(known), err
 }

@@ -58,7 +58,7 @@ func TestIdentify(t *testing.T) {
 		}
 		grants = append(grants, grant)
 	}
-	g := NewGuard(Config{Grants: grants})
+	g := NewGuard(Config{Roles: role.Policy{Grants: grants}})
 	for _, tt := range []struct {
 		certificate *x509.Certificate
 		want        Caller
@@ -112,7 +112,7 @@ func TestRelay(t *testing.T) {
 }
 
 func TestForwardedCalls(t *testing.T) {
-	g := NewGuard(Config{RequireRoles: true, Logger: hclog.NewNullLogger(), LogInterval: time.Minute})
+	g := NewGuard(Config{Roles: role.Policy{Required: true}, Logger: hclog.NewNullLogger(), LogInterval: time.Minute})
 	info := &grpc.UnaryServerInfo{FullMethod: apiv1.Kinds_SetKind_FullMethodName}
 	handler := func(context.Context, any) (any, error) { return nil, nil }
 	for _, tt := range []struct {

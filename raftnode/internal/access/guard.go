@@ -15,10 +15,8 @@ import (
 
 // Config configures a [Guard].
 type Config struct {
-	// Grants give roles to certificates that state none.
-	Grants []role.Grant
-	// RequireRoles refuses callers without a role. Otherwise they may make every call.
-	RequireRoles bool
+	// Roles decides which role a caller has.
+	Roles role.Policy
 	// Logger receives the audit log.
 	Logger hclog.Logger
 	// LogInterval is the least time between two logged refusals of one caller and method.
@@ -38,21 +36,14 @@ func NewGuard(c Config) *Guard {
 
 // Identify returns the caller that a verified certificate describes.
 func (g *Guard) Identify(c *x509.Certificate) Caller {
-	r, kinds := role.Of(c)
-	if r == role.None {
-		for _, grant := range g.config.Grants {
-			if grant.Role > r && grant.Matches(c) {
-				r = grant.Role
-			}
-		}
-	}
+	r, kinds := g.config.Roles.Of(c)
 	return Caller{ID: fitID(nameOf(c)), Role: r, Kinds: kinds}
 }
 
 // AdmitServer returns an error unless the holder of a verified certificate may take part in Raft.
 func (g *Guard) AdmitServer(certificate *x509.Certificate) error {
 	switch c := g.Identify(certificate); {
-	case c.Role != role.Server && (c.Role != role.None || g.config.RequireRoles):
+	case !g.config.Roles.Allows(c.Role, role.Server):
 		return fmt.Errorf("%s, but the Raft port needs role server", c.describe())
 	case len(c.Kinds) > 0:
 		return fmt.Errorf("caller %q is limited to kinds, but the Raft port needs all of them", c.ID)
@@ -62,7 +53,8 @@ func (g *Guard) AdmitServer(certificate *x509.Certificate) error {
 
 // authorize checks a call that a client sent to this server.
 func (g *Guard) authorize(c *Caller, method string, req any) error {
-	if c.Unknown || c.Role == role.None && g.config.RequireRoles {
+	lacksRole := c.Role == role.None && g.config.Roles.Required
+	if c.Unknown || lacksRole {
 		if need := needed(method); need != role.None {
 			return c.lacksRole(shortName(method), need)
 		}

@@ -1,0 +1,85 @@
+package mtls
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/internal/role"
+)
+
+// requirement is what one end of a connection demands of the other's certificate.
+type requirement struct {
+	usage x509.ExtKeyUsage
+	role  role.Role
+}
+
+// judge decides whether the chain that a peer has presented is trusted now, and returns when that
+// trust expires. It decides for every port and both directions, during the handshake and again while
+// the connection is open. [Failed] reports its errors.
+func (k *Keys) judge(s *fileState, presented []*x509.Certificate, need requirement) (time.Time, error) {
+	leaf := presented[0]
+	chains, notAfter, err := s.credentials.verify(presented, need.usage)
+	if err != nil {
+		return notAfter, fmt.Errorf("tls: cannot verify the certificate %q: %w", leaf.Subject, err)
+	}
+	if r, _ := k.roles.Of(leaf); !k.roles.Allows(r, need.role) {
+		return notAfter, fmt.Errorf("tls: the certificate %q has the role %v, but needs %v", leaf.Subject, r, need.role)
+	}
+	return notAfter, s.checkRevoked(chains)
+}
+
+// checkRevoked returns an error that wraps [ErrRevoked] if one of the verified chains is revoked.
+func (s *fileState) checkRevoked(chains [][]*x509.Certificate) error {
+	if s.revocations == nil {
+		return nil
+	}
+	for _, chain := range chains {
+		if err := s.revocations.check(s.credentials.extend(chain)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// extend appends the known issuers of a verified chain's last certificate. Verification stops at
+// the first certificate of the CA file, which may be an intermediate CA that its root has revoked.
+func (c *credentials) extend(chain []*x509.Certificate) []*x509.Certificate {
+	last := chain[len(chain)-1]
+	for _, issuer := range c.issuers {
+		candidate := bytes.Equal(issuer.RawSubject, last.RawIssuer) && !slices.ContainsFunc(chain, issuer.Equal)
+		if candidate && last.CheckSignatureFrom(issuer) == nil {
+			return c.extend(append(slices.Clip(chain), issuer))
+		}
+	}
+	return chain
+}
+
+// Trust summarizes the CAs and the revocations in force. Files with the same meaning have the same
+// summary, whatever their order and format.
+type Trust struct{ CAs, Revoked string }
+
+// Trust returns the summary of the loaded files. k must not be nil.
+func (k *Keys) Trust() Trust { return k.state.Load().trust() }
+
+func (s *fileState) trust() Trust {
+	t := Trust{CAs: s.credentials.summary, Revoked: "none"}
+	if s.revocations != nil {
+		t.Revoked = s.revocations.summary
+	}
+	return t
+}
+
+// summarize returns the number of distinct items and a hash of them. It reorders items.
+func summarize(items []string, adjective string) string {
+	slices.Sort(items)
+	items = slices.Compact(items)
+	sum := sha256.New()
+	for _, item := range items {
+		_, _ = fmt.Fprintf(sum, "%d:%s", len(item), item)
+	}
+	return fmt.Sprintf("%d %s, hash %.8x", len(items), adjective, sum.Sum(nil))
+}

@@ -1,0 +1,198 @@
+// Package peertls secures the connections between members, and from gateways to members, with the
+// certificates that they use for the cluster. It applies the servers' rules: CAs, revocations, roles,
+// grants and kinds. It reloads changed files, and closes a connection once its peer is not trusted.
+//
+// A member serves on [Trust.Listener], and calls [Trust.Admit] or [Trust.Authorize] for each request.
+// A caller connects with [Trust.Transport] or [Trust.Dial].
+package peertls
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/httproute"
+)
+
+const (
+	// dialTimeout is below a member's lease, so that a dead host does not use up a call's deadline.
+	dialTimeout      = 2 * time.Second
+	handshakeTimeout = 10 * time.Second
+	// reuseMax is how long an HTTP connection is reused. A busy one would otherwise keep its
+	// certificates after a renewal, and be closed during a request when they expire.
+	reuseMax = time.Minute
+)
+
+// Config configures a [Trust].
+type Config struct {
+	// TLS names the process's certificate and key, and the CAs that it trusts.
+	TLS lookupclient.TLSFiles
+	// CRLFile, Grants and RequireRoles should equal the servers' --tls-crl, --grant and
+	// --require-roles.
+	CRLFile      string
+	Grants       []string
+	RequireRoles bool
+	// Logger receives warnings about closed connections and unusable files. It may be nil.
+	Logger *slog.Logger
+}
+
+// Trust decides which peers are accepted. A nil *Trust uses no TLS, and accepts every peer.
+type Trust struct {
+	keys  *mtls.Keys
+	roles role.Policy
+}
+
+// Open loads the files. It returns nil if c names none. A Trust need not be closed.
+func Open(c Config) (*Trust, error) {
+	roles := role.Policy{Required: c.RequireRoles}
+	for _, text := range c.Grants {
+		grant, err := role.ParseGrant(text)
+		if err != nil {
+			return nil, fmt.Errorf("invalid grant %.200q: %w", text, err)
+		}
+		roles.Grants = append(roles.Grants, grant)
+	}
+	keys, err := mtls.OpenWithCRL(c.TLS, c.CRLFile)
+	switch {
+	case err != nil:
+		return nil, err
+	case keys == nil && (c.RequireRoles || len(c.Grants) > 0):
+		return nil, errors.New("grants and required roles need TLS, because roles belong to certificates")
+	case keys == nil:
+		return nil, nil
+	}
+	keys.Configure(roles, cmp.Or(c.Logger, slog.New(slog.DiscardHandler)).Warn)
+	return &Trust{keys, roles}, nil
+}
+
+// Dial connects to a member at any address, if its certificate lets it join the cluster. For gRPC,
+// pass it to grpc.WithContextDialer, and use insecure credentials.
+func (t *Trust) Dial(ctx context.Context, address string) (net.Conn, error) {
+	c, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
+	if err != nil || t == nil {
+		return c, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	return t.keys.MemberClient(ctx, c)
+}
+
+// Transport returns a transport for an [httproute.Router]. It uses [Trust.Dial] for the scheme https.
+func (t *Trust) Transport() *http.Transport {
+	transport := httproute.NewTransport(nil)
+	if t != nil {
+		transport.DialTLSContext = func(ctx context.Context, _, address string) (net.Conn, error) { return t.Dial(ctx, address) }
+	}
+	return transport
+}
+
+// Listener wraps l with mutual TLS, for an HTTP or gRPC server that has no TLS of its own. It checks
+// that certificates are trusted, but not their roles and kinds: see [Trust.Authorize].
+func (t *Trust) Listener(l net.Listener) net.Listener {
+	if t == nil {
+		return l
+	}
+	return listener{t.keys.Listener(l, mtls.Members), t.roles}
+}
+
+// Authorize returns the gRPC error PermissionDenied unless the caller may place identities of a kind.
+// The kind "" needs a caller that is not limited to kinds. ctx is that of an HTTP request or a gRPC
+// call which has arrived through [Trust.Listener].
+func (t *Trust) Authorize(ctx context.Context, kind string) error {
+	if t == nil {
+		return nil
+	}
+	c := callerOf(ctx)
+	if c == nil {
+		return status.Error(codes.PermissionDenied, "the request did not arrive through the TLS listener")
+	}
+	r, kinds := c.access()
+	if !t.roles.Allows(r, role.Client) {
+		return status.Errorf(codes.PermissionDenied, "the certificate has the role %v, but needs client", r)
+	}
+	if len(kinds) > 0 && !slices.Contains(kinds, kind) {
+		return status.Errorf(codes.PermissionDenied, "the certificate is limited to other kinds than %.80q", kind)
+	}
+	return nil
+}
+
+// Admit reports whether [Trust.Authorize] accepts an HTTP request. If not, it responds with status
+// 403. It also makes the caller reconnect once a minute, so that renewed certificates take effect.
+func (t *Trust) Admit(w http.ResponseWriter, req *http.Request, kind string) bool {
+	if t == nil {
+		return true
+	}
+	if err := t.Authorize(req.Context(), kind); err != nil {
+		http.Error(w, "berth: "+status.Convert(err).Message(), http.StatusForbidden)
+		return false
+	}
+	if time.Since(callerOf(req.Context()).connected) > reuseMax && req.Header["Upgrade"] == nil {
+		w.Header().Set("Connection", "close")
+	}
+	return true
+}
+
+// caller describes the peer of a connection. It is also the connection's local address, because
+// net/http and gRPC both pass that to handlers.
+type caller struct {
+	net.Addr
+	connected time.Time
+	access    func() (role.Role, []string) // call it only after the handshake
+}
+
+func callerOf(ctx context.Context) *caller {
+	address := ctx.Value(http.LocalAddrContextKey)
+	if p, ok := peer.FromContext(ctx); ok {
+		address = p.LocalAddr
+	}
+	c, _ := address.(*caller)
+	return c
+}
+
+type listener struct {
+	net.Listener
+	roles role.Policy
+}
+
+// Accept implements [net.Listener].
+func (l listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	secure := c.(tlsConn)
+	access := sync.OnceValues(func() (role.Role, []string) { return l.roles.Of(secure.ConnectionState().PeerCertificates[0]) })
+	return &callerConn{secure, &caller{c.LocalAddr(), time.Now(), access}}, nil
+}
+
+// tlsConn holds the methods of a TLS connection that servers and proxies look for.
+type tlsConn interface {
+	net.Conn
+	HandshakeContext(context.Context) error
+	ConnectionState() tls.ConnectionState
+	CloseWrite() error
+	NetConn() net.Conn
+}
+
+type callerConn struct {
+	tlsConn
+	caller *caller
+}
+
+// LocalAddr implements [net.Conn].
+func (c *callerConn) LocalAddr() net.Addr { return c.caller }
