@@ -49,16 +49,11 @@ func (p *leasePoller) run(stop <-chan struct{}) {
 	}
 }
 
-// poll ends the leases that have expired, and checks their alarms. boot is a recent reading of BootClock.
+// poll ends the leases that have expired. boot is a recent reading of BootClock.
 func (p *leasePoller) poll(boot time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for l, bootClock := range p.leases {
-		if l.alarm != nil && bootClock {
-			l.alarm.check(boot)
-		} else if l.alarm != nil {
-			l.alarm.check(l.now())
-		}
 		if bootClock && boot < time.Duration(l.expiry.Load()) {
 			continue
 		}

@@ -27,7 +27,6 @@ type activateCall struct {
 // queueActivate queues the call of Kind.Activate for a new activation.
 func (t *activationTable) queueActivate(a *Activation) {
 	a.call = &activateCall{activation: a, span: a.span}
-	t.calls++
 	a.kind.pool.Enqueue(&a.call.ticket, a.call)
 }
 
@@ -73,7 +72,6 @@ func (t *activationTable) handleFinishedCalls() {
 	for _, a := range t.finished.take() {
 		err := a.call.err
 		a.call = nil
-		t.calls--
 		t.onActivateReturned(a, err)
 	}
 }

@@ -20,7 +20,6 @@ type incarnation struct {
 	expiry      atomic.Int64 // when it expires, by the now clock
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
-	alarm       *alarm // of a member's loop; nil for a session
 }
 
 // newIncarnation returns an incarnation whose first lease was requested at requestedAt.

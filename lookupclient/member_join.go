@@ -159,7 +159,6 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 		l.fenced = l.incarnation.ctx.Done()
 		l.table.incarnation = l.incarnation
 		inc := l.incarnation
-		inc.alarm = newAlarm()
 		l.m.tasks.Go(func() { l.m.client.leases.fence(inc, l.m.bootClock) })
 		l.join, l.drained = nil, false
 	case l.incarnation.id == id:

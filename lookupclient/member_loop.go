@@ -61,8 +61,8 @@ func newMemberLoop(m *Member) *memberLoop {
 }
 
 const (
-	// loopTick is the interval of the loop's periodic work while it has no incarnation.
-	loopTick = fenceTick
+	// loopTick is the interval of the loop's periodic work.
+	loopTick = 50 * time.Millisecond
 	// reconnectDelayMax is the maximum delay between searches for the leader, including up to 50%
 	// jitter.
 	reconnectDelayMax = time.Second
@@ -87,10 +87,6 @@ func (l *memberLoop) run() {
 		if l.stream != nil {
 			inbox, down = l.stream.Inbox, l.stream.Down
 		}
-		ticks := ticker.C
-		if l.incarnation != nil {
-			ticks = l.scheduleTick()
-		}
 		var more <-chan struct{}
 		if l.leaving != nil && l.leaving.more {
 			more = alwaysReady
@@ -108,7 +104,7 @@ func (l *memberLoop) run() {
 			l.onLeaderChanged(address)
 		case <-l.fenced:
 			l.onLeaseExpired()
-		case <-ticks:
+		case <-ticker.C:
 			l.tick()
 		case x := <-l.searchDone:
 			l.connecting = false

@@ -25,8 +25,7 @@ type activationTable struct {
 	// orphans have a callback running, but were never confirmed or belong to an ended incarnation.
 	orphans map[placement.Identity]*Activation
 
-	calls    int            // calls of Kind.Activate whose results the loop has yet to handle
-	finished activationList // those that have a result; workers add to it
+	finished activationList // calls of Kind.Activate that have a result; workers add to it
 
 	deferred    map[placement.Identity]*apiv1.Held               // orders that wait for a callback to return
 	waiters     map[placement.Identity][]chan<- activationResult // callers that wait for an activation

@@ -82,16 +82,22 @@ func newTableModel(t *testing.T, seed uint64) *tableModel {
 			return <-c
 		}
 	}
+	h.table = newJoinedTable(t, kind)
+	h.connect()
+	return h
+}
+
+// newJoinedTable returns the table of a member that has joined. The member has no loop.
+func newJoinedTable(t testing.TB, kind Kind) *activationTable {
 	epoch := time.Now()
 	m := &Member{
 		client: &Client{conn: &Conn{warnings: newWarnings(slog.New(slog.DiscardHandler))}}, events: make(chan func(), 100),
 		config: MemberConfig{Name: "m", Kinds: map[string]Kind{"cart": kind}, Now: func() time.Duration { return time.Since(epoch) + time.Hour }},
 	}
 	m.ctx, m.cancel = context.WithCancelCause(t.Context())
-	h.table = newActivationTable(m)
-	h.table.incarnation = newIncarnation(m.ctx, 1, m.config.Now, m.config.Now(), 1000*time.Hour)
-	h.connect()
-	return h
+	table := newActivationTable(m)
+	table.incarnation = newIncarnation(m.ctx, 1, m.config.Now, m.config.Now(), 1000*time.Hour)
+	return table
 }
 
 func (h *tableModel) logf(format string, args ...any) {
@@ -396,6 +402,35 @@ func TestActivationTable_RandomOrder(t *testing.T) {
 				h.check()
 			}
 			h.settle()
+		})
+	}
+}
+
+// BenchmarkActivate measures one activation on a member, from its order to its outcome, without a network.
+func BenchmarkActivate(b *testing.B) {
+	for name, kind := range map[string]Kind{"none": {}, "empty": {Activate: func(context.Context, *Activation) error { return nil }}} {
+		b.Run(name, func(b *testing.B) {
+			orders := make([]*apiv1.Held, 300)
+			for i := range orders {
+				orders[i] = &apiv1.Held{Kind: "cart", Key: fmt.Sprint(i), Epoch: 1}
+			}
+			b.ReportAllocs()
+			for b.Loop() {
+				table := newJoinedTable(b, kind)
+				for _, h := range orders {
+					table.activate(h)
+				}
+				for len(table.reports.open) < len(orders) {
+					(<-table.m.events)()
+				}
+				table.reports.flush(func(m *apiv1.FromMember) {
+					for _, h := range m.GetConfirm().Held {
+						table.handleAccepted(h.Nonce)
+					}
+				}, table.m.config.Now)
+				table.incarnation.cancel(ErrClosed)
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(orders)), "ns/activation")
 		})
 	}
 }
