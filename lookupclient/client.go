@@ -15,6 +15,7 @@ import (
 
 	"github.com/berth/berth/internal/callgroup"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
@@ -28,9 +29,9 @@ const BatchMax = apiv1.BatchMax
 type Client struct {
 	conn   *Conn
 	api    apiv1.PlacementsClient
-	cache  *lookupCache    // nil without a cache
-	leases *leasePoller    // notices clock jumps for all sessions
-	owners *routing.Owners // shared by the routers that use this client
+	cache  *lookupCache       // nil without a cache
+	leases *leaseclock.Poller // notices clock jumps for all sessions
+	owners *routing.Owners    // shared by the routers that use this client
 
 	locality *locality      // supplies the hint for the prefer-local strategy
 	metrics  *clientMetrics // nil without Config.MeterProvider
@@ -58,7 +59,7 @@ func Open(c Config) (*Client, error) {
 		return nil, err
 	}
 	conn.placeTimeout = placeTimeout
-	client := &Client{conn: conn, api: apiv1.NewPlacementsClient(conn), leases: &leasePoller{}, hasLogger: hasLogger}
+	client := &Client{conn: conn, api: apiv1.NewPlacementsClient(conn), leases: &leaseclock.Poller{}, hasLogger: hasLogger}
 	client.locality, client.metrics = &locality{configured: c.Near}, metrics
 	client.owners = routing.NewOwners(ownerChecker{client})
 	if c.Cache > 0 {

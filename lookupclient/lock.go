@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
 
@@ -39,7 +40,7 @@ type Lock struct {
 	Token placement.Epoch
 
 	session        *Session
-	scope          leaseScope
+	scope          leaseclock.Scope
 	claimed        bool        // the acquire calls may have created a claim, or still may
 	requestID      string      // of the first acquire call, and so of all
 	releasePending bool        // the cluster has not acknowledged the release; guarded by session.mu
@@ -77,7 +78,7 @@ func (s *Session) acquire(ctx context.Context, name string, o LockOptions, wait 
 		return nil, err
 	}
 	l := &Lock{Name: name, session: s}
-	l.scope.incarnation = s.lease
+	l.scope.Lease = s.lease
 	if err := s.register(ctx, l); err != nil {
 		return nil, err
 	}
@@ -188,7 +189,7 @@ func (s *Session) requestLock(ctx context.Context, l *Lock, o LockOptions, wait 
 		if at, ok := ctx.Deadline(); ok && time.Until(at) < acquireTimeMin {
 			select {
 			case <-ctx.Done():
-			case <-s.lease.ctx.Done():
+			case <-s.lease.Context().Done():
 			}
 			return fmt.Errorf("acquire lock %.80q: %w", l.Name, s.interruption(ctx))
 		}
@@ -263,7 +264,7 @@ func (s *Session) retryReleases() {
 	for _, l := range s.claims {
 		if l.releasePending {
 			s.tasks.Go(func() {
-				ctx, cancel := context.WithTimeout(s.lease.ctx, s.ttl/4) // the next keepalive retries again
+				ctx, cancel := context.WithTimeout(s.lease.Context(), s.ttl/4) // the next keepalive retries again
 				defer cancel()
 				_, _ = l.sendRelease(ctx)
 			})
@@ -275,12 +276,12 @@ func (s *Session) retryReleases() {
 // released or broken, or its session has ended. That happens at the latest when the session's lease
 // expires by the local clock. [context.Cause] returns the reason. Like [Lock.Check], the context's
 // Err method reads the clock.
-func (l *Lock) Context() context.Context { return l.scope.context() }
+func (l *Lock) Context() context.Context { return l.scope.Context() }
 
 // Check returns nil if the lock is held right now, and otherwise the reason why not. It reads the
 // clock, so it is accurate even just after a process pause. Call it right before each side effect.
 // Between the check and the side effect, only the token protects the resource.
-func (l *Lock) Check() error { return l.scope.endCause() }
+func (l *Lock) Check() error { return l.scope.Cause() }
 
 // Release cancels the lock's context and releases the lock. Call it after the protected work has
 // stopped. If ctx is already done, Release uses its own timeout of two seconds. A broken lock
@@ -291,7 +292,7 @@ func (l *Lock) Check() error { return l.scope.endCause() }
 // the session ends. Release may be called again then, and returns nil once the lock is released.
 func (l *Lock) Release(ctx context.Context) error {
 	before := l.Check()
-	l.scope.cancel(ErrReleased)
+	l.scope.Cancel(ErrReleased)
 	if ctx.Err() != nil { // the work used up the caller's time
 		own, cancel := cleanupContext(ctx)
 		defer cancel()

@@ -17,7 +17,7 @@ type acquireContext struct {
 
 // newAcquireContext returns a context that the caller must close.
 func (s *Session) newAcquireContext(parent context.Context, timeout time.Duration) *acquireContext {
-	c := &acquireContext{session: s.lease.ctx, deadline: time.Now().Add(timeout)}
+	c := &acquireContext{session: s.lease.Context(), deadline: time.Now().Add(timeout)}
 	c.Parent, c.Source = parent, c
 	return c
 }
@@ -52,8 +52,8 @@ func (s *Session) interruption(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case s.lease.ctx.Err() != nil:
-		return context.Cause(s.lease.ctx)
+	case s.lease.Context().Err() != nil:
+		return context.Cause(s.lease.Context())
 	}
 	return nil
 }

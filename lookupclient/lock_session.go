@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
 
@@ -40,7 +41,7 @@ type Session struct {
 	id     placement.SessionID
 	ttl    time.Duration        // as granted by the cluster
 	now    func() time.Duration // the clock of the lease
-	lease  *incarnation
+	lease  *leaseclock.Lease
 	tasks  sync.WaitGroup // the goroutines that Close waits for
 	closed atomic.Bool    // the cluster has acknowledged Close
 
@@ -66,12 +67,11 @@ func (c *Client) OpenSession(ctx context.Context, config SessionConfig) (*Sessio
 		client: c, id: placement.SessionID(resp.Session.GetId()), ttl: resp.Session.GetTtl().AsDuration(), now: config.Now,
 		claims: map[string]*Lock{},
 	}
-	s.lease = newIncarnation(context.Background(), placement.Incarnation(s.id), s.now, requestedAt, s.ttl)
-	if s.lease.remaining() <= 0 {
-		s.lease.cancel(ErrLeaseLost)
+	s.lease = leaseclock.New(context.Background(), placement.Incarnation(s.id), s.now, requestedAt, s.ttl)
+	if s.lease.EndIfExpired() {
 		return nil, fmt.Errorf("open session: the response took longer than the TTL of %v: %w", s.ttl, ErrLeaseLost)
 	}
-	s.tasks.Go(func() { c.leases.fence(s.lease, bootClock) })
+	s.tasks.Go(func() { c.leases.Enforce(s.lease, bootClock) })
 	s.tasks.Go(func() { s.keepAlive(requestedAt) })
 	return s, nil
 }
@@ -84,17 +84,17 @@ func (s *Session) TTL() time.Duration { return s.ttl }
 
 // Context returns a context that is canceled when the session ends. [context.Cause] returns
 // [ErrLeaseLost], [ErrClosed] or the cluster's error. The context's Err method reads the clock.
-func (s *Session) Context() context.Context { return &leaseContext{s.lease.ctx, s.lease} }
+func (s *Session) Context() context.Context { return s.lease.WithClock(s.lease.Context()) }
 
 // LeaseLeft returns how long the session will last if it is not renewed.
-func (s *Session) LeaseLeft() time.Duration { return s.lease.remaining() }
+func (s *Session) LeaseLeft() time.Duration { return s.lease.Remaining() }
 
 // check returns nil if the session is valid right now.
 func (s *Session) check() error {
-	if err := context.Cause(s.lease.ctx); err != nil {
+	if err := context.Cause(s.lease.Context()); err != nil {
 		return err
 	}
-	if s.lease.remaining() <= 0 {
+	if s.lease.Remaining() <= 0 {
 		return ErrLeaseLost
 	}
 	return nil
@@ -107,11 +107,11 @@ func (s *Session) keepAlive(requestedAt time.Duration) {
 	for {
 		select {
 		case <-time.After(max(0, requestedAt+wait-s.now())):
-		case <-s.lease.ctx.Done():
+		case <-s.lease.Context().Done():
 			return
 		}
 		requestedAt = s.now() // read the clock before sending
-		ctx, cancel := context.WithTimeout(s.lease.ctx, s.ttl/2)
+		ctx, cancel := context.WithTimeout(s.lease.Context(), s.ttl/2)
 		resp, err := api.KeepSession(ctx, &apiv1.KeepSessionRequest{Session: uint64(s.id)})
 		cancel()
 		wait = s.ttl / 4
@@ -121,7 +121,7 @@ func (s *Session) keepAlive(requestedAt time.Duration) {
 			continue
 		}
 		if errors.Is(err, ErrLockLost) || errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrInvalid) || isForeign(err) {
-			s.lease.cancel(err)
+			s.lease.End(err)
 			return
 		}
 		requestedAt, wait = s.now(), s.ttl/20
@@ -138,15 +138,14 @@ func (s *Session) handleKeepalive(requestedAt time.Duration, resp *apiv1.KeepSes
 	for _, l := range resp.Lost {
 		s.lost[placement.Epoch(l.Token)] = true
 		if held := s.claims[l.Name]; held != nil && held.Token == placement.Epoch(l.Token) {
-			held.scope.cancel(ErrLockLost)
+			held.scope.Cancel(ErrLockLost)
 		}
 	}
 	s.mu.Unlock()
-	if s.lease.remaining() <= 0 {
-		s.lease.cancel(ErrLeaseLost)
+	if s.lease.EndIfExpired() {
 		return
 	}
-	s.lease.extend(requestedAt, resp.Ttl.AsDuration())
+	s.lease.Extend(requestedAt, resp.Ttl.AsDuration())
 }
 
 // Close ends the session, and cancels the contexts of its locks with [ErrClosed]. The locks become
@@ -155,7 +154,7 @@ func (s *Session) handleKeepalive(requestedAt time.Duration, resp *apiv1.KeepSes
 // If Close cannot notify the cluster, it returns the error, and the locks become free when the
 // lease expires. Close may be called again to retry.
 func (s *Session) Close(ctx context.Context) error {
-	s.lease.cancel(ErrClosed)
+	s.lease.End(ErrClosed)
 	s.tasks.Wait()
 	if s.closed.Load() {
 		return nil

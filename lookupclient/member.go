@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/advertise"
+	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
 
@@ -107,9 +109,9 @@ type Member struct {
 	endLinger  atomic.Bool             // see EndLinger
 
 	mu          sync.Mutex
-	state       MemberState  // as the loop last published it
-	incarnation *incarnation // the incarnation that state describes, or nil
-	searchErr   error        // the error of the last failed search for the leader
+	state       MemberState       // as the loop last published it
+	incarnation *leaseclock.Lease // the incarnation that state describes, or nil
+	searchErr   error             // the error of the last failed search for the leader
 }
 
 // MemberState is a snapshot of a member's status.
@@ -196,7 +198,7 @@ func (m *Member) State() MemberState {
 	defer m.mu.Unlock()
 	s := m.state
 	if m.incarnation != nil {
-		s.LeaseLeft = m.incarnation.remaining()
+		s.LeaseLeft = m.incarnation.Remaining()
 	}
 	if s.LeaseLeft <= 0 {
 		s.Held = 0
@@ -324,3 +326,10 @@ func (c *Client) replaceWildcard(ctx context.Context, config *MemberConfig) {
 		config.Address = address
 	}
 }
+
+// BootClock is the default clock for leases. It returns the time since an arbitrary point.
+//
+// On Linux it follows CLOCK_BOOTTIME, which is never set and keeps running while the machine is
+// suspended, so a lease cannot outlive a suspension. Elsewhere it is the monotonic clock. If that
+// clock stops during a suspension, a machine that hosts activations must not be suspended.
+func BootClock() time.Duration { return bootclock.Now() }

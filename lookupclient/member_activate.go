@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 )
 
 // This file has the activationTable methods that start activations and follow the cluster's orders.
@@ -47,7 +48,7 @@ func (t *activationTable) activate(h *apiv1.Held) {
 		t.reject(p, fmt.Errorf("kind %s is not registered on this member", h.Kind))
 		return
 	}
-	a := &Activation{Identity: id, Epoch: epoch, leaseScope: leaseScope{incarnation: t.incarnation}, kind: kind, state: stateStarting}
+	a := &Activation{Identity: id, Epoch: epoch, scope: leaseclock.Scope{Lease: t.incarnation}, kind: kind, state: stateStarting}
 	a.kept.Store(h.Kept)
 	a.span = t.m.client.conn.tracing.startActivation(id, epoch)
 	t.mu.Lock()

@@ -32,7 +32,7 @@ func (t *activationTable) queueActivate(a *Activation) {
 
 // cancelQueued ends the call of Kind.Activate if that is still queued and the activation has ended.
 func (a *Activation) cancelQueued() {
-	if a.call != nil && a.endCause() != nil {
+	if a.call != nil && a.scope.Cause() != nil {
 		a.kind.pool.Cancel(&a.call.ticket)
 	}
 }
@@ -43,7 +43,7 @@ var errNoReturn = errors.New("Kind.Activate did not return: it ended its gorouti
 // Run implements [workpool.Task].
 func (c *activateCall) Run(overflow bool) {
 	a := c.activation
-	if a.endCause() != nil {
+	if a.scope.Cause() != nil {
 		return
 	}
 	m := a.kind.table.m
@@ -60,7 +60,7 @@ func (c *activateCall) Run(overflow bool) {
 // Finish implements [workpool.Task]. Calls that finish together share one event of the loop.
 func (c *activateCall) Finish() {
 	if !c.ran {
-		c.err = c.activation.endCause()
+		c.err = c.activation.scope.Cause()
 	}
 	if t := c.activation.kind.table; t.finished.add(c.activation) {
 		t.m.post(t.handleFinishedCalls)
@@ -92,14 +92,14 @@ func (a *Activation) callActivate(ctx context.Context) (err error) {
 func (c *activateCall) Deadline() (time.Time, bool) { return time.Time{}, false }
 
 // Done implements [context.Context].
-func (c *activateCall) Done() <-chan struct{} { return c.activation.context().Done() }
+func (c *activateCall) Done() <-chan struct{} { return c.activation.scope.Context().Done() }
 
 // Err reads the clock, like the Err method of the activation's context.
 func (c *activateCall) Err() error {
-	if c.activation.endCause() == nil {
+	if c.activation.scope.Cause() == nil {
 		return nil
 	}
-	return c.activation.context().Err()
+	return c.activation.scope.Context().Err()
 }
 
 // Value implements [context.Context].
@@ -107,7 +107,7 @@ func (c *activateCall) Value(key any) any {
 	if key == (workpool.TicketKey{}) {
 		return &c.ticket
 	}
-	return c.activation.context().Value(key)
+	return c.activation.scope.Context().Value(key)
 }
 
 // String keeps package fmt from reading the fields, which other goroutines change.

@@ -4,11 +4,13 @@ import (
 	"container/list"
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
 
@@ -16,7 +18,7 @@ import (
 var (
 	// ErrLeaseLost indicates that the member or session could not renew its lease in time. From now
 	// on, another member may own the identity, or another session may hold the lock.
-	ErrLeaseLost = errors.New("the lease ran out")
+	ErrLeaseLost = leaseclock.ErrLost
 	// ErrStopRequested indicates that the cluster asked the member to release the identity.
 	ErrStopRequested = errors.New("the cluster requested a stop")
 	// ErrLeaving indicates that the member is leaving the cluster.
@@ -50,11 +52,12 @@ type Activation struct {
 	// it in Kind.Activate. After that, handlers and the other callbacks may read it.
 	Value any
 
-	leaseScope
+	scope   leaseclock.Scope
+	mu      sync.Mutex // guards confirmed and gate
 	kind    *hostedKind
 	failure atomic.Pointer[string] // the error text of a crash
 	// confirmed is nil until a request waits for the cluster to accept the confirmation. It is
-	// closed once the cluster has. The scope's mutex guards the field.
+	// closed once the cluster has.
 	confirmed    chan struct{}
 	gate         requestGate
 	closed       atomic.Pointer[error]        // why the gate admits no requests; nil while it is open
@@ -96,7 +99,7 @@ const (
 //
 // Like [Activation.Check], the context's Err method reads the clock. After a process pause, its
 // Done channel may close slightly later than Err reports the expiry.
-func (a *Activation) Context() context.Context { return a.context() }
+func (a *Activation) Context() context.Context { return a.scope.Context() }
 
 // Check returns nil if the activation may act right now, and otherwise the reason why not.
 //
@@ -114,7 +117,7 @@ func (a *Activation) Check() error {
 	if a.deactivating.Load() && a.LeaseLeft() > 0 {
 		return nil
 	}
-	if err := a.endCause(); err != nil {
+	if err := a.scope.Cause(); err != nil {
 		return err
 	}
 	if !a.owner.Load() {
@@ -162,7 +165,7 @@ func (a *Activation) stopCause() error {
 	if cause := a.closed.Load(); cause != nil {
 		return *cause
 	}
-	return a.endCause()
+	return a.scope.Cause()
 }
 
 // errNotConfirmed is returned by Check before the cluster has confirmed the activation.
@@ -214,7 +217,7 @@ func (a *Activation) LeaseLeft() time.Duration {
 	if !a.owner.Load() {
 		return 0
 	}
-	left := a.incarnation.remaining()
+	left := a.scope.Lease.Remaining()
 	if !a.owner.Load() { // left may include a renewal that came after the revocation
 		return 0
 	}

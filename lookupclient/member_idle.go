@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
 
@@ -122,7 +123,7 @@ type unusedQueue struct {
 
 type unusedPlacement struct {
 	activationKey
-	incarnation *incarnation
+	incarnation *leaseclock.Lease
 	since       time.Time
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/lease"
 )
@@ -64,7 +65,7 @@ func (l *memberLoop) connect() {
 type searchResult struct {
 	stream      *leaderdial.Stream
 	err         error
-	incarnation *incarnation
+	incarnation *leaseclock.Lease
 }
 
 // firstMessage returns a Resume if the member has an incarnation, and otherwise a Join.
@@ -72,7 +73,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 	activating, idleMs := l.table.limits()
 	if l.incarnation != nil {
 		return &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{
-			Incarnation: uint64(l.incarnation.id), Nonce: uint64(time.Now().UnixNano()), Cluster: l.m.client.conn.Cluster(),
+			Incarnation: uint64(l.incarnation.Incarnation()), Nonce: uint64(time.Now().UnixNano()), Cluster: l.m.client.conn.Cluster(),
 			MaxActivating: activating, IdleTimeoutMs: idleMs, ReportsStarts: true,
 		}}}
 	}
@@ -91,7 +92,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 
 // handleSearchResult handles a new stream and the response to its first message, or the failure to
 // open one. inc is the incarnation that the message tried to resume, or nil for a Join.
-func (l *memberLoop) handleSearchResult(s *leaderdial.Stream, err error, inc *incarnation) {
+func (l *memberLoop) handleSearchResult(s *leaderdial.Stream, err error, inc *leaseclock.Lease) {
 	if err != nil {
 		var e *Error
 		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e) || isForeign(e)) {
@@ -155,13 +156,13 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 	id, ttl := placement.Incarnation(w.Incarnation), w.Ttl.AsDuration()
 	switch {
 	case l.incarnation == nil:
-		l.incarnation = newIncarnation(l.m.ctx, id, l.m.config.Now, s.RequestedAt, ttl)
-		l.fenced = l.incarnation.ctx.Done()
+		l.incarnation = leaseclock.New(l.m.ctx, id, l.m.config.Now, s.RequestedAt, ttl)
+		l.fenced = l.incarnation.Context().Done()
 		l.table.incarnation = l.incarnation
 		inc := l.incarnation
-		l.m.tasks.Go(func() { l.m.client.leases.fence(inc, l.m.bootClock) })
+		l.m.tasks.Go(func() { l.m.client.leases.Enforce(inc, l.m.bootClock) })
 		l.join, l.drained = nil, false
-	case l.incarnation.id == id:
+	case l.incarnation.Incarnation() == id:
 		l.renewLease(s.RequestedAt, ttl)
 		ttl = l.ttl
 	default:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/lease"
 )
@@ -37,7 +38,7 @@ type memberLoop struct {
 	join        *apiv1.Retry                // of a Join whose outcome is unknown; nil before the first attempt
 
 	// The lease.
-	incarnation  *incarnation          // nil while the member is not joined
+	incarnation  *leaseclock.Lease     // nil while the member is not joined
 	fenced       <-chan struct{}       // closed when the incarnation ends
 	ttl          time.Duration         // of the latest grant
 	keepalives   lease.Asking          // matches a response with the time of its request
@@ -151,7 +152,7 @@ func (l *memberLoop) publish() {
 	l.m.state, l.m.incarnation = MemberState{Held: l.table.held, Lost: l.lost, Previous: l.previous}, l.incarnation
 	s := &l.m.state
 	if l.incarnation != nil {
-		s.Incarnation = l.incarnation.id
+		s.Incarnation = l.incarnation.Incarnation()
 	}
 	if l.stream != nil {
 		s.Server = l.stream.Server
@@ -169,7 +170,7 @@ func (l *memberLoop) renewLease(requestedAt, ttl time.Duration) {
 	if ttl <= 0 {
 		return
 	}
-	l.incarnation.extend(requestedAt, ttl)
+	l.incarnation.Extend(requestedAt, ttl)
 	l.ttl = ttl
 }
 
@@ -203,7 +204,7 @@ func (l *memberLoop) onLeaseExpired() {
 	if l.incarnation == nil || l.m.ctx.Err() != nil {
 		return
 	}
-	id, held := l.incarnation.id, l.table.held
+	id, held := l.incarnation.Incarnation(), l.table.held
 	l.endIncarnation(ErrLeaseLost)
 	l.onLeaseLost(id)
 	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
@@ -216,7 +217,7 @@ func (l *memberLoop) handleGone() {
 	if l.incarnation == nil {
 		return
 	}
-	id, expected := l.incarnation.id, l.leaving != nil
+	id, expected := l.incarnation.Incarnation(), l.leaving != nil
 	l.endIncarnation(ErrLeaseLost)
 	if !expected {
 		l.onLeaseLost(id)
@@ -225,7 +226,7 @@ func (l *memberLoop) handleGone() {
 
 // endIncarnation ends the incarnation and discards its state.
 func (l *memberLoop) endIncarnation(cause error) {
-	l.incarnation.cancel(cause)
+	l.incarnation.End(cause)
 	l.endLinger()
 	if x := l.leaving; x != nil {
 		x.queue, x.unreleased = nil, append(x.unreleased, l.table.unreleased()...)

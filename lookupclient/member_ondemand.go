@@ -61,7 +61,7 @@ func (m *Member) awaitConfirmation(ctx context.Context, a *Activation, epoch pla
 	if !a.owner.Load() {
 		select {
 		case <-a.confirmation():
-		case <-a.context().Done():
+		case <-a.scope.Context().Done():
 		case <-ctx.Done():
 			return nil, m.gone(a.Identity, context.Cause(ctx))
 		}

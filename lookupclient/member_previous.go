@@ -86,7 +86,7 @@ func (l *memberLoop) sendDeclarations() {
 // abandoned so recently that it may rely on that incarnation's lease.
 func (t *activationTable) mayStillRun(inc placement.Incarnation, ttl time.Duration) bool {
 	for _, a := range t.orphans {
-		if a.incarnation.id == inc {
+		if a.scope.Lease.Incarnation() == inc {
 			return true
 		}
 	}

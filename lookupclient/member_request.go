@@ -37,7 +37,7 @@ func newRequest(ctx context.Context, a *Activation, mode requestMode) *request {
 func (r *request) Derive(parent context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	// The member's loop could be held up, so it must not be the one to report a lost lease.
-	lease := r.activation.incarnation.ctx
+	lease := r.activation.scope.Lease.Context()
 	stopWatch := context.AfterFunc(lease, func() { cancel(context.Cause(lease)) })
 	return ctx, func(cause error) {
 		stopWatch()
@@ -47,9 +47,8 @@ func (r *request) Derive(parent context.Context) (context.Context, context.Cance
 
 // Err reads the clock, like the Err method of an activation's context.
 func (r *request) Err() error {
-	if inc := r.activation.incarnation; inc.remaining() <= 0 {
-		inc.cancel(ErrLeaseLost)
-		r.Cancel(context.Cause(inc.ctx))
+	if inc := r.activation.scope.Lease; inc.EndIfExpired() {
+		r.Cancel(context.Cause(inc.Context()))
 	}
 	return r.Current(false).Err()
 }

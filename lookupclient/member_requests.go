@@ -92,7 +92,7 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch cause := a.stopCause(); {
-	case cause != nil && (!callback || a.gate.calls.first == nil || a.endCause() != nil):
+	case cause != nil && (!callback || a.gate.calls.first == nil || a.scope.Cause() != nil):
 		return nil, a.kind.table.m.gone(a.Identity, cause)
 	case cause != nil:
 		// The stop waits for a handler that waits for r, so r must not wait for the next owner.
@@ -134,7 +134,7 @@ func (a *Activation) finish(r *request) {
 	case last && !abandoned:
 		t.m.post(func() { t.advanceStop(a) })
 	case last && a.kind.Deactivate != nil:
-		go a.deactivate(a.context())
+		go a.deactivate(a.scope.Context())
 	case unused: // the loop's next tick could find the next call running
 		t.m.post(func() { t.passivate(a.kind) })
 	}
@@ -148,7 +148,7 @@ func (a *Activation) closeGate(cause error) {
 	idle := a.gate.empty()
 	a.mu.Unlock()
 	if idle {
-		a.cancel(*a.closed.Load())
+		a.scope.Cancel(*a.closed.Load())
 	}
 }
 

@@ -75,7 +75,7 @@ func (t *activationTable) beginStop(a *Activation) {
 // revoke tells everything that runs for an activation that it may no longer act.
 func (t *activationTable) revoke(a *Activation, cause error) {
 	a.owner.Store(false)
-	a.cancel(cause)
+	a.scope.Cancel(cause)
 	a.closeGate(cause)
 	a.cancelRequests(cause)
 	a.cancelQueued()
@@ -90,7 +90,7 @@ func (t *activationTable) advanceStop(a *Activation) {
 		return
 	}
 	delete(t.stopWaits, a)
-	a.cancel(*a.closed.Load())
+	a.scope.Cancel(*a.closed.Load())
 	switch {
 	case a.running:
 	case a.kind.Deactivate != nil:
@@ -120,7 +120,7 @@ func (t *activationTable) startDeactivations(k *hostedKind) {
 		a := q.ready[0]
 		q.ready[0], q.ready = nil, q.ready[1:]
 		q.running++
-		ctx, cancel := context.WithCancelCause(a.incarnation.ctx)
+		ctx, cancel := context.WithCancelCause(a.scope.Lease.Context())
 		if t.isCurrent(a) && !a.superseded {
 			a.deactivating.Store(true)
 			a.owner.Store(true) // a handler's timeout may have cleared it
@@ -130,7 +130,7 @@ func (t *activationTable) startDeactivations(k *hostedKind) {
 		t.stopWaits[a] = &stopWait{deadline: time.Now().Add(k.StopTimeout), cancel: cancel}
 		go func() { // not one of the member's tasks, because Close does not wait for it for ever
 			defer t.m.post(func() { t.onDeactivated(a) })
-			a.deactivate(&leaseContext{ctx, a.incarnation})
+			a.deactivate(a.scope.Lease.WithClock(ctx))
 		}()
 	}
 }
@@ -163,7 +163,7 @@ func (t *activationTable) checkStopWaits() {
 	for a, w := range t.stopWaits {
 		if !w.timedOut && !time.Now().Before(w.deadline) {
 			t.revoke(a, ErrStopTimeout)
-			w.timedOut, w.leaseEnd = true, time.Duration(a.incarnation.expiry.Load())
+			w.timedOut, w.leaseEnd = true, a.scope.Lease.Expiry()
 		}
 		if !w.timedOut || a.running || t.isCurrent(a) && t.m.config.Now() < w.leaseEnd {
 			continue

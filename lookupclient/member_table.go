@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
 
@@ -15,7 +16,7 @@ import (
 type activationTable struct {
 	m           *Member                // never changes
 	kinds       map[string]*hostedKind // never changes
-	incarnation *incarnation           // owns new activations; nil while the member is not joined
+	incarnation *leaseclock.Lease      // owns new activations; nil while the member is not joined
 	leaving     bool                   // a Leave is stopping everything, so no activation may start
 
 	// activations are those of incarnation, in any state. The loop holds mu to change the map, and
@@ -91,7 +92,7 @@ func (t *activationTable) forget(a *Activation) {
 func (t *activationTable) drop(a *Activation) {
 	id := a.Identity
 	if a.span != nil {
-		a.endSpan(a.endCause())
+		a.endSpan(a.scope.Cause())
 	}
 	if t.orphans[id] == a {
 		delete(t.orphans, id)

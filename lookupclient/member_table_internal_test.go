@@ -15,6 +15,7 @@ import (
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
 
@@ -96,7 +97,7 @@ func newJoinedTable(t testing.TB, kind Kind) *activationTable {
 	}
 	m.ctx, m.cancel = context.WithCancelCause(t.Context())
 	table := newActivationTable(m)
-	table.incarnation = newIncarnation(m.ctx, 1, m.config.Now, m.config.Now(), 1000*time.Hour)
+	table.incarnation = leaseclock.New(m.ctx, 1, m.config.Now, m.config.Now(), 1000*time.Hour)
 	return table
 }
 
@@ -331,7 +332,7 @@ func (h *tableModel) close() {
 func (h *tableModel) endRuns(asked bool) {
 	for epoch, end := range h.running {
 		a := h.table.activations[hosted]
-		if asked && (a == nil || a.Epoch != epoch || a.endCause() == nil) {
+		if asked && (a == nil || a.Epoch != epoch || a.scope.Cause() == nil) {
 			continue
 		}
 		h.logf("Run of %d returns", epoch)
@@ -374,7 +375,7 @@ func (h *tableModel) settle() {
 		h.table.reports.requeue()
 	}
 	a, e := h.table.activations[hosted], h.entry
-	acts := a != nil && a.state == stateActive && a.endCause() == nil
+	acts := a != nil && a.state == stateActive && a.scope.Cause() == nil
 	switch {
 	case e.Phase == placement.Pending, e.Draining:
 		h.t.Fatalf("got %+v, want an entry that is neither pending nor draining:\n%s", e, strings.Join(h.log, "\n"))
@@ -428,7 +429,7 @@ func BenchmarkActivate(b *testing.B) {
 						table.handleAccepted(h.Nonce)
 					}
 				}, table.m.config.Now)
-				table.incarnation.cancel(ErrClosed)
+				table.incarnation.End(ErrClosed)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(orders)), "ns/activation")
 		})

@@ -5,7 +5,7 @@ func clientMutants() []Mutant {
 	return []Mutant{
 		{
 			Name: "no-self-fence", About: "members and lock holders keep acting after their lease has expired", Scenario: "pauses-of-owners", Checkers: twoOwners,
-			patches: []patch{{"lookupclient/member_incarnation.go", "return l.lease().Left(lease.Instant(now))", "return time.Hour"}},
+			patches: []patch{{"lookupclient/internal/leaseclock/lease.go", "return l.kept().Left(lease.Instant(now))", "return time.Hour"}},
 		},
 		{
 			Name: "members-from-the-answer", About: "a member counts its lease from the response instead of the request (M2)", Checkers: twoOwners,
@@ -42,7 +42,7 @@ func clientMutants() []Mutant {
 		{
 			Name: "sessions-from-the-answer", About: "a session counts its lease from the response instead of the request", Checkers: twoHolders,
 			Seeds:   300, // about one seed in forty detects it
-			patches: []patch{{"lookupclient/lock_session.go", "s.lease.extend(requestedAt, resp.Ttl.AsDuration())", "s.lease.extend(s.now(), resp.Ttl.AsDuration())"}},
+			patches: []patch{{"lookupclient/lock_session.go", "s.lease.Extend(requestedAt, resp.Ttl.AsDuration())", "s.lease.Extend(s.now(), resp.Ttl.AsDuration())"}},
 		},
 		{
 			Name: "retry-is-another-request", About: "a client gives each attempt of a write a new request ID", Checkers: append([]string{"lock"}, wrongResult...),

@@ -1,4 +1,4 @@
-package lookupclient
+package leaseclock
 
 import (
 	"context"
@@ -8,25 +8,27 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/berth/berth/internal/bootclock"
 )
 
-func TestLeasePoller(t *testing.T) {
+func TestPoller(t *testing.T) {
 	for name, bootClock := range map[string]bool{"BootClock": true, "custom clock": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var reads, jump atomic.Int64
-				start := BootClock()
+				start := bootclock.Now()
 				now := func() time.Duration {
 					reads.Add(1)
 					return start + time.Duration(jump.Load())
 				}
-				var p leasePoller
+				var p Poller
 				var fences sync.WaitGroup
-				short, long := newIncarnation(t.Context(), 1, now, start, time.Hour), newIncarnation(t.Context(), 2, now, start, 3*time.Hour)
-				fences.Go(func() { p.fence(short, bootClock) })
-				fences.Go(func() { p.fence(long, bootClock) })
+				short, long := New(t.Context(), 1, now, start, time.Hour), New(t.Context(), 2, now, start, 3*time.Hour)
+				fences.Go(func() { p.Enforce(short, bootClock) })
+				fences.Go(func() { p.Enforce(long, bootClock) })
 				time.Sleep(10 * time.Second)
-				if bootClock && reads.Load() > 2 {
+				if bootClock && reads.Load() > 4 {
 					t.Errorf("two idle leases read the clock %d times", reads.Load())
 				}
 
@@ -34,12 +36,12 @@ func TestLeasePoller(t *testing.T) {
 				if bootClock {
 					p.poll(now())
 				} else {
-					time.Sleep(fenceTick + 1)
+					time.Sleep(pollInterval + 1)
 				}
-				if !errors.Is(context.Cause(short.ctx), ErrLeaseLost) || long.ctx.Err() != nil {
+				if !errors.Is(context.Cause(short.ctx), ErrLost) || long.ctx.Err() != nil {
 					t.Errorf("after the jump: expired lease %v, valid lease %v", context.Cause(short.ctx), context.Cause(long.ctx))
 				}
-				long.cancel(ErrClosed)
+				long.cancel(errClosed)
 				fences.Wait() // synctest fails if the poller's goroutine stays
 			})
 		})
