@@ -6,6 +6,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
+	"github.com/berth/berth/lookupclient/internal/reports"
 )
 
 // This file has the activationTable methods that start activations and follow the cluster's orders.
@@ -13,9 +14,9 @@ import (
 // activate starts an activation that the cluster ordered or a local caller requested. It ignores
 // duplicates: the leader resends all open orders on each new stream.
 func (t *activationTable) activate(h *apiv1.Held) {
-	p := keyOfHeld(h)
-	id, epoch := p.Identity, p.epoch
-	if r := t.reports.open[p]; r != nil && r.kind != reportReady {
+	p := reports.KeyOf(h)
+	id, epoch := p.Identity, p.Epoch
+	if t.reports.Ends(p) {
 		// Invariant: an epoch that the member has given up is never started again. The cluster
 		// could otherwise accept its confirmation, and apply the release afterwards.
 		return
@@ -86,8 +87,8 @@ func (m *Member) goCallback(f, after func()) {
 // deferOrder postpones an order until the identity's previous activation has stopped. Only the
 // order with the highest epoch is kept.
 func (t *activationTable) deferOrder(h *apiv1.Held) {
-	if old := t.deferred[keyOfHeld(h).Identity]; old == nil || old.Epoch < h.Epoch || old.Epoch == h.Epoch && h.Kept {
-		t.deferred[keyOfHeld(h).Identity] = h
+	if old := t.deferred[reports.KeyOf(h).Identity]; old == nil || old.Epoch < h.Epoch || old.Epoch == h.Epoch && h.Kept {
+		t.deferred[reports.KeyOf(h).Identity] = h
 	}
 }
 
@@ -103,7 +104,7 @@ func (t *activationTable) onActivateReturned(a *Activation, err error) {
 	}
 	if err == nil {
 		a.ready.Store(true)
-		t.reports.addReady(a)
+		t.reports.Add(keyOf(a), reports.Ready, "")
 		return
 	}
 	cause := a.stopCause()
@@ -112,28 +113,27 @@ func (t *activationTable) onActivateReturned(a *Activation, err error) {
 	switch {
 	case t.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
 	case errors.Is(cause, ErrStopRequested) && !errors.Is(cause, ErrStopped):
-		t.reports.add(keyOf(a), reportReleased, "")
+		t.reports.Add(keyOf(a), reports.Released, "")
 	case errors.Is(cause, ErrLeaving): // Activate was interrupted, so its error is not a failure
 		t.reject(keyOf(a), ErrLeaving)
 	default:
 		t.notifyWaiters(a.Identity, activationResult{err: err})
 		a.kind.metrics.failed()
-		t.reports.add(keyOf(a), reportFailed, err.Error())
+		t.reports.Add(keyOf(a), reports.Failed, err.Error())
 	}
 	t.discard(a, ErrNotOwner)
 }
 
 // handleOutcome handles the cluster's response to a report.
 func (t *activationTable) handleOutcome(o *apiv1.HeldOutcome) {
-	p := keyOfHeld(o.Held)
-	r := t.reports.open[p]
-	if r == nil || o.Held.GetNonce() < r.firstNonce {
+	p := reports.KeyOf(o.Held)
+	kind, ok := t.reports.Acknowledge(o.Held)
+	if !ok {
 		return // a duplicate response to an earlier report
 	}
-	t.reports.close(r)
 	a := t.activations[p.Identity]
 	switch {
-	case r.kind != reportReady:
+	case kind != reports.Ready:
 		// The epoch has ended, whatever the response. Waiters retry with a new placement.
 		if a == nil && t.deferred[p.Identity] == nil {
 			t.notifyWaiters(p.Identity, activationResult{err: errPlacementEnded})
@@ -151,9 +151,8 @@ func (t *activationTable) handleOutcome(o *apiv1.HeldOutcome) {
 
 // handleAccepted handles the cluster's acceptance of the confirmation that was sent with nonce.
 func (t *activationTable) handleAccepted(nonce uint64) {
-	if r := t.reports.inFlightWith(nonce); r != nil && r.kind == reportReady {
-		t.reports.close(r)
-		t.onConfirmed(r.activation)
+	if p, ok := t.reports.Accept(nonce); ok {
+		t.onConfirmed(t.activations[p.Identity])
 	}
 }
 
@@ -198,16 +197,16 @@ func (t *activationTable) onConfirmed(a *Activation) {
 // handleStop handles the cluster's order to stop an activation. It reports whether that is the
 // first request to stop it.
 func (t *activationTable) handleStop(h *apiv1.Held) (first bool) {
-	p := keyOfHeld(h)
+	p := reports.KeyOf(h)
 	a := t.activations[p.Identity]
-	if a == nil || a.Epoch != p.epoch {
+	if a == nil || a.Epoch != p.Epoch {
 		// The activation has already stopped, or will never start. The cluster still waits for a
 		// release.
 		if w := t.deferred[p.Identity]; w != nil && w.Epoch == h.Epoch {
 			delete(t.deferred, p.Identity)
 		}
-		if t.reports.open[p] == nil {
-			t.reports.add(p, reportReleased, "")
+		if !t.reports.Has(p) {
+			t.reports.Add(p, reports.Released, "")
 		}
 		return false
 	}
@@ -220,7 +219,7 @@ func (t *activationTable) handleStop(h *apiv1.Held) (first bool) {
 }
 
 // reject reports that an activation was not attempted, or was interrupted.
-func (t *activationTable) reject(p activationKey, why error) {
+func (t *activationTable) reject(p reports.Key, why error) {
 	t.notifyWaiters(p.Identity, activationResult{err: why})
-	t.reports.add(p, reportRefused, why.Error())
+	t.reports.Add(p, reports.Refused, why.Error())
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
+	"github.com/berth/berth/lookupclient/internal/reports"
 	"github.com/berth/berth/placement"
 )
 
@@ -118,11 +119,11 @@ func (t *activationTable) passivate(k *hostedKind) {
 // leader's Owned messages. The member's loop owns it.
 type unusedQueue struct {
 	queue  []unusedPlacement // oldest first
-	queued map[activationKey]bool
+	queued map[reports.Key]bool
 }
 
 type unusedPlacement struct {
-	activationKey
+	key         reports.Key
 	incarnation *leaseclock.Lease
 	since       time.Time
 }
@@ -136,13 +137,13 @@ func (t *activationTable) inUse(id placement.Identity) bool {
 func (t *activationTable) handleOwned(list []*apiv1.Held) {
 	now := time.Now()
 	for _, h := range list {
-		p := keyOfHeld(h)
+		p := reports.KeyOf(h)
 		k := t.kinds[p.Kind]
 		if k == nil || k.IdleTimeout == 0 || k.unused.queued[p] || t.inUse(p.Identity) {
 			continue
 		}
 		if k.unused.queued == nil {
-			k.unused.queued = map[activationKey]bool{}
+			k.unused.queued = map[reports.Key]bool{}
 		}
 		k.unused.queued[p] = true
 		k.unused.queue = append(k.unused.queue, unusedPlacement{p, t.incarnation, now})
@@ -157,9 +158,9 @@ func (t *activationTable) releaseUnused(k *hostedKind) {
 	for n := 0; n < stopsPerStep && len(u.queue) > 0 && time.Since(u.queue[0].since) >= k.IdleTimeout; n++ {
 		p := u.queue[0]
 		u.queue[0], u.queue = unusedPlacement{}, u.queue[1:]
-		delete(u.queued, p.activationKey)
-		if p.incarnation == t.incarnation && !t.inUse(p.Identity) && t.reports.open[p.activationKey] == nil {
-			t.reports.add(p.activationKey, reportReleased, "")
+		delete(u.queued, p.key)
+		if p.incarnation == t.incarnation && !t.inUse(p.key.Identity) && !t.reports.Has(p.key) {
+			t.reports.Add(p.key, reports.Released, "")
 		}
 	}
 }

@@ -181,7 +181,7 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 		l.publish() // the caller of Join may read State immediately
 		close(l.m.joined)
 	}
-	l.table.reports.requeue()
+	l.table.reports.Requeue()
 	l.verifyOwnership()
 	return true
 }

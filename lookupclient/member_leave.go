@@ -67,7 +67,7 @@ func (l *memberLoop) leaveStep() bool {
 		return false
 	case !l.drained:
 		l.stream.SendPeriodically("drain", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Drain{Drain: &apiv1.Drain{Rate: l.m.config.LeaveRate}}})
-	case len(l.table.activations) == 0 && len(l.table.orphans) == 0 && len(l.table.reports.open) == 0:
+	case len(l.table.activations) == 0 && len(l.table.orphans) == 0 && l.table.reports.Len() == 0:
 		l.stream.SendPeriodically("leave", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Leave{Leave: &apiv1.Leave{}}})
 	}
 	return l.m.ctx.Err() != nil

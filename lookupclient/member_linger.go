@@ -7,6 +7,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
+	"github.com/berth/berth/lookupclient/internal/reports"
 )
 
 // This file implements MemberConfig.Linger.
@@ -130,8 +131,8 @@ func (l *memberLoop) refuseOrder(h *apiv1.Held) bool {
 	if l.lingering == nil {
 		return false
 	}
-	p := keyOfHeld(h)
-	if l.table.activations[p.Identity] != nil || l.table.orphans[p.Identity] != nil || l.table.reports.open[p] != nil {
+	p := reports.KeyOf(h)
+	if l.table.activations[p.Identity] != nil || l.table.orphans[p.Identity] != nil || l.table.reports.Has(p) {
 		return false // activate knows how the order relates to what the member has
 	}
 	l.table.reject(p, ErrLeaving)

@@ -128,7 +128,7 @@ func (l *memberLoop) run() {
 			return
 		}
 		if l.stream != nil {
-			l.table.reports.flush(l.stream.Send, l.m.config.Now)
+			l.table.reports.Flush(l.stream.Send, l.m.config.Now)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/reports"
 )
 
 // This file tells the leader which activations have left the member's queues, so that it times them
@@ -42,7 +43,7 @@ func (l *memberLoop) reportStarts(k *hostedKind) {
 			held = append(held, heldOf(a))
 		}
 	}
-	for part := range slices.Chunk(held, reportMax) {
+	for part := range slices.Chunk(held, reports.MessageMax) {
 		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
 	}
 }
@@ -99,7 +100,7 @@ const (
 
 // sendOwnershipQuery asks the leader to check the activations in list that are still current.
 func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
-	for part := range slices.Chunk(list, reportMax) {
+	for part := range slices.Chunk(list, reports.MessageMax) {
 		var held []*apiv1.Held
 		for _, a := range part {
 			if l.table.isCurrent(a) {

@@ -3,6 +3,8 @@ package lookupclient
 import (
 	"context"
 	"time"
+
+	"github.com/berth/berth/lookupclient/internal/reports"
 )
 
 // This file stops activations. Every stop takes these steps, and skips those that do not apply:
@@ -208,11 +210,11 @@ func (t *activationTable) onStopped(a *Activation) {
 	switch failure := a.failure.Load(); {
 	case t.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
 	case failure != nil && (a.served.Load() || ranLong):
-		t.reports.add(keyOf(a), reportCrashedAfterWork, *failure)
+		t.reports.Add(keyOf(a), reports.CrashedAfterWork, *failure)
 	case failure != nil:
-		t.reports.add(keyOf(a), reportCrashed, *failure)
+		t.reports.Add(keyOf(a), reports.Crashed, *failure)
 	default:
-		t.reports.add(keyOf(a), reportReleased, "")
+		t.reports.Add(keyOf(a), reports.Released, "")
 	}
 	t.drop(a)
 }

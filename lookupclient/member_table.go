@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
+	"github.com/berth/berth/lookupclient/internal/reports"
 	"github.com/berth/berth/placement"
 )
 
@@ -31,7 +32,7 @@ type activationTable struct {
 	deferred    map[placement.Identity]*apiv1.Held               // orders that wait for a callback to return
 	waiters     map[placement.Identity][]chan<- activationResult // callers that wait for an activation
 	stopWaits   map[*Activation]*stopWait                        // the stops that Kind.StopTimeout limits
-	reports     reportQueue                                      // of incarnation; the loop sends them
+	reports     reports.Queue                                    // of incarnation; the loop sends them
 	held        int                                              // activations that are confirmed and have not stopped
 	abandonedAt time.Time                                        // when the table last gave up on a callback of an orphan
 }
@@ -40,7 +41,7 @@ func newActivationTable(m *Member) *activationTable {
 	t := &activationTable{
 		m: m, kinds: map[string]*hostedKind{}, activations: map[placement.Identity]*Activation{}, orphans: map[placement.Identity]*Activation{},
 		deferred: map[placement.Identity]*apiv1.Held{}, waiters: map[placement.Identity][]chan<- activationResult{},
-		stopWaits: map[*Activation]*stopWait{}, reports: newReportQueue(0),
+		stopWaits: map[*Activation]*stopWait{},
 	}
 	for name, kind := range m.config.Kinds {
 		t.kinds[name] = newHostedKind(t, name, kind)
@@ -64,7 +65,7 @@ func (t *activationTable) endIncarnation(cause error) {
 	for id := range t.waiters {
 		t.notifyWaiters(id, activationResult{err: cause})
 	}
-	t.reports = newReportQueue(t.reports.nonce)
+	t.reports.Clear()
 	t.held = 0
 }
 
@@ -110,7 +111,7 @@ func (t *activationTable) isCurrent(a *Activation) bool { return t.activations[a
 // unreleased returns the identities that the cluster may still attribute to this incarnation.
 func (t *activationTable) unreleased() []placement.Identity {
 	ids := slices.Collect(maps.Keys(t.activations))
-	for p := range t.reports.open {
+	for _, p := range t.reports.Keys() {
 		ids = append(ids, p.Identity)
 	}
 	return ids
@@ -123,3 +124,5 @@ func (t *activationTable) remaining() []placement.Identity {
 	slices.SortFunc(ids, placement.Identity.Compare)
 	return slices.Compact(ids)
 }
+
+func keyOf(a *Activation) reports.Key { return reports.Key{Identity: a.Identity, Epoch: a.Epoch} }

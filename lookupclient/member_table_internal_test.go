@@ -16,6 +16,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
+	"github.com/berth/berth/lookupclient/internal/reports"
 	"github.com/berth/berth/placement"
 )
 
@@ -52,7 +53,7 @@ type modelOrder struct {
 }
 
 type modelRequest struct {
-	kind          reportKind
+	kind          reports.Kind
 	held          *apiv1.Held
 	stream        int // the stream that gets the response
 	nonceSuffices bool
@@ -111,7 +112,7 @@ func (h *tableModel) connect() {
 	h.turn()
 	h.orders, h.responses = nil, nil
 	h.stream++
-	h.table.reports.requeue()
+	h.table.reports.Requeue()
 	open := []placement.Entry{h.entry}
 	if h.rng.IntN(4) == 0 {
 		open = []placement.Entry{h.former, h.entry} // the leader sees the last change only now
@@ -137,19 +138,19 @@ func (h *tableModel) turn() {
 		}
 		break
 	}
-	h.table.reports.flush(func(m *apiv1.FromMember) {
-		add := func(kind reportKind, list ...*apiv1.Held) {
+	h.table.reports.Flush(func(m *apiv1.FromMember) {
+		add := func(kind reports.Kind, list ...*apiv1.Held) {
 			for _, x := range list {
 				h.requests = append(h.requests, modelRequest{kind, x, h.stream, m.GetConfirm().GetNoncesSuffice()})
 			}
 		}
-		add(reportReady, m.GetConfirm().GetHeld()...)
-		add(reportReleased, m.GetReleased().GetHeld()...)
+		add(reports.Ready, m.GetConfirm().GetHeld()...)
+		add(reports.Released, m.GetReleased().GetHeld()...)
 		for _, f := range m.GetReleased().GetCrashed() {
-			add(reportCrashed, f.Held)
+			add(reports.Crashed, f.Held)
 		}
 		for _, f := range m.GetFailed().GetFailures() {
-			add(reportFailed, f.Held)
+			add(reports.Failed, f.Held)
 		}
 	}, h.table.m.config.Now)
 }
@@ -197,9 +198,9 @@ func (h *tableModel) apply(r modelRequest, respond bool) {
 	epoch := placement.Epoch(r.held.Epoch)
 	verdict := h.change(fmt.Sprintf("report %d of %d, nonce %d", r.kind, epoch, r.held.Nonce), func(e placement.Entry) (placement.Entry, placement.Verdict) {
 		switch {
-		case r.kind == reportReady:
+		case r.kind == reports.Ready:
 			return e.Confirm(1, epoch)
-		case r.kind == reportFailed && e.Phase == placement.Pending && e.Owner == 1 && e.Epoch == epoch:
+		case r.kind == reports.Failed && e.Phase == placement.Pending && e.Owner == 1 && e.Epoch == epoch:
 			return e.Fail(epoch, placement.Epoch(h.index), 3, false, func(uint8) placement.Choice { return h.choose() })
 		}
 		return e.Release(1, epoch, h.index)
@@ -298,9 +299,7 @@ func (h *tableModel) step() {
 	case x < 16:
 		h.logf("resend interval passes")
 		time.Sleep(leaderdial.ResendInterval)
-		if h.table.reports.overdue(h.table.m.config.Now()) {
-			h.table.reports.requeue()
-		}
+		h.table.reports.RequeueIfSentBy(h.table.m.config.Now() - leaderdial.ResendInterval)
 	case x < 17:
 		h.logf("new stream")
 		h.connect()
@@ -368,11 +367,11 @@ func (h *tableModel) settle() {
 		if h.entry.Phase == placement.Tombstone {
 			h.entry = placement.Entry{}
 		}
-		if len(h.table.reports.open) == 0 && len(h.requests)+len(h.orders)+len(h.responses) == 0 {
+		if h.table.reports.Len() == 0 && len(h.requests)+len(h.orders)+len(h.responses) == 0 {
 			break
 		}
 		time.Sleep(leaderdial.ResendInterval)
-		h.table.reports.requeue()
+		h.table.reports.Requeue()
 	}
 	a, e := h.table.activations[hosted], h.entry
 	acts := a != nil && a.state == stateActive && a.scope.Cause() == nil
@@ -421,10 +420,10 @@ func BenchmarkActivate(b *testing.B) {
 				for _, h := range orders {
 					table.activate(h)
 				}
-				for len(table.reports.open) < len(orders) {
+				for table.reports.Len() < len(orders) {
 					(<-table.m.events)()
 				}
-				table.reports.flush(func(m *apiv1.FromMember) {
+				table.reports.Flush(func(m *apiv1.FromMember) {
 					for _, h := range m.GetConfirm().Held {
 						table.handleAccepted(h.Nonce)
 					}

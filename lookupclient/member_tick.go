@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/raftnode/lease"
 )
 
@@ -37,9 +38,7 @@ func (l *memberLoop) tick() {
 		return
 	}
 	l.load.start(l.m)
-	if l.table.reports.overdue(now) {
-		l.table.reports.requeue()
-	}
+	l.table.reports.RequeueIfSentBy(now - leaderdial.ResendInterval)
 	if len(l.unverified) > 0 && l.stream.Due("acting", now) {
 		l.sendOwnershipQuery(l.unverified[0])
 		l.unverified = l.unverified[1:]

@@ -18,8 +18,8 @@ func clientMutants() []Mutant {
 		{
 			Name: "released-and-begun", About: "a member restarts a released epoch, and mistakes the response to the release for a confirmation", Checkers: twoOwners,
 			patches: []patch{
-				{"lookupclient/member_activate.go", "r != nil && r.kind != reportReady {\n		// Invariant", "r != nil && r.kind == reportReady {\n		// Invariant"},
-				{"lookupclient/member_activate.go", "r == nil || o.Held.GetNonce() < r.firstNonce", "r == nil"},
+				{"lookupclient/internal/reports/queue.go", "x != nil && x.kind != Ready", "x != nil && x.kind == Ready"},
+				{"lookupclient/internal/reports/queue.go", "x == nil || h.GetNonce() < x.firstNonce", "x == nil"},
 			},
 		},
 		{
