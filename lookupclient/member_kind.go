@@ -130,15 +130,3 @@ func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
 	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
 	return &hostedKind{Kind: k, table: t, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating, Workers: &t.m.tasks}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
 }
-
-// limits returns, for the leader, the concurrency of each kind, and the idle timeouts that are set.
-func (t *activationTable) limits() (activating map[string]uint32, idleMs map[string]uint64) {
-	activating, idleMs = map[string]uint32{}, map[string]uint64{}
-	for name, k := range t.kinds {
-		activating[name] = uint32(k.MaxActivating)
-		if k.IdleTimeout != 0 {
-			idleMs[name] = uint64(k.IdleTimeout.Milliseconds())
-		}
-	}
-	return activating, idleMs
-}

@@ -1,7 +1,6 @@
 package lookupclient
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -133,6 +132,40 @@ func (l *memberLoop) run() {
 	}
 }
 
+// tick enforces the kinds' limits, reconnects if necessary, sends keepalives, and resends
+// unacknowledged reports.
+func (l *memberLoop) tick() {
+	l.table.checkStopWaits()
+	for _, k := range l.table.kinds {
+		l.table.passivate(k)
+		l.table.releaseUnused(k)
+		k.pool.CheckStall()
+		l.reportStarts(k)
+	}
+	l.sendDeclarations()
+	if l.stream == nil {
+		l.connect()
+		return
+	}
+	now, requestedAt := l.m.config.Now(), time.Duration(l.keepalives.Asked())
+	switch {
+	case !l.keepalives.Outstanding() && now >= requestedAt+l.ttl/4:
+		nonce, _ := l.keepalives.Ask(lease.Instant(now)) // record the time before sending
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce, Load: l.load.take()}}})
+	case l.keepalives.Outstanding() && now >= requestedAt+l.ttl/2:
+		// This server is probably unable to confirm its leadership. Another one may be the leader
+		// now.
+		l.onStreamDown(errors.New("keepalive timed out"))
+		return
+	}
+	l.load.start(l.m)
+	l.table.reports.RequeueIfSentBy(now - leaderdial.ResendInterval)
+	if len(l.unverified) > 0 && l.stream.Due("acting", now) {
+		l.sendOwnershipQuery(l.unverified[0])
+		l.unverified = l.unverified[1:]
+	}
+}
+
 // drainEvents runs the events that are already queued.
 func (l *memberLoop) drainEvents() {
 	for range cap(l.m.events) {
@@ -198,43 +231,6 @@ func (l *memberLoop) closeStream() {
 	}
 }
 
-// onLeaseExpired ends the incarnation after its lease has expired locally, and rejoins.
-func (l *memberLoop) onLeaseExpired() {
-	l.fenced = nil
-	if l.incarnation == nil || l.m.ctx.Err() != nil {
-		return
-	}
-	id, held := l.incarnation.Incarnation(), l.table.held
-	l.endIncarnation(ErrLeaseLost)
-	l.onLeaseLost(id)
-	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
-	l.closeStream()
-	l.connect()
-}
-
-// handleGone ends the incarnation after the cluster has reported it as gone.
-func (l *memberLoop) handleGone() {
-	if l.incarnation == nil {
-		return
-	}
-	id, expected := l.incarnation.Incarnation(), l.leaving != nil
-	l.endIncarnation(ErrLeaseLost)
-	if !expected {
-		l.onLeaseLost(id)
-	}
-}
-
-// endIncarnation ends the incarnation and discards its state.
-func (l *memberLoop) endIncarnation(cause error) {
-	l.incarnation.End(cause)
-	l.endLinger()
-	if x := l.leaving; x != nil {
-		x.queue, x.unreleased = nil, append(x.unreleased, l.table.unreleased()...)
-	}
-	l.incarnation, l.fenced, l.drained = nil, nil, false
-	l.table.endIncarnation(cause)
-}
-
 // handleMessage handles a message from the leader.
 func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 	switch x := msg.Message.(type) {
@@ -282,21 +278,6 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 			l.finishLeave(l.leaving.leaseError())
 		}
 	}
-}
-
-// close ends the incarnation and the stream immediately.
-func (l *memberLoop) close() {
-	l.endLinger()
-	if l.leaving != nil {
-		l.leaving.finish(context.Cause(l.m.ctx))
-	}
-	l.closeStream()
-	l.watch.Stop()
-	clear(l.table.waiters) // they see that the member has stopped
-	if l.incarnation != nil {
-		l.endIncarnation(context.Cause(l.m.ctx))
-	}
-	l.publish()
 }
 
 // loadProbe calls [MemberConfig.Load] once for each keepalive, off the member's loop.

@@ -25,7 +25,7 @@ func clientMutants() []Mutant {
 		{
 			Name: "released-while-it-runs", About: "a member releases an activation before it has stopped (M6)", Checkers: twoOwners,
 			patches: []patch{{
-				"lookupclient/member_activate.go",
+				"lookupclient/activation_state.go",
 				"		a.running = true\n",
 				"",
 			}},

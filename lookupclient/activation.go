@@ -81,17 +81,6 @@ type Activation struct {
 	span          trace.Span    // covers the startup; nil afterwards, or without tracing
 }
 
-type activationState uint8
-
-const (
-	stateStarting     activationState = iota // Kind.Activate is running, or has failed
-	stateConfirming                          // Kind.Activate has succeeded; waiting for the cluster
-	stateActive                              // confirmed by the cluster
-	stateStopping                            // waiting for the handlers, and then for Kind.Run
-	stateDeactivating                        // Kind.Deactivate is queued or running
-	stateStopped
-)
-
 // Context returns a context that is canceled when the activation must stop acting. That happens at
 // the latest when the member's lease expires by the local clock, even if the network is down.
 // In a graceful stop, it happens when the last handler of [Member.Do] has returned.
@@ -222,4 +211,31 @@ func (a *Activation) LeaseLeft() time.Duration {
 		return 0
 	}
 	return left
+}
+
+// Deactivation tells [Kind.Deactivate] why and how an activation ends.
+type Deactivation struct {
+	// Cause is the first reason for the stop: [ErrStopRequested], [ErrLeaving], [ErrIdle],
+	// [ErrEvicted], [ErrStopped], a [*PanicError], [ErrNotOwner], [ErrLeaseLost], or the reason why
+	// the member has stopped, such as [ErrClosed]. A panic replaces an earlier reason.
+	Cause error
+	// MaySave reports whether Deactivate may save state: the lease is held, and no handler has
+	// panicked, which may have left a change half made. If not, it must only free resources.
+	MaySave bool
+	// LeaseHeld reports whether this member still owned the identity when the call began. If so,
+	// [Activation.Check] succeeds until Context is done. If not, another member may own the
+	// identity already. It is also true after a panic, so decide by MaySave whether to save.
+	LeaseHeld bool
+
+	ctx context.Context
+}
+
+// Context returns the context for saving state. It is canceled if the lease is lost, and after
+// [Kind.StopTimeout]. If LeaseHeld is false, it is canceled already. The activation's own context
+// is always canceled before Deactivate is called.
+func (d Deactivation) Context() context.Context {
+	if d.ctx == nil {
+		return context.Background()
+	}
+	return d.ctx
 }

@@ -2,43 +2,81 @@ package lookupclient
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/berth/berth/lookupclient/internal/reports"
 )
 
-// This file stops activations. Every stop takes these steps, and skips those that do not apply:
-//
-//  1. Reject new requests, and wait for the running handlers.
-//  2. Cancel the activation's context, and wait for Kind.Run.
-//  3. Call Kind.Deactivate.
-//  4. Release the identity.
+type activationState uint8
 
-// Deactivation tells [Kind.Deactivate] why and how an activation ends.
-type Deactivation struct {
-	// Cause is the first reason for the stop: [ErrStopRequested], [ErrLeaving], [ErrIdle],
-	// [ErrEvicted], [ErrStopped], a [*PanicError], [ErrNotOwner], [ErrLeaseLost], or the reason why
-	// the member has stopped, such as [ErrClosed]. A panic replaces an earlier reason.
-	Cause error
-	// MaySave reports whether Deactivate may save state: the lease is held, and no handler has
-	// panicked, which may have left a change half made. If not, it must only free resources.
-	MaySave bool
-	// LeaseHeld reports whether this member still owned the identity when the call began. If so,
-	// [Activation.Check] succeeds until Context is done. If not, another member may own the
-	// identity already. It is also true after a panic, so decide by MaySave whether to save.
-	LeaseHeld bool
+const (
+	stateStarting     activationState = iota // Kind.Activate is running, or has failed
+	stateConfirming                          // Kind.Activate has succeeded; waiting for the cluster
+	stateActive                              // confirmed by the cluster
+	stateStopping                            // waiting for the handlers, and then for Kind.Run
+	stateDeactivating                        // Kind.Deactivate is queued or running
+	stateStopped
+)
 
-	ctx context.Context
+// onActivateReturned handles the result of Kind.Activate.
+func (t *activationTable) onActivateReturned(a *Activation, err error) {
+	if err == nil {
+		a.state = stateConfirming
+		err = a.stopCause()
+	}
+	if !t.isCurrent(a) {
+		t.discard(a, ErrNotOwner)
+		return
+	}
+	if err == nil {
+		a.ready.Store(true)
+		t.reports.Add(keyOf(a), reports.Ready, "")
+		return
+	}
+	cause := a.stopCause()
+	a.closeGate(ErrNotOwner)
+	a.endSpan(err)
+	switch {
+	case t.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
+	case errors.Is(cause, ErrStopRequested) && !errors.Is(cause, ErrStopped):
+		t.reports.Add(keyOf(a), reports.Released, "")
+	case errors.Is(cause, ErrLeaving): // Activate was interrupted, so its error is not a failure
+		t.reject(keyOf(a), ErrLeaving)
+	default:
+		t.notifyWaiters(a.Identity, activationResult{err: err})
+		a.kind.metrics.failed()
+		t.reports.Add(keyOf(a), reports.Failed, err.Error())
+	}
+	t.discard(a, ErrNotOwner)
 }
 
-// Context returns the context for saving state. It is canceled if the lease is lost, and after
-// [Kind.StopTimeout]. If LeaseHeld is false, it is canceled already. The activation's own context
-// is always canceled before Deactivate is called.
-func (d Deactivation) Context() context.Context {
-	if d.ctx == nil {
-		return context.Background()
+// onConfirmed makes a confirmed activation active, and starts its Kind.Run.
+func (t *activationTable) onConfirmed(a *Activation) {
+	a.endSpan(nil)
+	a.state, a.activeSince = stateActive, t.m.config.Now()
+	if t.leaving {
+		a.closeGate(ErrLeaving)
 	}
-	return d.ctx
+	a.kind.recent.add(a)
+	a.kind.metrics.confirmed(a)
+	a.confirm()
+	t.held++
+	cause := a.stopCause()
+	if a.kind.Run != nil {
+		a.running = true
+		t.m.goCallback(a.callRun, func() {
+			a.closeGate(ErrStopped)
+			t.m.post(func() { t.onRunReturned(a) })
+		})
+	}
+	if cause != nil { // waiters are notified after the release
+		a.closeGate(cause)
+		t.beginStop(a)
+		return
+	}
+	t.notifyWaiters(a.Identity, activationResult{activation: a})
+	t.passivate(a.kind)
 }
 
 // stopWait is the wait of a stopping activation for its handlers, or for Kind.Deactivate.
@@ -72,18 +110,6 @@ func (t *activationTable) beginStop(a *Activation) {
 		t.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.StopTimeout)}
 	}
 	t.advanceStop(a)
-}
-
-// revoke tells everything that runs for an activation that it may no longer act.
-func (t *activationTable) revoke(a *Activation, cause error) {
-	a.owner.Store(false)
-	a.scope.Cancel(cause)
-	a.closeGate(cause)
-	a.cancelRequests(cause)
-	a.cancelQueued()
-	if w := t.stopWaits[a]; w != nil && w.cancel != nil {
-		w.cancel(cause)
-	}
 }
 
 // advanceStop takes the next step, if the previous ones have finished.
@@ -137,14 +163,6 @@ func (t *activationTable) startDeactivations(k *hostedKind) {
 	}
 }
 
-// deactivate calls Kind.Deactivate, and recovers a panic.
-func (a *Activation) deactivate(ctx context.Context) {
-	defer a.crashOnPanic()
-	d := Deactivation{Cause: a.stopCause(), LeaseHeld: ctx.Err() == nil, ctx: ctx}
-	d.MaySave = d.LeaseHeld && !isPanic(d.Cause)
-	a.kind.Deactivate(a, d)
-}
-
 // onDeactivated releases an activation whose Kind.Deactivate has returned or is abandoned.
 func (t *activationTable) onDeactivated(a *Activation) {
 	if a.state != stateDeactivating {
@@ -155,6 +173,67 @@ func (t *activationTable) onDeactivated(a *Activation) {
 	t.onStopped(a)
 	t.startDeactivations(a.kind)
 	t.passivate(a.kind)
+}
+
+// usefulRun is how long an activation must run for that alone to count as useful work.
+const usefulRun = 10 * time.Second
+
+// onStopped releases an activation. It runs only after the activation has completely stopped.
+func (t *activationTable) onStopped(a *Activation) {
+	a.state = stateStopped
+	a.kind.metrics.stopped(a)
+	a.owner.Store(false)
+	delete(t.stopWaits, a)
+	if !t.isCurrent(a) {
+		t.drop(a)
+		return
+	}
+	t.held--
+	ranLong := t.m.config.Now()-a.activeSince >= usefulRun
+	switch failure := a.failure.Load(); {
+	case t.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
+	case failure != nil && (a.served.Load() || ranLong):
+		t.reports.Add(keyOf(a), reports.CrashedAfterWork, *failure)
+	case failure != nil:
+		t.reports.Add(keyOf(a), reports.Crashed, *failure)
+	default:
+		t.reports.Add(keyOf(a), reports.Released, "")
+	}
+	t.drop(a)
+}
+
+// revoke tells everything that runs for an activation that it may no longer act.
+func (t *activationTable) revoke(a *Activation, cause error) {
+	a.owner.Store(false)
+	a.scope.Cancel(cause)
+	a.closeGate(cause)
+	a.cancelRequests(cause)
+	a.cancelQueued()
+	if w := t.stopWaits[a]; w != nil && w.cancel != nil {
+		w.cancel(cause)
+	}
+}
+
+// orphan takes an activation out of the incarnation, and stops it. This process does not activate
+// the identity again until the activation's callbacks have returned. The caller must already have
+// removed it from t.activations.
+func (t *activationTable) orphan(a *Activation, cause error) {
+	t.orphans[a.Identity] = a
+	t.revoke(a, cause)
+	if a.state == stateConfirming || a.state == stateActive {
+		t.beginStop(a)
+	}
+}
+
+// discard ends an activation that the cluster has not confirmed.
+func (t *activationTable) discard(a *Activation, cause error) {
+	a.closeGate(cause)
+	if a.state == stateStarting { // Kind.Activate did not succeed
+		t.drop(a)
+		return
+	}
+	t.forget(a)
+	t.orphan(a, cause)
 }
 
 // checkStopWaits enforces Kind.StopTimeout.
@@ -190,54 +269,4 @@ func (t *activationTable) recordAbandoned(a *Activation, callback string) {
 	t.m.tasks.Go(func() { // a slow logger must not hold up the lease
 		t.m.client.conn.warnings.warn("activation did not stop in time", "", "identity", a.Identity.String(), "error", text)
 	})
-}
-
-// usefulRun is how long an activation must run for that alone to count as useful work.
-const usefulRun = 10 * time.Second
-
-// onStopped releases an activation. It runs only after the activation has completely stopped.
-func (t *activationTable) onStopped(a *Activation) {
-	a.state = stateStopped
-	a.kind.metrics.stopped(a)
-	a.owner.Store(false)
-	delete(t.stopWaits, a)
-	if !t.isCurrent(a) {
-		t.drop(a)
-		return
-	}
-	t.held--
-	ranLong := t.m.config.Now()-a.activeSince >= usefulRun
-	switch failure := a.failure.Load(); {
-	case t.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
-	case failure != nil && (a.served.Load() || ranLong):
-		t.reports.Add(keyOf(a), reports.CrashedAfterWork, *failure)
-	case failure != nil:
-		t.reports.Add(keyOf(a), reports.Crashed, *failure)
-	default:
-		t.reports.Add(keyOf(a), reports.Released, "")
-	}
-	t.drop(a)
-}
-
-// orphan takes an activation out of the incarnation, and stops it. This process does not activate
-// the identity again until the activation's callbacks have returned. The caller must already have
-// removed it from t.activations.
-func (t *activationTable) orphan(a *Activation, cause error) {
-	t.orphans[a.Identity] = a
-	t.revoke(a, cause)
-	if a.state == stateConfirming || a.state == stateActive {
-		t.beginStop(a)
-	}
-}
-
-// awaitOrphans handles events until all activations of a closed member have stopped.
-func (l *memberLoop) awaitOrphans(tick <-chan time.Time) {
-	for len(l.table.orphans) > 0 {
-		select {
-		case f := <-l.m.events:
-			f()
-		case <-tick:
-			l.table.checkStopWaits()
-		}
-	}
 }

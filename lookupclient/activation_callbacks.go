@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime/debug"
+	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -11,8 +12,8 @@ import (
 	"github.com/berth/berth/lookupclient/internal/workpool"
 )
 
-// This file calls Kind.Activate on the workers of the kind's pool, and returns the results to the
-// member's loop.
+// This file calls the callbacks of a Kind off the member's loop. Kind.Activate runs on the workers
+// of the kind's pool.
 
 // activateCall is one call of Kind.Activate. It is a [workpool.Task], and also the call's context,
 // which creates the activation's context only if the callback needs it.
@@ -113,4 +114,55 @@ func (c *activateCall) Value(key any) any {
 // String keeps package fmt from reading the fields, which other goroutines change.
 func (c *activateCall) String() string {
 	return "Kind.Activate(" + c.activation.Identity.String() + ")"
+}
+
+// activationList passes activations from workers to the member's loop. It is safe for concurrent use.
+type activationList struct {
+	mu   sync.Mutex
+	list []*Activation
+}
+
+// add appends a, and reports whether the list was empty.
+func (s *activationList) add(a *Activation) (first bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.list = append(s.list, a)
+	return len(s.list) == 1
+}
+
+func (s *activationList) take() (list []*Activation) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list, s.list = s.list, nil
+	return list
+}
+
+// callRun calls Kind.Run.
+func (a *Activation) callRun() {
+	defer a.crashOnPanic()
+	a.kind.Run(a)
+}
+
+// deactivate calls Kind.Deactivate, and recovers a panic.
+func (a *Activation) deactivate(ctx context.Context) {
+	defer a.crashOnPanic()
+	d := Deactivation{Cause: a.stopCause(), LeaseHeld: ctx.Err() == nil, ctx: ctx}
+	d.MaySave = d.LeaseHeld && !isPanic(d.Cause)
+	a.kind.Deactivate(a, d)
+}
+
+// crashOnPanic, if it is deferred, recovers a panic and stops the activation as a crash.
+func (a *Activation) crashOnPanic() {
+	if x := recover(); x != nil {
+		_ = a.crash(x)
+	}
+}
+
+// goCallback runs the Kind callback f on a new goroutine. It then calls after, even if f exited the
+// goroutine with runtime.Goexit, as t.FailNow does.
+func (m *Member) goCallback(f, after func()) {
+	m.tasks.Go(func() {
+		defer after()
+		f()
+	})
 }

@@ -2,6 +2,7 @@ package lookupclient
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -9,7 +10,42 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file handles a lost lease, and what remains of the incarnation that held it.
+// onLeaseExpired ends the incarnation after its lease has expired locally, and rejoins.
+func (l *memberLoop) onLeaseExpired() {
+	l.fenced = nil
+	if l.incarnation == nil || l.m.ctx.Err() != nil {
+		return
+	}
+	id, held := l.incarnation.Incarnation(), l.table.held
+	l.endIncarnation(ErrLeaseLost)
+	l.onLeaseLost(id)
+	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
+	l.closeStream()
+	l.connect()
+}
+
+// handleGone ends the incarnation after the cluster has reported it as gone.
+func (l *memberLoop) handleGone() {
+	if l.incarnation == nil {
+		return
+	}
+	id, expected := l.incarnation.Incarnation(), l.leaving != nil
+	l.endIncarnation(ErrLeaseLost)
+	if !expected {
+		l.onLeaseLost(id)
+	}
+}
+
+// endIncarnation ends the incarnation and discards its state.
+func (l *memberLoop) endIncarnation(cause error) {
+	l.incarnation.End(cause)
+	l.endLinger()
+	if x := l.leaving; x != nil {
+		x.queue, x.unreleased = nil, append(x.unreleased, l.table.unreleased()...)
+	}
+	l.incarnation, l.fenced, l.drained = nil, nil, false
+	l.table.endIncarnation(cause)
+}
 
 // onLeaseLost notifies the application that inc has ended without a Leave, and stops the member
 // if it must not rejoin.
@@ -21,6 +57,72 @@ func (l *memberLoop) onLeaseLost(inc placement.Incarnation) {
 	}
 	if notify := l.m.config.OnLeaseLost; notify != nil {
 		go notify() // not one of the member's tasks, so that it may call Close
+	}
+}
+
+// endIncarnation discards the state of the incarnation. Activations with a running callback become
+// orphans: this process does not activate their identities again until the callback returns.
+func (t *activationTable) endIncarnation(cause error) {
+	t.incarnation = nil
+	ended := t.activations
+	t.mu.Lock()
+	t.activations = map[placement.Identity]*Activation{}
+	t.mu.Unlock()
+	clear(t.deferred)
+	for _, a := range ended {
+		a.endSpan(cause)
+		t.orphan(a, cause)
+	}
+	for id := range t.waiters {
+		t.notifyWaiters(id, activationResult{err: cause})
+	}
+	t.reports.Clear()
+	t.held = 0
+}
+
+// beginLeave starts a Leave, unless one is already in progress. lingerStep and then leaveStep do the
+// work.
+func (l *memberLoop) beginLeave(x *leaveOp) {
+	if !l.m.firstLeave.CompareAndSwap(nil, x) {
+		x.active <- l.m.firstLeave.Load()
+		return
+	}
+	x.active <- x
+	l.lingering = newLinger(x, l.m.config.Linger, l.table.kinds)
+}
+
+// endLinger makes a lingering member stop everything. It does nothing for any other member.
+func (l *memberLoop) endLinger() {
+	if g := l.lingering; g != nil {
+		l.lingering, l.leaving, l.table.leaving = nil, g.leave, true
+		l.leaving.enqueue(slices.Collect(maps.Values(l.table.activations)), l.m.config.Now()) // no activation starts from now on
+	}
+}
+
+// close ends the incarnation and the stream immediately.
+func (l *memberLoop) close() {
+	l.endLinger()
+	if l.leaving != nil {
+		l.leaving.finish(context.Cause(l.m.ctx))
+	}
+	l.closeStream()
+	l.watch.Stop()
+	clear(l.table.waiters) // they see that the member has stopped
+	if l.incarnation != nil {
+		l.endIncarnation(context.Cause(l.m.ctx))
+	}
+	l.publish()
+}
+
+// awaitOrphans handles events until all activations of a closed member have stopped.
+func (l *memberLoop) awaitOrphans(tick <-chan time.Time) {
+	for len(l.table.orphans) > 0 {
+		select {
+		case f := <-l.m.events:
+			f()
+		case <-tick:
+			l.table.checkStopWaits()
+		}
 	}
 }
 

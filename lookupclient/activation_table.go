@@ -1,0 +1,356 @@
+package lookupclient
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
+	"github.com/berth/berth/lookupclient/internal/reports"
+	"github.com/berth/berth/placement"
+)
+
+// activationTable starts and stops a member's activations, and queues the reports about them. It
+// knows nothing of the connection. Only the member's loop uses it, unless noted otherwise.
+type activationTable struct {
+	m           *Member                // never changes
+	kinds       map[string]*hostedKind // never changes
+	incarnation *leaseclock.Lease      // owns new activations; nil while the member is not joined
+	leaving     bool                   // a Leave is stopping everything, so no activation may start
+
+	// activations are those of incarnation, in any state. The loop holds mu to change the map, and
+	// other goroutines to read it.
+	mu          sync.RWMutex
+	activations map[placement.Identity]*Activation
+	// orphans have a callback running, but were never confirmed or belong to an ended incarnation.
+	orphans map[placement.Identity]*Activation
+
+	finished activationList // calls of Kind.Activate that have a result; workers add to it
+
+	deferred    map[placement.Identity]*apiv1.Held               // orders that wait for a callback to return
+	waiters     map[placement.Identity][]chan<- activationResult // callers that wait for an activation
+	stopWaits   map[*Activation]*stopWait                        // the stops that Kind.StopTimeout limits
+	reports     reports.Queue                                    // of incarnation; the loop sends them
+	held        int                                              // activations that are confirmed and have not stopped
+	abandonedAt time.Time                                        // when the table last gave up on a callback of an orphan
+}
+
+func newActivationTable(m *Member) *activationTable {
+	t := &activationTable{
+		m: m, kinds: map[string]*hostedKind{}, activations: map[placement.Identity]*Activation{}, orphans: map[placement.Identity]*Activation{},
+		deferred: map[placement.Identity]*apiv1.Held{}, waiters: map[placement.Identity][]chan<- activationResult{},
+		stopWaits: map[*Activation]*stopWait{},
+	}
+	for name, kind := range m.config.Kinds {
+		t.kinds[name] = newHostedKind(t, name, kind)
+	}
+	return t
+}
+
+// forget removes a from the activations of the current incarnation, if it is one of them.
+func (t *activationTable) forget(a *Activation) {
+	if t.isCurrent(a) {
+		t.mu.Lock()
+		delete(t.activations, a.Identity)
+		t.mu.Unlock()
+	}
+}
+
+// drop discards a stopped activation, and starts the order that was deferred for it, if any.
+func (t *activationTable) drop(a *Activation) {
+	id := a.Identity
+	if a.span != nil {
+		a.endSpan(a.scope.Cause())
+	}
+	if t.orphans[id] == a {
+		delete(t.orphans, id)
+	}
+	t.forget(a)
+	if h := t.deferred[id]; h != nil && t.activations[id] == nil && t.orphans[id] == nil {
+		delete(t.deferred, id)
+		t.activate(h)
+	}
+}
+
+// isCurrent reports whether a belongs to the current incarnation and has not been dropped.
+func (t *activationTable) isCurrent(a *Activation) bool { return t.activations[a.Identity] == a }
+
+// unreleased returns the identities that the cluster may still attribute to this incarnation.
+func (t *activationTable) unreleased() []placement.Identity {
+	ids := slices.Collect(maps.Keys(t.activations))
+	for _, p := range t.reports.Keys() {
+		ids = append(ids, p.Identity)
+	}
+	return ids
+}
+
+// remaining returns, in sorted order, the identities that are unreleased or still have a callback
+// running, including callbacks of an earlier incarnation.
+func (t *activationTable) remaining() []placement.Identity {
+	ids := slices.AppendSeq(t.unreleased(), maps.Keys(t.orphans))
+	slices.SortFunc(ids, placement.Identity.Compare)
+	return slices.Compact(ids)
+}
+
+func keyOf(a *Activation) reports.Key { return reports.Key{Identity: a.Identity, Epoch: a.Epoch} }
+
+// activate starts an activation that the cluster ordered or a local caller requested. It ignores
+// duplicates: the leader resends all open orders on each new stream.
+func (t *activationTable) activate(h *apiv1.Held) {
+	p := reports.KeyOf(h)
+	id, epoch := p.Identity, p.Epoch
+	if t.reports.Ends(p) {
+		// Invariant: an epoch that the member has given up is never started again. The cluster
+		// could otherwise accept its confirmation, and apply the release afterwards.
+		return
+	}
+	if old := t.activations[id]; old != nil {
+		if old.Epoch < epoch {
+			// The cluster has abandoned the old epoch and chosen this member again. The old
+			// activation must stop first.
+			t.deferOrder(h)
+			old.superseded = true
+			t.revoke(old, ErrNotOwner)
+			t.stopActivation(old, ErrNotOwner)
+		}
+		if old.Epoch == epoch && h.Kept { // it has become kept since its first order
+			old.kept.Store(true)
+			old.kind.recent.remove(old)
+		}
+		return
+	}
+	if t.orphans[id] != nil {
+		t.deferOrder(h)
+		return
+	}
+	if t.leaving {
+		t.reject(p, ErrLeaving)
+		return
+	}
+	kind, ok := t.kinds[h.Kind]
+	if !ok {
+		t.reject(p, fmt.Errorf("kind %s is not registered on this member", h.Kind))
+		return
+	}
+	a := &Activation{Identity: id, Epoch: epoch, scope: leaseclock.Scope{Lease: t.incarnation}, kind: kind, state: stateStarting}
+	a.kept.Store(h.Kept)
+	a.span = t.m.client.conn.tracing.startActivation(id, epoch)
+	t.mu.Lock()
+	t.activations[id] = a
+	t.mu.Unlock()
+	if kind.Activate == nil {
+		t.onActivateReturned(a, nil)
+		return
+	}
+	t.queueActivate(a)
+}
+
+// deferOrder postpones an order until the identity's previous activation has stopped. Only the
+// order with the highest epoch is kept.
+func (t *activationTable) deferOrder(h *apiv1.Held) {
+	if old := t.deferred[reports.KeyOf(h).Identity]; old == nil || old.Epoch < h.Epoch || old.Epoch == h.Epoch && h.Kept {
+		t.deferred[reports.KeyOf(h).Identity] = h
+	}
+}
+
+// handleOutcome handles the cluster's response to a report.
+func (t *activationTable) handleOutcome(o *apiv1.HeldOutcome) {
+	p := reports.KeyOf(o.Held)
+	kind, ok := t.reports.Acknowledge(o.Held)
+	if !ok {
+		return // a duplicate response to an earlier report
+	}
+	a := t.activations[p.Identity]
+	switch {
+	case kind != reports.Ready:
+		// The epoch has ended, whatever the response. Waiters retry with a new placement.
+		if a == nil && t.deferred[p.Identity] == nil {
+			t.notifyWaiters(p.Identity, activationResult{err: errPlacementEnded})
+		}
+	case o.Ok:
+		t.onConfirmed(a)
+	default:
+		a.closeGate(ErrNotOwner)
+		if t.deferred[p.Identity] == nil {
+			t.notifyWaiters(p.Identity, activationResult{err: rejectionError(o.Reason)})
+		}
+		t.discard(a, ErrNotOwner)
+	}
+}
+
+// handleAccepted handles the cluster's acceptance of the confirmation that was sent with nonce.
+func (t *activationTable) handleAccepted(nonce uint64) {
+	if p, ok := t.reports.Accept(nonce); ok {
+		t.onConfirmed(t.activations[p.Identity])
+	}
+}
+
+// rejectionError returns the error for the waiters of an activation whose confirmation was
+// rejected.
+func rejectionError(reason string) error {
+	switch apiv1.Reason(reason) {
+	case apiv1.ReasonNotPlaced, apiv1.ReasonUnsettled:
+		return errPlacementEnded // it was removed in the meantime, and has no owner
+	}
+	return ErrOwnedElsewhere
+}
+
+// handleStop handles the cluster's order to stop an activation. It reports whether that is the
+// first request to stop it.
+func (t *activationTable) handleStop(h *apiv1.Held) (first bool) {
+	p := reports.KeyOf(h)
+	a := t.activations[p.Identity]
+	if a == nil || a.Epoch != p.Epoch {
+		// The activation has already stopped, or will never start. The cluster still waits for a
+		// release.
+		if w := t.deferred[p.Identity]; w != nil && w.Epoch == h.Epoch {
+			delete(t.deferred, p.Identity)
+		}
+		if !t.reports.Has(p) {
+			t.reports.Add(p, reports.Released, "")
+		}
+		return false
+	}
+	first, cause := !a.stopRequested, ErrStopRequested
+	if t.leaving {
+		cause = ErrLeaving
+	}
+	t.scheduleStop(a, cause)
+	return first
+}
+
+// reject reports that an activation was not attempted, or was interrupted.
+func (t *activationTable) reject(p reports.Key, why error) {
+	t.notifyWaiters(p.Identity, activationResult{err: why})
+	t.reports.Add(p, reports.Refused, why.Error())
+}
+
+// activationResult is the result that a caller of [Member.Activate] waits for.
+type activationResult struct {
+	activation *Activation
+	err        error
+}
+
+// activateOnDemand activates a placement that names this member, and sends the result to w. The
+// response to the confirmation decides whether the current incarnation is really the owner.
+//
+// Invariant: every waiter is notified. While an identity has waiters, it also has an activation, a
+// deferred order or an unacknowledged release. Whichever of these finishes last notifies them.
+func (t *activationTable) activateOnDemand(p Placement, w chan<- activationResult) {
+	if a := t.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state == stateActive && a.stopCause() == nil {
+		a.kind.recent.touch(a)
+		w <- activationResult{activation: a}
+		return
+	}
+	if t.m.ctx.Err() != nil {
+		w <- activationResult{err: ErrClosed}
+		return
+	}
+	if t.incarnation == nil {
+		w <- activationResult{err: ErrLeaseLost}
+		return
+	}
+	t.waiters[p.Identity] = append(t.waiters[p.Identity], w)
+	t.activate(&apiv1.Held{Kind: p.Identity.Kind, Key: p.Identity.Key, Epoch: uint64(p.Epoch)})
+}
+
+// notifyWaiters sends x to all callers that wait for the activation of id.
+func (t *activationTable) notifyWaiters(id placement.Identity, x activationResult) {
+	for _, w := range t.waiters[id] {
+		w <- x
+	}
+	delete(t.waiters, id)
+}
+
+// limits returns, for the leader, the concurrency of each kind, and the idle timeouts that are set.
+func (t *activationTable) limits() (activating map[string]uint32, idleMs map[string]uint64) {
+	activating, idleMs = map[string]uint32{}, map[string]uint64{}
+	for name, k := range t.kinds {
+		activating[name] = uint32(k.MaxActivating)
+		if k.IdleTimeout != 0 {
+			idleMs[name] = uint64(k.IdleTimeout.Milliseconds())
+		}
+	}
+	return activating, idleMs
+}
+
+// reportStarts reports the kind's new calls of Activate that are still running. If there is no
+// stream, verifyOwnership reports them on the next one.
+func (l *memberLoop) reportStarts(k *hostedKind) {
+	var held []*apiv1.Held
+	for _, a := range k.starts.take() {
+		a.started = true
+		if l.stream != nil && l.table.isCurrent(a) && a.state == stateStarting {
+			held = append(held, heldOf(a))
+		}
+	}
+	for part := range slices.Chunk(held, reports.MessageMax) {
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
+	}
+}
+
+// reportOverflow reports that an activation has left the queue out of order. Only a leader of 0.2.0
+// needs that, because it infers the other starts.
+func (l *memberLoop) reportOverflow(a *Activation) {
+	a.overflow = true
+	if l.stream != nil && l.table.isCurrent(a) {
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
+	}
+}
+
+func heldOf(a *Activation) *apiv1.Held {
+	return &apiv1.Held{Kind: a.Identity.Kind, Key: a.Identity.Key, Epoch: uint64(a.Epoch)}
+}
+
+// verifyOwnership runs at the start of each stream. It asks the leader to check the member's
+// activations against the cluster's state. The leader responds with Stop for each one that it does
+// not know.
+//
+// Starting activations are checked immediately, because a stop order may have been lost with the
+// previous stream, or never sent. Active ones can be missing only if servers restarted from older
+// copies of their disks. They are checked in chunks, because there may be many, and all members
+// reconnect together after a leader change.
+func (l *memberLoop) verifyOwnership() {
+	var starting, active []*Activation
+	for _, a := range l.table.activations {
+		switch a.state {
+		case stateStarting:
+			starting = append(starting, a)
+			if a.started {
+				a.kind.starts.add(a)
+			}
+			if a.overflow {
+				l.reportOverflow(a)
+			}
+		case stateActive:
+			active = append(active, a)
+		}
+	}
+	l.sendOwnershipQuery(starting)
+	l.unverified = slices.Collect(slices.Chunk(active, verifyChunkMin+len(active)/verifyChunks))
+	l.stream.Due("acting", l.m.config.Now()) // delay the first chunk too
+}
+
+const (
+	// verifyChunks is the number of chunks in which active activations are verified. One is sent
+	// per leaderdial.ResendInterval, so the whole check takes a minute.
+	verifyChunks = 30
+	// verifyChunkMin is the minimum size of a chunk.
+	verifyChunkMin = 20
+)
+
+// sendOwnershipQuery asks the leader to check the activations in list that are still current.
+func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
+	for part := range slices.Chunk(list, reports.MessageMax) {
+		var held []*apiv1.Held
+		for _, a := range part {
+			if l.table.isCurrent(a) {
+				held = append(held, heldOf(a))
+			}
+		}
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
+	}
+}
