@@ -62,20 +62,15 @@ type Activation struct {
 	gate         requestGate
 	closed       atomic.Pointer[error]        // why the gate admits no requests; nil while it is open
 	recency      atomic.Pointer[list.Element] // its entry in kind.recent, if any
-	ready        atomic.Bool                  // Kind.Activate has succeeded, so requests find it
+	currentState atomic.Uint32                // an activationState; only the loop changes it
 	owner        atomic.Bool                  // true from the confirmation until the release or a revocation
 	kept         atomic.Bool                  // see Kept
 	served       atomic.Bool                  // a handler has succeeded
-	deactivating atomic.Bool                  // Kind.Deactivate was called before the release
 
 	// Owned by the member's loop.
-	state         activationState
 	stopRequested bool          // a stop was requested, possibly before it became active
 	running       bool          // Kind.Run has not returned
-	started       bool          // the loop has seen that Kind.Activate was called
-	overflow      bool          // Kind.Activate was started beyond the limit
 	superseded    bool          // the cluster has abandoned its epoch
-	counted       bool          // the metrics count it as active
 	activeSince   time.Duration // when it was confirmed, by the member's clock
 	call          *activateCall // nil unless the loop waits for the result of Kind.Activate
 	span          trace.Span    // covers the startup; nil afterwards, or without tracing
@@ -103,7 +98,7 @@ func (a *Activation) Context() context.Context { return a.scope.Context() }
 // not been canceled yet. Call it right before each side effect. Between the check and the side
 // effect, only the epoch protects the resource.
 func (a *Activation) Check() error {
-	if a.deactivating.Load() && a.LeaseLeft() > 0 {
+	if a.state() == stateDeactivating && a.LeaseLeft() > 0 {
 		return nil
 	}
 	if err := a.scope.Cause(); err != nil {
@@ -168,6 +163,13 @@ func (a *Activation) confirmation() <-chan struct{} {
 		a.confirmed = make(chan struct{})
 	}
 	return a.confirmed
+}
+
+// wasConfirmed reports whether the cluster has ever confirmed the activation.
+func (a *Activation) wasConfirmed() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.confirmed == alwaysReady
 }
 
 // confirm records that the cluster has confirmed the activation.

@@ -23,6 +23,10 @@ type activateCall struct {
 	ticket     workpool.Ticket
 	ran        bool  // Kind.Activate was called
 	err        error // the result, once Finish has been called
+
+	// Owned by the member's loop, which repeats both facts on a new stream.
+	started  bool // the call has left the queue
+	overflow bool // it has done so beyond the limit
 }
 
 // queueActivate queues the call of Kind.Activate for a new activation.

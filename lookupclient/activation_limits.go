@@ -33,9 +33,12 @@ type recency struct {
 	used       bool // false until the first request
 }
 
+// passivates reports whether the kind stops activations that are idle or too many.
+func (k *hostedKind) passivates() bool { return k.IdleTimeout != 0 || k.MaxResident != 0 }
+
 // add starts to track an activation, if its kind has a limit that applies to it.
 func (r *recencyList) add(a *Activation) {
-	if a.Kept() || a.kind.IdleTimeout == 0 && a.kind.MaxResident == 0 {
+	if a.Kept() || !a.kind.passivates() {
 		return
 	}
 	r.mu.Lock()
@@ -108,7 +111,7 @@ func (r *recencyList) takeExcess(k *Kind, limit int) (excess []*Activation) {
 func (t *activationTable) passivate(k *hostedKind) {
 	k.stops.expireReservations()
 	t.beginScheduledStops(k)
-	if k.IdleTimeout == 0 && k.MaxResident == 0 {
+	if !k.passivates() {
 		return
 	}
 	for _, a := range k.recent.takeExcess(&k.Kind, k.freeSlots()) {
@@ -197,7 +200,7 @@ func (k *hostedKind) freeSlots() int {
 // scheduleStop stops an activation gracefully, once it has a slot.
 func (t *activationTable) scheduleStop(a *Activation, cause error) {
 	switch k := a.kind; {
-	case a.state != stateActive || k.Deactivate == nil:
+	case a.state() != stateActive || k.Deactivate == nil:
 		t.stopActivation(a, cause)
 	case !a.stopRequested:
 		a.stopRequested = true
@@ -211,9 +214,19 @@ func (t *activationTable) beginScheduledStops(k *hostedKind) {
 	for q := &k.stops; len(q.scheduled) > 0 && k.freeSlots() > 0; {
 		next := q.scheduled[0]
 		q.scheduled[0], q.scheduled = scheduledStop{}, q.scheduled[1:]
-		if next.activation.state == stateActive {
+		if next.activation.state() == stateActive {
 			t.stopActivation(next.activation, next.cause)
 		}
+	}
+}
+
+// startDeactivations calls Kind.Deactivate for queued activations. The limit keeps a member that
+// leaves from sending all its state to a database at the same moment, and timing out.
+func (t *activationTable) startDeactivations(k *hostedKind) {
+	for q := &k.stops; len(q.ready) > 0 && q.running < k.MaxActivating; {
+		a := q.ready[0]
+		q.ready[0], q.ready = nil, q.ready[1:]
+		t.beginDeactivate(a)
 	}
 }
 

@@ -8,32 +8,62 @@ import (
 	"github.com/berth/berth/lookupclient/internal/reports"
 )
 
+// activationState is a step in the life of an activation. This file has all transitions, and only
+// the member's loop makes them.
+//
+//	state         event                                function            next state
+//	starting      Kind.Activate succeeds               onActivateReturned  confirming
+//	starting      Kind.Activate fails                  onStartFailed       stopped
+//	confirming    the cluster accepts                  onConfirmed         active
+//	confirming    the cluster rejects                  discard             stopping, as an orphan
+//	active        a graceful stop begins               stopActivation      stopping
+//	active        Kind.Run returns                     onRunReturned       stopping
+//	stopping      handlers and Kind.Run have returned  advanceStop         awaitingSlot
+//	awaitingSlot  the kind has a free slot             beginDeactivate     deactivating
+//	deactivating  Kind.Deactivate returns              onDeactivated       stopped
+//
+// Without a Kind.Deactivate, stopping leads directly to stopped. So does a callback that outlasts
+// Kind.StopTimeout and the lease; see checkStopWaits. onStopped then releases the identity.
+//
+// A graceful stop comes from the cluster or Member.Leave (both through scheduleStop), from a limit
+// of the kind (passivate), or from the application (requestStop).
+//
+// In any state, the end of the incarnation makes the activation an orphan. An orphan takes the
+// remaining steps of a stop, but may not act, and releases nothing.
 type activationState uint8
 
 const (
-	stateStarting     activationState = iota // Kind.Activate is running, or has failed
-	stateConfirming                          // Kind.Activate has succeeded; waiting for the cluster
-	stateActive                              // confirmed by the cluster
-	stateStopping                            // waiting for the handlers, and then for Kind.Run
-	stateDeactivating                        // Kind.Deactivate is queued or running
+	stateStarting     activationState = iota // Kind.Activate is queued or running
+	stateConfirming                          // requests wait for the cluster's response
+	stateActive                              // it admits requests
+	stateStopping                            // it rejects requests, and waits for its handlers and then for Kind.Run
+	stateAwaitingSlot                        // Kind.Deactivate is queued
+	stateDeactivating                        // Kind.Deactivate is running
 	stateStopped
 )
+
+func (a *Activation) state() activationState { return activationState(a.currentState.Load()) }
+
+func (a *Activation) setState(s activationState) { a.currentState.Store(uint32(s)) }
 
 // onActivateReturned handles the result of Kind.Activate.
 func (t *activationTable) onActivateReturned(a *Activation, err error) {
 	if err == nil {
-		a.state = stateConfirming
+		a.setState(stateConfirming)
 		err = a.stopCause()
 	}
-	if !t.isCurrent(a) {
+	switch {
+	case !t.isCurrent(a):
 		t.discard(a, ErrNotOwner)
-		return
-	}
-	if err == nil {
-		a.ready.Store(true)
+	case err != nil:
+		t.onStartFailed(a, err)
+	default:
 		t.reports.Add(keyOf(a), reports.Ready, "")
-		return
 	}
+}
+
+// onStartFailed reports and discards an activation that failed or was stopped during Kind.Activate.
+func (t *activationTable) onStartFailed(a *Activation, err error) {
 	cause := a.stopCause()
 	a.closeGate(ErrNotOwner)
 	a.endSpan(err)
@@ -54,7 +84,8 @@ func (t *activationTable) onActivateReturned(a *Activation, err error) {
 // onConfirmed makes a confirmed activation active, and starts its Kind.Run.
 func (t *activationTable) onConfirmed(a *Activation) {
 	a.endSpan(nil)
-	a.state, a.activeSince = stateActive, t.m.config.Now()
+	a.setState(stateActive)
+	a.activeSince = t.m.config.Now()
 	if t.leaving {
 		a.closeGate(ErrLeaving)
 	}
@@ -94,16 +125,16 @@ func (t *activationTable) stopActivation(a *Activation, cause error) {
 	a.stopRequested = true
 	a.closeGate(cause)
 	a.cancelQueued()
-	if a.state == stateActive {
+	if a.state() == stateActive {
 		t.beginStop(a)
 	}
 	// A starting activation ends when Activate returns. A confirming one ends when the outcome
 	// arrives; if that accepts it, it becomes active and stops immediately.
 }
 
-// beginStop takes the first steps for an activation whose gate is closed.
+// beginStop starts the wait for the handlers and Kind.Run. The gate must be closed.
 func (t *activationTable) beginStop(a *Activation) {
-	a.state = stateStopping
+	a.setState(stateStopping)
 	a.kind.recent.remove(a)
 	a.kind.reserveSlot(a)
 	if a.hasRequests() {
@@ -112,20 +143,18 @@ func (t *activationTable) beginStop(a *Activation) {
 	t.advanceStop(a)
 }
 
-// advanceStop takes the next step, if the previous ones have finished.
+// advanceStop cancels the activation's context once its handlers have returned, and leaves
+// stateStopping once Kind.Run has returned too.
 func (t *activationTable) advanceStop(a *Activation) {
-	if a.state != stateStopping || a.hasRequests() {
+	if a.state() != stateStopping || a.hasRequests() {
 		return
 	}
 	delete(t.stopWaits, a)
 	a.scope.Cancel(*a.closed.Load())
 	switch {
-	case a.running:
+	case a.running: // onRunReturned continues
 	case a.kind.Deactivate != nil:
-		a.state = stateDeactivating
-		delete(a.kind.stops.reserved, a)
-		a.kind.stops.ready = append(a.kind.stops.ready, a)
-		t.startDeactivations(a.kind)
+		t.queueDeactivate(a)
 	default:
 		t.onStopped(a)
 	}
@@ -134,38 +163,41 @@ func (t *activationTable) advanceStop(a *Activation) {
 // onRunReturned stops an activation whose Kind.Run has returned, or continues its stop.
 func (t *activationTable) onRunReturned(a *Activation) {
 	a.running = false
-	if a.state == stateActive {
+	if a.state() == stateActive {
 		t.beginStop(a)
 		return
 	}
 	t.advanceStop(a)
 }
 
-// startDeactivations calls Kind.Deactivate for queued activations. The limit keeps a member that
-// leaves from sending all its state to a database at the same moment, and timing out.
-func (t *activationTable) startDeactivations(k *hostedKind) {
-	for q := &k.stops; len(q.ready) > 0 && q.running < k.MaxActivating; {
-		a := q.ready[0]
-		q.ready[0], q.ready = nil, q.ready[1:]
-		q.running++
-		ctx, cancel := context.WithCancelCause(a.scope.Lease.Context())
-		if t.isCurrent(a) && !a.superseded {
-			a.deactivating.Store(true)
-			a.owner.Store(true) // a handler's timeout may have cleared it
-		} else {
-			cancel(*a.closed.Load())
-		}
-		t.stopWaits[a] = &stopWait{deadline: time.Now().Add(k.StopTimeout), cancel: cancel}
-		go func() { // not one of the member's tasks, because Close does not wait for it for ever
-			defer t.m.post(func() { t.onDeactivated(a) })
-			a.deactivate(a.scope.Lease.WithClock(ctx))
-		}()
+// queueDeactivate makes an activation whose handlers and Kind.Run have returned wait for a slot.
+func (t *activationTable) queueDeactivate(a *Activation) {
+	a.setState(stateAwaitingSlot)
+	delete(a.kind.stops.reserved, a)
+	a.kind.stops.ready = append(a.kind.stops.ready, a)
+	t.startDeactivations(a.kind)
+}
+
+// beginDeactivate calls Kind.Deactivate, which may act only if the member still owns the identity.
+func (t *activationTable) beginDeactivate(a *Activation) {
+	owner := t.isCurrent(a) && !a.superseded
+	a.owner.Store(owner) // a handler's timeout may have cleared it
+	a.setState(stateDeactivating)
+	a.kind.stops.running++
+	ctx, cancel := context.WithCancelCause(a.scope.Lease.Context())
+	if !owner {
+		cancel(*a.closed.Load())
 	}
+	t.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.StopTimeout), cancel: cancel}
+	go func() { // not one of the member's tasks, because Close does not wait for it for ever
+		defer t.m.post(func() { t.onDeactivated(a) })
+		a.deactivate(a.scope.Lease.WithClock(ctx))
+	}()
 }
 
 // onDeactivated releases an activation whose Kind.Deactivate has returned or is abandoned.
 func (t *activationTable) onDeactivated(a *Activation) {
-	if a.state != stateDeactivating {
+	if a.state() != stateDeactivating {
 		return // it was abandoned earlier
 	}
 	t.stopWaits[a].cancel(nil)
@@ -180,7 +212,7 @@ const usefulRun = 10 * time.Second
 
 // onStopped releases an activation. It runs only after the activation has completely stopped.
 func (t *activationTable) onStopped(a *Activation) {
-	a.state = stateStopped
+	a.setState(stateStopped)
 	a.kind.metrics.stopped(a)
 	a.owner.Store(false)
 	delete(t.stopWaits, a)
@@ -220,7 +252,7 @@ func (t *activationTable) revoke(a *Activation, cause error) {
 func (t *activationTable) orphan(a *Activation, cause error) {
 	t.orphans[a.Identity] = a
 	t.revoke(a, cause)
-	if a.state == stateConfirming || a.state == stateActive {
+	if a.state() == stateConfirming || a.state() == stateActive {
 		t.beginStop(a)
 	}
 }
@@ -228,7 +260,8 @@ func (t *activationTable) orphan(a *Activation, cause error) {
 // discard ends an activation that the cluster has not confirmed.
 func (t *activationTable) discard(a *Activation, cause error) {
 	a.closeGate(cause)
-	if a.state == stateStarting { // Kind.Activate did not succeed
+	if a.state() == stateStarting { // Kind.Activate did not succeed
+		a.setState(stateStopped)
 		t.drop(a)
 		return
 	}
@@ -246,10 +279,11 @@ func (t *activationTable) checkStopWaits() {
 			t.revoke(a, ErrStopTimeout)
 			w.timedOut, w.leaseEnd = true, a.scope.Lease.Expiry()
 		}
-		if !w.timedOut || a.running || t.isCurrent(a) && t.m.config.Now() < w.leaseEnd {
+		mayRelyOnLease := t.isCurrent(a) && t.m.config.Now() < w.leaseEnd
+		if !w.timedOut || a.running || mayRelyOnLease {
 			continue
 		}
-		if a.state == stateDeactivating {
+		if a.state() == stateDeactivating {
 			t.recordAbandoned(a, "Kind.Deactivate")
 			t.onDeactivated(a)
 		} else if a.abandonRequests() {

@@ -135,7 +135,7 @@ func (t *activationTable) activate(h *apiv1.Held) {
 		t.reject(p, fmt.Errorf("kind %s is not registered on this member", h.Kind))
 		return
 	}
-	a := &Activation{Identity: id, Epoch: epoch, scope: leaseclock.Scope{Lease: t.incarnation}, kind: kind, state: stateStarting}
+	a := &Activation{Identity: id, Epoch: epoch, scope: leaseclock.Scope{Lease: t.incarnation}, kind: kind}
 	a.kept.Store(h.Kept)
 	a.span = t.m.client.conn.tracing.startActivation(id, epoch)
 	t.mu.Lock()
@@ -151,8 +151,11 @@ func (t *activationTable) activate(h *apiv1.Held) {
 // deferOrder postpones an order until the identity's previous activation has stopped. Only the
 // order with the highest epoch is kept.
 func (t *activationTable) deferOrder(h *apiv1.Held) {
-	if old := t.deferred[reports.KeyOf(h).Identity]; old == nil || old.Epoch < h.Epoch || old.Epoch == h.Epoch && h.Kept {
-		t.deferred[reports.KeyOf(h).Identity] = h
+	id := reports.KeyOf(h).Identity
+	old := t.deferred[id]
+	becameKept := old.GetEpoch() == h.Epoch && h.Kept
+	if old == nil || old.Epoch < h.Epoch || becameKept {
+		t.deferred[id] = h
 	}
 }
 
@@ -240,7 +243,7 @@ type activationResult struct {
 // Invariant: every waiter is notified. While an identity has waiters, it also has an activation, a
 // deferred order or an unacknowledged release. Whichever of these finishes last notifies them.
 func (t *activationTable) activateOnDemand(p Placement, w chan<- activationResult) {
-	if a := t.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state == stateActive && a.stopCause() == nil {
+	if a := t.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state() == stateActive && a.stopCause() == nil {
 		a.kind.recent.touch(a)
 		w <- activationResult{activation: a}
 		return
@@ -282,22 +285,24 @@ func (t *activationTable) limits() (activating map[string]uint32, idleMs map[str
 func (l *memberLoop) reportStarts(k *hostedKind) {
 	var held []*apiv1.Held
 	for _, a := range k.starts.take() {
-		a.started = true
-		if l.stream != nil && l.table.isCurrent(a) && a.state == stateStarting {
+		if l.table.isCurrent(a) && a.state() == stateStarting {
+			a.call.started = true
 			held = append(held, heldOf(a))
 		}
 	}
 	for part := range slices.Chunk(held, reports.MessageMax) {
-		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
+		l.send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
 	}
 }
 
 // reportOverflow reports that an activation has left the queue out of order. Only a leader of 0.2.0
 // needs that, because it infers the other starts.
 func (l *memberLoop) reportOverflow(a *Activation) {
-	a.overflow = true
-	if l.stream != nil && l.table.isCurrent(a) {
-		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
+	if a.state() == stateStarting {
+		a.call.overflow = true
+	}
+	if l.table.isCurrent(a) {
+		l.send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
 	}
 }
 
@@ -316,13 +321,13 @@ func heldOf(a *Activation) *apiv1.Held {
 func (l *memberLoop) verifyOwnership() {
 	var starting, active []*Activation
 	for _, a := range l.table.activations {
-		switch a.state {
+		switch a.state() {
 		case stateStarting:
 			starting = append(starting, a)
-			if a.started {
+			if a.call.started {
 				a.kind.starts.add(a)
 			}
-			if a.overflow {
+			if a.call.overflow {
 				l.reportOverflow(a)
 			}
 		case stateActive:
@@ -351,6 +356,6 @@ func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
 				held = append(held, heldOf(a))
 			}
 		}
-		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
+		l.send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
 	}
 }

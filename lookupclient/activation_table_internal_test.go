@@ -374,7 +374,7 @@ func (h *tableModel) settle() {
 		h.table.reports.Requeue()
 	}
 	a, e := h.table.activations[hosted], h.entry
-	acts := a != nil && a.state == stateActive && a.scope.Cause() == nil
+	acts := a != nil && a.state() == stateActive && a.scope.Cause() == nil
 	switch {
 	case e.Phase == placement.Pending, e.Draining:
 		h.t.Fatalf("got %+v, want an entry that is neither pending nor draining:\n%s", e, strings.Join(h.log, "\n"))

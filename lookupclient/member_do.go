@@ -179,7 +179,7 @@ const ownerLookupTimeout = time.Second
 // Every error wraps ErrGone.
 func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
 	a := m.current(id)
-	if a != nil && a.ready.Load() && epoch <= a.Epoch {
+	if a != nil && a.state() != stateStarting && epoch <= a.Epoch {
 		return m.awaitConfirmation(ctx, a, epoch)
 	}
 	var err error
@@ -242,7 +242,7 @@ var ErrOwnedElsewhere = errors.New("another member owns the identity")
 // next owner can load the state before such a request has written it.
 func (m *Member) Activation(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
 	a := m.current(id)
-	if a == nil || !a.ready.Load() {
+	if a == nil || a.state() == stateStarting {
 		return nil, fmt.Errorf("%w: %v is not active on %s", ErrGone, id, m.config.Name)
 	}
 	a, err := m.awaitConfirmation(ctx, a, epoch)

@@ -222,6 +222,13 @@ func (l *memberLoop) onLeaderChanged(address string) {
 	l.onStreamDown(errors.New("a follower reports a new leader"))
 }
 
+// send sends a message to the leader, or drops it if there is no stream.
+func (l *memberLoop) send(msg *apiv1.FromMember) {
+	if l.stream != nil {
+		l.stream.Send(msg)
+	}
+}
+
 // closeStream closes the current stream. It does so in the background, because closing waits for
 // the stream's goroutines.
 func (l *memberLoop) closeStream() {

@@ -73,7 +73,6 @@ func (k *kindMetrics) failed() {
 // confirmed records that the cluster has confirmed a.
 func (k *kindMetrics) confirmed(a *Activation) {
 	if k != nil {
-		a.counted = true
 		k.starts.Add(context.Background(), 1, k.outcomes["ok"])
 		k.activations.Add(context.Background(), 1, k.plain)
 	}
@@ -81,7 +80,7 @@ func (k *kindMetrics) confirmed(a *Activation) {
 
 // stopped records that a has stopped, if it was confirmed.
 func (k *kindMetrics) stopped(a *Activation) {
-	if a.counted {
+	if k != nil && a.wasConfirmed() {
 		k.activations.Add(context.Background(), -1, k.plain)
 		k.stops.Add(context.Background(), 1, withAttributes(k.member, k.kind, attrCause.String(stopLabel(a))))
 	}
