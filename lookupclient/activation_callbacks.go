@@ -54,7 +54,7 @@ func (c *activateCall) Run(overflow bool) {
 	m := a.kind.table.m
 	a.kind.starts.add(a)
 	if overflow {
-		m.post(func() { m.loop.reportOverflow(a) })
+		m.post(func() { a.kind.table.reportOverflow(a) })
 	}
 	c.ran, c.err = true, errNoReturn
 	if c.err = a.callActivate(contextWithSpan(c, c.span)); c.err != nil && c.Err() == nil && !isPanic(c.err) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/lookupclient/internal/reports"
 	"github.com/berth/berth/placement"
@@ -16,10 +17,11 @@ import (
 // activationTable starts and stops a member's activations, and queues the reports about them. It
 // knows nothing of the connection. Only the member's loop uses it, unless noted otherwise.
 type activationTable struct {
-	m           *Member                // never changes
-	kinds       map[string]*hostedKind // never changes
-	incarnation *leaseclock.Lease      // owns new activations; nil while the member is not joined
-	leaving     bool                   // a Leave is stopping everything, so no activation may start
+	m           *Member                 // never changes
+	send        func(*apiv1.FromMember) // drops the message if there is no stream
+	kinds       map[string]*hostedKind  // never changes
+	incarnation *leaseclock.Lease       // owns new activations; nil while the member is not joined
+	leaving     bool                    // a Leave is stopping everything, so no activation may start
 
 	// activations are those of incarnation, in any state. The loop holds mu to change the map, and
 	// other goroutines to read it.
@@ -38,17 +40,79 @@ type activationTable struct {
 	abandonedAt time.Time                                        // when the table last gave up on a callback of an orphan
 }
 
-func newActivationTable(m *Member) *activationTable {
+func newActivationTable(m *Member, send func(*apiv1.FromMember)) *activationTable {
 	t := &activationTable{
-		m: m, kinds: map[string]*hostedKind{}, activations: map[placement.Identity]*Activation{}, orphans: map[placement.Identity]*Activation{},
-		deferred: map[placement.Identity]*apiv1.Held{}, waiters: map[placement.Identity][]chan<- activationResult{},
-		stopWaits: map[*Activation]*stopWait{},
+		m:           m,
+		send:        send,
+		kinds:       map[string]*hostedKind{},
+		activations: map[placement.Identity]*Activation{},
+		orphans:     map[placement.Identity]*Activation{},
+		deferred:    map[placement.Identity]*apiv1.Held{},
+		waiters:     map[placement.Identity][]chan<- activationResult{},
+		stopWaits:   map[*Activation]*stopWait{},
 	}
 	for name, kind := range m.config.Kinds {
 		t.kinds[name] = newHostedKind(t, name, kind)
 	}
 	return t
 }
+
+func (t *activationTable) beginIncarnation(l *leaseclock.Lease) { t.incarnation = l }
+
+// beginDrain keeps activations from starting, and returns those that exist.
+func (t *activationTable) beginDrain() []*Activation {
+	t.leaving = true
+	return slices.Collect(maps.Values(t.activations))
+}
+
+// stopForLeave stops a gracefully. It returns false if a has ended or was already asked to stop.
+func (t *activationTable) stopForLeave(a *Activation) bool {
+	if !t.isCurrent(a) || a.stopRequested {
+		return false
+	}
+	t.scheduleStop(a, ErrLeaving)
+	return true
+}
+
+// kept returns the always-on activations that have not been asked to stop.
+func (t *activationTable) kept() (kept []*Activation) {
+	for _, a := range t.activations {
+		if a.Kept() && !a.stopRequested {
+			kept = append(kept, a)
+		}
+	}
+	return kept
+}
+
+// tableCounts is the size of an activationTable.
+type tableCounts struct {
+	activations int // of the current incarnation, in any state
+	held        int // those that are confirmed
+	orphans     int
+	reports     int // that the leader has not responded to
+}
+
+func (t *activationTable) counts() tableCounts {
+	return tableCounts{len(t.activations), t.held, len(t.orphans), t.reports.Len()}
+}
+
+// tick enforces the kinds' limits, and queues unacknowledged reports again.
+func (t *activationTable) tick() {
+	t.checkStopWaits()
+	for _, k := range t.kinds {
+		t.passivate(k)
+		t.releaseUnused(k)
+		k.pool.CheckStall()
+		t.reportStarts(k)
+	}
+	if t.reports.Len() > 0 {
+		t.reports.RequeueIfSentBy(t.m.config.Now() - leaderdial.ResendInterval)
+	}
+}
+
+func (t *activationTable) flushReports() { t.reports.Flush(t.send, t.m.config.Now) }
+
+func (t *activationTable) requeueReports() { t.reports.Requeue() }
 
 // forget removes a from the activations of the current incarnation, if it is one of them.
 func (t *activationTable) forget(a *Activation) {
@@ -146,6 +210,17 @@ func (t *activationTable) activate(h *apiv1.Held) {
 		return
 	}
 	t.queueActivate(a)
+}
+
+// refuseIfNew rejects an order that would start a new activation, and reports whether it did. A
+// lingering member gets such an order before its cordon, or from a cluster that cannot cordon.
+func (t *activationTable) refuseIfNew(h *apiv1.Held) bool {
+	p := reports.KeyOf(h)
+	if t.activations[p.Identity] != nil || t.orphans[p.Identity] != nil || t.reports.Has(p) {
+		return false // activate knows how the order relates to what the member has
+	}
+	t.reject(p, ErrLeaving)
+	return true
 }
 
 // deferOrder postpones an order until the identity's previous activation has stopped. Only the
@@ -260,6 +335,9 @@ func (t *activationTable) activateOnDemand(p Placement, w chan<- activationResul
 	t.activate(&apiv1.Held{Kind: p.Identity.Kind, Key: p.Identity.Key, Epoch: uint64(p.Epoch)})
 }
 
+// dropWaiters discards the waiters of a closed member, which see for themselves that it has stopped.
+func (t *activationTable) dropWaiters() { clear(t.waiters) }
+
 // notifyWaiters sends x to all callers that wait for the activation of id.
 func (t *activationTable) notifyWaiters(id placement.Identity, x activationResult) {
 	for _, w := range t.waiters[id] {
@@ -282,27 +360,27 @@ func (t *activationTable) limits() (activating map[string]uint32, idleMs map[str
 
 // reportStarts reports the kind's new calls of Activate that are still running. If there is no
 // stream, verifyOwnership reports them on the next one.
-func (l *memberLoop) reportStarts(k *hostedKind) {
+func (t *activationTable) reportStarts(k *hostedKind) {
 	var held []*apiv1.Held
 	for _, a := range k.starts.take() {
-		if l.table.isCurrent(a) && a.state() == stateStarting {
+		if t.isCurrent(a) && a.state() == stateStarting {
 			a.call.started = true
 			held = append(held, heldOf(a))
 		}
 	}
 	for part := range slices.Chunk(held, reports.MessageMax) {
-		l.send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
+		t.send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
 	}
 }
 
 // reportOverflow reports that an activation has left the queue out of order. Only a leader of 0.2.0
 // needs that, because it infers the other starts.
-func (l *memberLoop) reportOverflow(a *Activation) {
+func (t *activationTable) reportOverflow(a *Activation) {
 	if a.state() == stateStarting {
 		a.call.overflow = true
 	}
-	if l.table.isCurrent(a) {
-		l.send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
+	if t.isCurrent(a) {
+		t.send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
 	}
 }
 
@@ -316,11 +394,11 @@ func heldOf(a *Activation) *apiv1.Held {
 //
 // Starting activations are checked immediately, because a stop order may have been lost with the
 // previous stream, or never sent. Active ones can be missing only if servers restarted from older
-// copies of their disks. They are checked in chunks, because there may be many, and all members
-// reconnect together after a leader change.
-func (l *memberLoop) verifyOwnership() {
+// copies of their disks. It returns those in chunks for later calls of sendOwnershipQuery, because
+// there may be many, and all members reconnect together after a leader change.
+func (t *activationTable) verifyOwnership() (chunks [][]*Activation) {
 	var starting, active []*Activation
-	for _, a := range l.table.activations {
+	for _, a := range t.activations {
 		switch a.state() {
 		case stateStarting:
 			starting = append(starting, a)
@@ -328,15 +406,14 @@ func (l *memberLoop) verifyOwnership() {
 				a.kind.starts.add(a)
 			}
 			if a.call.overflow {
-				l.reportOverflow(a)
+				t.reportOverflow(a)
 			}
 		case stateActive:
 			active = append(active, a)
 		}
 	}
-	l.sendOwnershipQuery(starting)
-	l.unverified = slices.Collect(slices.Chunk(active, verifyChunkMin+len(active)/verifyChunks))
-	l.stream.Due("acting", l.m.config.Now()) // delay the first chunk too
+	t.sendOwnershipQuery(starting)
+	return slices.Collect(slices.Chunk(active, verifyChunkMin+len(active)/verifyChunks))
 }
 
 const (
@@ -348,14 +425,14 @@ const (
 )
 
 // sendOwnershipQuery asks the leader to check the activations in list that are still current.
-func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
+func (t *activationTable) sendOwnershipQuery(list []*Activation) {
 	for part := range slices.Chunk(list, reports.MessageMax) {
 		var held []*apiv1.Held
 		for _, a := range part {
-			if l.table.isCurrent(a) {
+			if t.isCurrent(a) {
 				held = append(held, heldOf(a))
 			}
 		}
-		l.send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
+		t.send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
 	}
 }

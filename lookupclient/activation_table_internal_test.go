@@ -97,7 +97,7 @@ func newJoinedTable(t testing.TB, kind Kind) *activationTable {
 		config: MemberConfig{Name: "m", Kinds: map[string]Kind{"cart": kind}, Now: func() time.Duration { return time.Since(epoch) + time.Hour }},
 	}
 	m.ctx, m.cancel = context.WithCancelCause(t.Context())
-	table := newActivationTable(m)
+	table := newActivationTable(m, func(*apiv1.FromMember) {})
 	table.incarnation = leaseclock.New(m.ctx, 1, m.config.Now, m.config.Now(), 1000*time.Hour)
 	return table
 }

@@ -137,7 +137,8 @@
 //
 //   - A Client has the goroutines of its gRPC connection and, with a cache, one that watches for
 //     invalidations. Close waits for them. A slow lookup has one until it finishes, and so has each
-//     server that calls are waiting for.
+//     server that calls are waiting for. Each open pipeline has goroutines that send and receive.
+//     While the client has a member or a session, one goroutine polls the clock for their leases.
 //   - A Member has an event loop that owns its state, one goroutine that enforces the lease expiry,
 //     two for its stream to the leader, and one for each running [Kind] callback. Close waits for
 //     all of them, except for a Deactivate that has run past [Kind.StopTimeout]. So does Leave,

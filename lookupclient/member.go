@@ -155,8 +155,9 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
-	x.table = newActivationTable(x)
 	x.loop = newMemberLoop(x)
+	x.table = newActivationTable(x, x.loop.send)
+	x.loop.table = x.table
 	if err := c.metrics.observeMember(x); err != nil {
 		x.cancel(ErrClosed)
 		return nil, fmt.Errorf("join: create metrics: %w", err)

@@ -36,16 +36,17 @@ func (m *Member) newDialer(stopped func() bool) *leaderdial.Dialer {
 // backoff has not elapsed.
 func (l *memberLoop) connect() {
 	wait := l.connectAt - l.m.config.Now()
-	// a longer wait means that the clock jumped back
-	if l.connecting || l.m.ctx.Err() != nil || wait > 0 && wait <= reconnectDelayMax {
+	backingOff := wait > 0 && wait <= reconnectDelayMax // a longer wait means that the clock jumped back
+	if l.connecting || l.m.ctx.Err() != nil || backingOff {
 		return
 	}
-	if l.leaving != nil && l.incarnation == nil {
+	if l.state == memberExiting {
 		return // a leaving member does not rejoin
 	}
 	l.connecting = true
 	l.stopSearch.Store(false)
-	first, inc, prevAddress, successor := l.firstMessage(), l.incarnation, l.prevAddress, l.successor
+	first, inc := l.firstMessage(), l.incarnation
+	prevAddress, successor := l.prevAddress, l.successor
 	l.successor = ""
 	l.m.tasks.Go(func() {
 		s, err := l.dialer.Dial(l.m.ctx, first, prevAddress, successor)
@@ -71,7 +72,7 @@ type searchResult struct {
 // firstMessage returns a Resume if the member has an incarnation, and otherwise a Join.
 func (l *memberLoop) firstMessage() *apiv1.FromMember {
 	activating, idleMs := l.table.limits()
-	if l.incarnation != nil {
+	if l.state.isJoined() {
 		return &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{
 			Incarnation: uint64(l.incarnation.Incarnation()), Nonce: uint64(time.Now().UnixNano()), Cluster: l.m.client.conn.Cluster(),
 			MaxActivating: activating, IdleTimeoutMs: idleMs, ReportsStarts: true,
@@ -98,12 +99,12 @@ func (l *memberLoop) handleSearchResult(s *leaderdial.Stream, err error, inc *le
 		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e) || isForeign(e)) {
 			// No server will ever accept this member. If the cluster was replaced, the member's
 			// activations mean nothing to the new one.
-			l.m.client.conn.config.Logger.Warn("member is stopping permanently", "member", l.m.config.Name, "held", l.table.held, "error", err)
+			l.m.client.conn.config.Logger.Warn("member is stopping permanently", "member", l.m.config.Name, "held", l.table.counts().held, "error", err)
 			l.m.cancel(err)
 			return
 		}
-		// one server's response is enough: others may be down
-		if errors.Is(err, ErrOutcomeUnknown) || e != nil && e.conclusive() {
+		rejected := e != nil && e.conclusive() // one server's response is enough: others may be down
+		if errors.Is(err, ErrOutcomeUnknown) || rejected {
 			// Use a new request ID next time. Either the state machine rejected this one and would
 			// return the same result forever, or the outcome of an earlier attempt can no longer be
 			// determined. If that attempt was applied, the next incarnation supersedes its
@@ -155,13 +156,8 @@ func (l *memberLoop) retryConnect() { l.connectAt = l.m.config.Now() + l.backoff
 func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool {
 	id, ttl := placement.Incarnation(w.Incarnation), w.Ttl.AsDuration()
 	switch {
-	case l.incarnation == nil:
-		l.incarnation = leaseclock.New(l.m.ctx, id, l.m.config.Now, s.RequestedAt, ttl)
-		l.fenced = l.incarnation.Context().Done()
-		l.table.incarnation = l.incarnation
-		inc := l.incarnation
-		l.m.tasks.Go(func() { l.m.client.leases.Enforce(inc, l.m.bootClock) })
-		l.join, l.drained = nil, false
+	case !l.state.isJoined():
+		l.beginIncarnation(id, s.RequestedAt, ttl)
 	case l.incarnation.Incarnation() == id:
 		l.renewLease(s.RequestedAt, ttl)
 		ttl = l.ttl
@@ -171,7 +167,8 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 	if s.Relayed {
 		l.m.client.conn.warnings.warn("member cannot reach the leader at its advertised address, and uses a relay", "", "member", l.m.config.Name, "leader", s.Server, "relay", s.Address)
 	}
-	l.stream, l.ttl, l.successor = s, ttl, ""
+	l.stream, l.ttl = s, ttl
+	l.successor = ""
 	l.watch.Start(l.m.ctx, l.dialer, s, w)
 	l.keepalives.Began(lease.Instant(s.RequestedAt))
 	l.backoff.Reset()
@@ -181,7 +178,8 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 		l.publish() // the caller of Join may read State immediately
 		close(l.m.joined)
 	}
-	l.table.reports.Requeue()
-	l.verifyOwnership()
+	l.table.requeueReports()
+	l.unverified = l.table.verifyOwnership()
+	l.stream.Due("acting", l.m.config.Now()) // delay the first chunk too
 	return true
 }

@@ -1,21 +1,22 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
-	"github.com/berth/berth/lookupclient/internal/reports"
 	"github.com/berth/berth/placement"
 )
 
-// This file has the memberLoop methods that implement Member.Leave.
+// This file does the work of Member.Leave: lingerStep first, and then leaveStep.
 
 // enqueue replaces the activations that Leave has yet to stop, and restarts the count of LeaveRate.
 func (x *leaveOp) enqueue(list []*Activation, now time.Duration) {
-	x.queue, x.start, x.stopped = list, now, 0
+	x.queue = list
+	x.start, x.stopped = now, 0
 }
 
 // stopsPerStep is how many activations Leave stops before the loop handles other events again, so
@@ -26,7 +27,7 @@ const stopsPerStep = 1000
 // and sends its own stop orders within it. Each activation counts once, whichever side stops it
 // first.
 func (l *memberLoop) stopSome(x *leaveOp) {
-	budget := len(l.table.activations)
+	budget := l.table.counts().activations
 	if rate := l.m.config.LeaveRate; rate != 0 {
 		seconds, rest := (l.m.config.Now()-x.start)/time.Second, (l.m.config.Now()-x.start)%time.Second
 		budget = int(int64(seconds)*int64(rate)+int64(rest)*int64(rate)/int64(time.Second)) - x.stopped
@@ -34,8 +35,7 @@ func (l *memberLoop) stopSome(x *leaveOp) {
 	for n := min(budget, stopsPerStep); n > 0 && len(x.queue) > 0; {
 		a := x.queue[0]
 		x.queue[0], x.queue = nil, x.queue[1:]
-		if l.table.isCurrent(a) && !a.stopRequested {
-			l.table.scheduleStop(a, ErrLeaving)
+		if l.table.stopForLeave(a) {
 			x.stopped++
 			n--
 		}
@@ -43,23 +43,27 @@ func (l *memberLoop) stopSome(x *leaveOp) {
 	x.more = budget > stopsPerStep && len(x.queue) > 0
 }
 
-// leaveStep advances a Leave, and reports whether the member has stopped.
+// leaveStep advances a Leave after its linger, and reports whether the member has stopped.
 func (l *memberLoop) leaveStep() bool {
-	l.stopSome(l.leaving)
-	canceled := l.leaving.ctx.Err() != nil
+	l.stopSome(l.leave)
+	n := l.table.counts()
+	canceled := l.leave.ctx.Err() != nil
+	unfinished := l.state.isJoined() || n.orphans > 0
 	switch {
-	case canceled && (l.incarnation != nil || len(l.table.orphans) > 0):
-		l.finishLeave(&LeaveError{l.table.remaining(), context.Cause(l.leaving.ctx)})
-	case l.incarnation == nil && l.connecting && !canceled:
+	case canceled && unfinished:
+		l.finishLeave(&LeaveError{l.table.remaining(), context.Cause(l.leave.ctx)})
+	case l.state == memberExiting && l.connecting && !canceled:
 		l.stopSearch.Store(true) // a Join may be in flight: wait for it, since its incarnation must leave too
-	case l.incarnation == nil && len(l.table.orphans) == 0:
-		l.finishLeave(l.leaving.leaseError()) // there is no incarnation left to leave
+	case !unfinished:
+		l.finishLeave(l.leave.leaseError())
 	case l.stream == nil:
 		return false
-	case !l.drained:
-		l.stream.SendPeriodically("drain", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Drain{Drain: &apiv1.Drain{Rate: l.m.config.LeaveRate}}})
-	case len(l.table.activations) == 0 && len(l.table.orphans) == 0 && l.table.reports.Len() == 0:
-		l.stream.SendPeriodically("leave", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Leave{Leave: &apiv1.Leave{}}})
+	case l.state == memberDraining:
+		drain := &apiv1.FromMember_Drain{Drain: &apiv1.Drain{Rate: l.m.config.LeaveRate}}
+		l.stream.SendPeriodically("drain", l.m.config.Now(), &apiv1.FromMember{Message: drain})
+	case n.activations == 0 && n.orphans == 0 && n.reports == 0:
+		leave := &apiv1.FromMember_Leave{Leave: &apiv1.Leave{}}
+		l.stream.SendPeriodically("leave", l.m.config.Now(), &apiv1.FromMember{Message: leave})
 	}
 	return l.m.ctx.Err() != nil
 }
@@ -75,7 +79,7 @@ func (x *leaveOp) leaseError() error {
 }
 
 func (l *memberLoop) finishLeave(err error) {
-	l.leaving.finish(err)
+	l.leave.finish(err)
 	l.m.cancel(ErrClosed)
 }
 
@@ -117,7 +121,6 @@ const keptScanInterval = 2 * time.Second
 // linger is the first phase of a Leave, in which activations finish by themselves. The member's loop
 // owns it.
 type linger struct {
-	leave *leaveOp
 	until time.Time
 	// stopBy is the latest time at which the last stop must begin for Leave to meet the deadline of
 	// its context. It is zero without a deadline.
@@ -129,13 +132,14 @@ type linger struct {
 	warned    bool
 }
 
-func newLinger(x *leaveOp, limit time.Duration, kinds map[string]*hostedKind) *linger {
+func newLinger(x *leaveOp, limit time.Duration, kinds map[string]Kind) *linger {
 	now := time.Now()
-	g := &linger{leave: x, until: now.Add(limit)}
+	g := &linger{until: now.Add(limit)}
 	if deadline, ok := x.ctx.Deadline(); ok {
 		var longestStop time.Duration
 		for _, k := range kinds {
-			longestStop = max(longestStop, 2*k.StopTimeout) // for the handlers, and then for Deactivate
+			timeout := cmp.Or(k.StopTimeout, defaultStopTimeout)
+			longestStop = max(longestStop, 2*timeout) // for the handlers, and then for Deactivate
 		}
 		g.stopBy = deadline.Add(-min(longestStop, deadline.Sub(now)/2))
 	}
@@ -148,36 +152,33 @@ func (g *linger) expired(now time.Time, n int, rate uint32) bool {
 	if rate != 0 {
 		pacing = time.Duration(n) * time.Second / time.Duration(rate)
 	}
-	return !now.Before(g.until) || !g.stopBy.IsZero() && !now.Add(pacing).Before(g.stopBy)
+	deadlineNear := !g.stopBy.IsZero() && !now.Add(pacing).Before(g.stopBy)
+	return deadlineNear || !now.Before(g.until)
 }
 
 // lingerStep ends the linger if it is time. Otherwise it requests the cordon, and stops always-on
 // activations, which never finish by themselves.
 func (l *memberLoop) lingerStep() {
-	g, now := l.lingering, time.Now()
-	if len(l.table.activations) == 0 || g.expired(now, len(l.table.activations), l.m.config.LeaveRate) || g.leave.ctx.Err() != nil || l.m.endLinger.Load() {
+	g, now := l.linger, time.Now()
+	n := l.table.counts().activations
+	interrupted := l.leave.ctx.Err() != nil || l.m.endLinger.Load()
+	if n == 0 || interrupted || g.expired(now, n, l.m.config.LeaveRate) {
 		l.endLinger()
 		return
 	}
 	if !g.cordoned && l.stream != nil {
 		l.requestCordon(now)
 	}
-	if len(g.leave.queue) == 0 && !now.Before(g.nextScan) {
-		var kept []*Activation
-		for _, a := range l.table.activations {
-			if a.Kept() && !a.stopRequested {
-				kept = append(kept, a)
-			}
-		}
-		g.leave.enqueue(kept, l.m.config.Now())
+	if len(l.leave.queue) == 0 && !now.Before(g.nextScan) {
+		l.leave.enqueue(l.table.kept(), l.m.config.Now())
 		g.nextScan = now.Add(keptScanInterval)
 	}
-	l.stopSome(g.leave)
+	l.stopSome(l.leave)
 }
 
 // requestCordon sends Cordon until a leader accepts it. A later leader may be newer than this one.
 func (l *memberLoop) requestCordon(now time.Time) {
-	g := l.lingering
+	g := l.linger
 	if g.stream != l.stream {
 		g.stream, g.requested = l.stream, now
 	}
@@ -190,34 +191,20 @@ func (l *memberLoop) requestCordon(now time.Time) {
 // handleCordoned handles the leader's response to Cordon.
 func (l *memberLoop) handleCordoned(c *apiv1.Cordoned) {
 	switch {
-	case l.lingering == nil:
+	case l.state != memberLingering:
 	case c.GetUnsupported() != "":
 		l.warnNotCordoned(c.Unsupported)
 	default:
-		l.lingering.cordoned = true
+		l.linger.cordoned = true
 	}
 }
 
 func (l *memberLoop) warnNotCordoned(why string) {
-	if l.lingering.warned {
+	if l.linger.warned {
 		return
 	}
-	l.lingering.warned = true
+	l.linger.warned = true
 	l.m.tasks.Go(func() { // a slow logger must not hold up the lease
 		l.m.client.conn.config.Logger.Warn("lingering member is not cordoned, and rejects new placements itself", "member", l.m.config.Name, "error", why)
 	})
-}
-
-// refuseOrder rejects an order that would start a new activation on a lingering member, and reports
-// whether it did. Such an order was sent before the cordon, or by a cluster that cannot cordon.
-func (l *memberLoop) refuseOrder(h *apiv1.Held) bool {
-	if l.lingering == nil {
-		return false
-	}
-	p := reports.KeyOf(h)
-	if l.table.activations[p.Identity] != nil || l.table.orphans[p.Identity] != nil || l.table.reports.Has(p) {
-		return false // activate knows how the order relates to what the member has
-	}
-	l.table.reject(p, ErrLeaving)
-	return true
 }

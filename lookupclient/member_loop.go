@@ -20,12 +20,13 @@ import (
 // cluster's orders to the table. Only that goroutine uses the fields, unless noted otherwise.
 type memberLoop struct {
 	m     *Member
-	table *activationTable
+	table loopTable
+	state memberPhase
 
 	// The connection to the leader.
 	dialer      *leaderdial.Dialer          // never changes; searches use it too
 	stream      *leaderdial.Stream          // nil while disconnected
-	unverified  [][]*Activation             // chunks that verifyOwnership has yet to send on stream
+	unverified  [][]*Activation             // chunks from verifyOwnership that have yet to be sent
 	watch       leaderdial.Watch            // outlasts the stream, so that it also ends the backoff of a search
 	prevAddress string                      // server address of the previous stream, if any
 	successor   string                      // address of a leader that watch has reported and no search has tried
@@ -37,7 +38,7 @@ type memberLoop struct {
 	join        *apiv1.Retry                // of a Join whose outcome is unknown; nil before the first attempt
 
 	// The lease.
-	incarnation  *leaseclock.Lease     // nil while the member is not joined
+	incarnation  *leaseclock.Lease     // set while state.isJoined
 	fenced       <-chan struct{}       // closed when the incarnation ends
 	ttl          time.Duration         // of the latest grant
 	keepalives   lease.Asking          // matches a response with the time of its request
@@ -46,16 +47,49 @@ type memberLoop struct {
 	previous     placement.Incarnation // the last incarnation that lost its lease
 	declarations []*declaration        // calls of DeclareStopped that wait for the leader
 
-	// The phases of a Leave.
-	lingering *linger  // not nil while activations may finish by themselves
-	leaving   *leaveOp // not nil from then on
-	drained   bool     // the cluster has acknowledged Drain
+	leave  *leaveOp // set from memberLingering on
+	linger *linger  // set in memberLingering
+}
+
+// loopTable is what the loop may do with the activationTable.
+type loopTable interface {
+	counts() tableCounts
+	tick()
+	checkStopWaits()
+
+	// Messages from the leader.
+	activate(*apiv1.Held)
+	refuseIfNew(*apiv1.Held) bool
+	handleStop(*apiv1.Held) (first bool)
+	handleOwned([]*apiv1.Held)
+	handleOutcome(*apiv1.HeldOutcome)
+	handleAccepted(nonce uint64)
+
+	// Messages to the leader.
+	limits() (activating map[string]uint32, idleMs map[string]uint64)
+	flushReports()
+	requeueReports()
+	verifyOwnership() (chunks [][]*Activation)
+	sendOwnershipQuery([]*Activation)
+
+	// The incarnation.
+	beginIncarnation(*leaseclock.Lease)
+	endIncarnation(cause error)
+	mayStillRun(inc placement.Incarnation, ttl time.Duration) bool
+
+	// Leave and Close.
+	kept() []*Activation
+	beginDrain() []*Activation
+	stopForLeave(*Activation) bool
+	unreleased() []placement.Identity
+	remaining() []placement.Identity
+	dropWaiters()
 }
 
 func newMemberLoop(m *Member) *memberLoop {
 	b := backoff.NewExponentialBackOff()
 	b.InitialInterval, b.MaxInterval = 20*time.Millisecond, reconnectDelayMax/2
-	l := &memberLoop{m: m, table: m.table, backoff: b, keepalives: lease.NewAsking(uint64(time.Now().UnixNano())), searchDone: make(chan searchResult)}
+	l := &memberLoop{m: m, backoff: b, keepalives: lease.NewAsking(uint64(time.Now().UnixNano())), searchDone: make(chan searchResult)}
 	l.dialer = m.newDialer(l.stopSearch.Load)
 	return l
 }
@@ -88,7 +122,7 @@ func (l *memberLoop) run() {
 			inbox, down = l.stream.Inbox, l.stream.Down
 		}
 		var more <-chan struct{}
-		if l.leaving != nil && l.leaving.more {
+		if l.state.isStopping() && l.leave.more {
 			more = alwaysReady
 		}
 		select {
@@ -119,15 +153,15 @@ func (l *memberLoop) run() {
 			l.close()
 			return
 		}
-		if l.lingering != nil {
+		if l.state == memberLingering {
 			l.lingerStep()
 		}
-		if l.leaving != nil && l.leaveStep() {
+		if l.state.isStopping() && l.leaveStep() {
 			l.close()
 			return
 		}
 		if l.stream != nil {
-			l.table.reports.Flush(l.stream.Send, l.m.config.Now)
+			l.table.flushReports()
 		}
 	}
 }
@@ -135,13 +169,7 @@ func (l *memberLoop) run() {
 // tick enforces the kinds' limits, reconnects if necessary, sends keepalives, and resends
 // unacknowledged reports.
 func (l *memberLoop) tick() {
-	l.table.checkStopWaits()
-	for _, k := range l.table.kinds {
-		l.table.passivate(k)
-		l.table.releaseUnused(k)
-		k.pool.CheckStall()
-		l.reportStarts(k)
-	}
+	l.table.tick()
 	l.sendDeclarations()
 	if l.stream == nil {
 		l.connect()
@@ -159,9 +187,8 @@ func (l *memberLoop) tick() {
 		return
 	}
 	l.load.start(l.m)
-	l.table.reports.RequeueIfSentBy(now - leaderdial.ResendInterval)
 	if len(l.unverified) > 0 && l.stream.Due("acting", now) {
-		l.sendOwnershipQuery(l.unverified[0])
+		l.table.sendOwnershipQuery(l.unverified[0])
 		l.unverified = l.unverified[1:]
 	}
 }
@@ -180,19 +207,19 @@ func (l *memberLoop) drainEvents() {
 
 // publish copies the loop's state for Member.State, and calls OnChange.
 func (l *memberLoop) publish() {
-	l.m.mu.Lock()
-	before := l.m.state.Held
-	l.m.state, l.m.incarnation = MemberState{Held: l.table.held, Lost: l.lost, Previous: l.previous}, l.incarnation
-	s := &l.m.state
-	if l.incarnation != nil {
+	s := MemberState{Held: l.table.counts().held, Lost: l.lost, Previous: l.previous}
+	if l.state.isJoined() {
 		s.Incarnation = l.incarnation.Incarnation()
 	}
 	if l.stream != nil {
 		s.Server = l.stream.Server
 	}
+	l.m.mu.Lock()
+	changed := s.Held != l.m.state.Held
+	l.m.state, l.m.incarnation = s, l.incarnation
 	l.m.mu.Unlock()
-	if l.table.held != before && l.m.config.OnChange != nil {
-		l.m.config.OnChange(l.table.held)
+	if changed && l.m.config.OnChange != nil {
+		l.m.config.OnChange(s.Held)
 	}
 }
 
@@ -234,7 +261,8 @@ func (l *memberLoop) send(msg *apiv1.FromMember) {
 func (l *memberLoop) closeStream() {
 	if l.stream != nil {
 		l.m.tasks.Go(l.stream.Close)
-		l.prevAddress, l.stream, l.unverified = l.stream.Address, nil, nil
+		l.prevAddress = l.stream.Address
+		l.stream, l.unverified = nil, nil
 	}
 }
 
@@ -248,7 +276,8 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 		}
 	case *apiv1.ToMember_Activate:
 		for _, h := range x.Activate.Held {
-			if !l.refuseOrder(h) {
+			refused := l.state == memberLingering && l.table.refuseIfNew(h)
+			if !refused {
 				l.table.activate(h)
 			}
 		}
@@ -256,8 +285,8 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 		l.handleCordoned(x.Cordoned)
 	case *apiv1.ToMember_Stop:
 		for _, h := range x.Stop.Held {
-			if l.table.handleStop(h) && l.leaving != nil {
-				l.leaving.stopped++
+			if l.table.handleStop(h) && l.state.isStopping() {
+				l.leave.stopped++
 			}
 		}
 	case *apiv1.ToMember_Owned:
@@ -280,9 +309,9 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 		l.connect()
 	case *apiv1.ToMember_Left:
 		if x.Left.Draining {
-			l.drained = true
-		} else if l.leaving != nil {
-			l.finishLeave(l.leaving.leaseError())
+			l.onDrainAccepted()
+		} else if l.state.isStopping() {
+			l.finishLeave(l.leave.leaseError())
 		}
 	}
 }

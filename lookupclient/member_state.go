@@ -2,21 +2,78 @@ package lookupclient
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
+
+// memberPhase is the state of a member's loop. This file has all transitions.
+//
+//	state      event                        function          next state
+//	joining    the leader sends Welcome     beginIncarnation  serving
+//	joining    Leave is called              beginLeave        exiting
+//	serving    the lease is lost            endIncarnation    joining
+//	serving    Leave is called              beginLeave        lingering
+//	lingering  the linger has expired       endLinger         draining
+//	draining   the leader accepts Drain     onDrainAccepted   leaving
+//	lingering  the lease is lost            endIncarnation    exiting
+//	draining   the lease is lost            endIncarnation    exiting
+//	leaving    the lease is lost            endIncarnation    exiting
+//	exiting    an earlier Join succeeds     beginIncarnation  draining
+//	any        the member's context ends    close             closed
+//
+// Close, the end of a Leave and a permanent error end that context. The stream to the leader is no
+// part of the state: a member that is disconnected keeps serving until its lease expires.
+//
+// A lease is lost in these steps:
+//
+//  1. The lease ends, which cancels the contexts of all activations and handlers, and makes
+//     Activation.Check fail. At an expiry, package leaseclock does that without the loop, and the
+//     loop follows in onLeaseExpired. If the leader reports the end first, handleGone does it.
+//  2. endIncarnation makes all activations orphans, which stop without saving or releasing.
+//  3. onLeaseLost notifies the application, and the member joins again.
+type memberPhase uint8
+
+const (
+	memberJoining   memberPhase = iota // it has no incarnation, and searches for the leader
+	memberServing                      // it follows the cluster's orders
+	memberLingering                    // it refuses new placements, and lets activations finish by themselves
+	memberDraining                     // it stops its activations, and sends Drain
+	memberLeaving                      // it stops the rest, and then sends Leave
+	memberExiting                      // a Leave has no incarnation, and waits for orphans or for a Join in flight
+	memberClosed                       // it only waits for orphans
+)
+
+// isJoined reports whether the member has an incarnation. Only the lease decides whether it may act.
+func (p memberPhase) isJoined() bool { return p >= memberServing && p <= memberLeaving }
+
+// isStopping reports whether a Leave is stopping all activations.
+func (p memberPhase) isStopping() bool { return p >= memberDraining && p <= memberExiting }
+
+// beginIncarnation starts the incarnation that the leader has granted in response to a Join.
+func (l *memberLoop) beginIncarnation(id placement.Incarnation, requestedAt, ttl time.Duration) {
+	if l.state == memberExiting {
+		l.state = memberDraining
+	} else {
+		l.state = memberServing
+	}
+	inc := leaseclock.New(l.m.ctx, id, l.m.config.Now, requestedAt, ttl)
+	l.incarnation, l.fenced = inc, inc.Context().Done()
+	l.join = nil
+	l.table.beginIncarnation(inc)
+	l.m.tasks.Go(func() { l.m.client.leases.Enforce(inc, l.m.bootClock) })
+}
 
 // onLeaseExpired ends the incarnation after its lease has expired locally, and rejoins.
 func (l *memberLoop) onLeaseExpired() {
 	l.fenced = nil
-	if l.incarnation == nil || l.m.ctx.Err() != nil {
-		return
+	if l.m.ctx.Err() != nil {
+		return // the lease has ended because the member is closing
 	}
-	id, held := l.incarnation.Incarnation(), l.table.held
+	id, held := l.incarnation.Incarnation(), l.table.counts().held
 	l.endIncarnation(ErrLeaseLost)
 	l.onLeaseLost(id)
 	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
@@ -26,10 +83,10 @@ func (l *memberLoop) onLeaseExpired() {
 
 // handleGone ends the incarnation after the cluster has reported it as gone.
 func (l *memberLoop) handleGone() {
-	if l.incarnation == nil {
+	if !l.state.isJoined() {
 		return
 	}
-	id, expected := l.incarnation.Incarnation(), l.leaving != nil
+	id, expected := l.incarnation.Incarnation(), l.state.isStopping()
 	l.endIncarnation(ErrLeaseLost)
 	if !expected {
 		l.onLeaseLost(id)
@@ -40,10 +97,14 @@ func (l *memberLoop) handleGone() {
 func (l *memberLoop) endIncarnation(cause error) {
 	l.incarnation.End(cause)
 	l.endLinger()
-	if x := l.leaving; x != nil {
-		x.queue, x.unreleased = nil, append(x.unreleased, l.table.unreleased()...)
+	if l.state.isStopping() {
+		l.state = memberExiting
+		l.leave.queue = nil
+		l.leave.unreleased = append(l.leave.unreleased, l.table.unreleased()...)
+	} else {
+		l.state = memberJoining
 	}
-	l.incarnation, l.fenced, l.drained = nil, nil, false
+	l.incarnation, l.fenced = nil, nil
 	l.table.endIncarnation(cause)
 }
 
@@ -52,7 +113,7 @@ func (l *memberLoop) endIncarnation(cause error) {
 func (l *memberLoop) onLeaseLost(inc placement.Incarnation) {
 	l.lost, l.previous = l.lost+1, inc
 	l.publish()
-	if l.m.config.NoRejoin && l.leaving == nil {
+	if l.m.config.NoRejoin && !l.state.isStopping() {
 		l.m.cancel(ErrLeaseLost)
 	}
 	if notify := l.m.config.OnLeaseLost; notify != nil {
@@ -88,35 +149,50 @@ func (l *memberLoop) beginLeave(x *leaveOp) {
 		return
 	}
 	x.active <- x
-	l.lingering = newLinger(x, l.m.config.Linger, l.table.kinds)
+	l.leave = x
+	if l.state == memberJoining {
+		l.state = memberExiting
+		x.enqueue(l.table.beginDrain(), l.m.config.Now())
+		return
+	}
+	l.state = memberLingering
+	l.linger = newLinger(x, l.m.config.Linger, l.m.config.Kinds)
 }
 
-// endLinger makes a lingering member stop everything. It does nothing for any other member.
+// endLinger makes a lingering member stop everything. It does nothing in any other state.
 func (l *memberLoop) endLinger() {
-	if g := l.lingering; g != nil {
-		l.lingering, l.leaving, l.table.leaving = nil, g.leave, true
-		l.leaving.enqueue(slices.Collect(maps.Values(l.table.activations)), l.m.config.Now()) // no activation starts from now on
+	if l.state == memberLingering {
+		l.state, l.linger = memberDraining, nil
+		l.leave.enqueue(l.table.beginDrain(), l.m.config.Now())
+	}
+}
+
+// onDrainAccepted handles the leader's response to Drain.
+func (l *memberLoop) onDrainAccepted() {
+	if l.state == memberDraining {
+		l.state = memberLeaving
 	}
 }
 
 // close ends the incarnation and the stream immediately.
 func (l *memberLoop) close() {
 	l.endLinger()
-	if l.leaving != nil {
-		l.leaving.finish(context.Cause(l.m.ctx))
+	if l.state.isStopping() {
+		l.leave.finish(context.Cause(l.m.ctx))
 	}
 	l.closeStream()
 	l.watch.Stop()
-	clear(l.table.waiters) // they see that the member has stopped
-	if l.incarnation != nil {
+	l.table.dropWaiters()
+	if l.state.isJoined() {
 		l.endIncarnation(context.Cause(l.m.ctx))
 	}
+	l.state = memberClosed
 	l.publish()
 }
 
 // awaitOrphans handles events until all activations of a closed member have stopped.
 func (l *memberLoop) awaitOrphans(tick <-chan time.Time) {
-	for len(l.table.orphans) > 0 {
+	for l.table.counts().orphans > 0 {
 		select {
 		case f := <-l.m.events:
 			f()
