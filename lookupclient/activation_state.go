@@ -188,7 +188,7 @@ func (t *activationTable) beginDeactivate(a *Activation) {
 	if !owner {
 		cancel(*a.closed.Load())
 	}
-	t.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.StopTimeout), cancel: cancel}
+	t.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.DeactivateTimeout), cancel: cancel}
 	go func() { // not one of the member's tasks, because Close does not wait for it for ever
 		defer t.m.post(func() { t.onDeactivated(a) })
 		a.deactivate(a.scope.Lease.WithClock(ctx))
@@ -284,18 +284,18 @@ func (t *activationTable) checkStopWaits() {
 			continue
 		}
 		if a.state() == stateDeactivating {
-			t.recordAbandoned(a, "Kind.Deactivate")
+			t.recordAbandoned(a, "Kind.Deactivate", a.kind.DeactivateTimeout)
 			t.onDeactivated(a)
 		} else if a.abandonRequests() {
-			t.recordAbandoned(a, "a handler")
+			t.recordAbandoned(a, "a handler", a.kind.StopTimeout)
 			t.onStopped(a)
 		}
 	}
 }
 
 // recordAbandoned marks an activation as crashed because a callback has not returned.
-func (t *activationTable) recordAbandoned(a *Activation, callback string) {
-	text := callback + " did not return within the stop timeout of " + a.kind.StopTimeout.String()
+func (t *activationTable) recordAbandoned(a *Activation, callback string, timeout time.Duration) {
+	text := callback + " did not return within the stop timeout of " + timeout.String()
 	a.failure.CompareAndSwap(nil, &text)
 	if !t.isCurrent(a) {
 		t.abandonedAt = time.Now()

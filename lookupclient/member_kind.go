@@ -72,6 +72,8 @@ type Kind struct {
 	// they still have not returned when the lease of that moment has expired, the member releases
 	// the identity without them, as a crash. It does not limit Run. Default: 10s.
 	StopTimeout time.Duration
+	// DeactivateTimeout, if not zero, replaces StopTimeout for Deactivate.
+	DeactivateTimeout time.Duration
 }
 
 // MaxConcurrentActivations is the default of [Kind.MaxActivating].
@@ -99,6 +101,7 @@ func (k *Kind) validate() error {
 		checkRange("IdleTimeout", k.IdleTimeout, kindTimeoutMin, 365*24*time.Hour),
 		checkRange("MaxResident", k.MaxResident, 1, 100_000_000),
 		checkRange("StopTimeout", k.StopTimeout, kindTimeoutMin, time.Hour),
+		checkRange("DeactivateTimeout", k.DeactivateTimeout, kindTimeoutMin, time.Hour),
 	)
 }
 
@@ -128,5 +131,6 @@ func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
 	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
 	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
 	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
+	k.DeactivateTimeout = cmp.Or(k.DeactivateTimeout, k.StopTimeout)
 	return &hostedKind{Kind: k, table: t, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating, Workers: &t.m.tasks}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
 }

@@ -139,7 +139,7 @@ func newLinger(x *leaveOp, limit time.Duration, kinds map[string]Kind) *linger {
 		var longestStop time.Duration
 		for _, k := range kinds {
 			timeout := cmp.Or(k.StopTimeout, defaultStopTimeout)
-			longestStop = max(longestStop, 2*timeout) // for the handlers, and then for Deactivate
+			longestStop = max(longestStop, timeout+cmp.Or(k.DeactivateTimeout, timeout)) // for the handlers, and then for Deactivate
 		}
 		g.stopBy = deadline.Add(-min(longestStop, deadline.Sub(now)/2))
 	}
