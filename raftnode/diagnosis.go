@@ -1,19 +1,27 @@
 package raftnode
 
 import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/raftnode/internal/diagnosis"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/peerv1"
 	"github.com/berth/berth/snapshot"
 )
 
 // newMonitor returns the server's monitor. The data directory and the TLS files must be open.
 func (n *Node) newMonitor() *diagnosis.Monitor {
 	c := diagnosis.Config{
-		PlacementsMax: n.config.PlacementsMax, BackupAgeMax: n.config.BackupAgeMax, Created: n.started, LastBackup: n.dir.LoadBackupTime(),
+		PlacementsMax: n.config.PlacementsMax, BackupAgeMax: n.config.BackupAgeMax, Created: n.clusterCreated, LastBackup: n.dir.LoadBackupTime(),
+		Settings: n.sharedSettings,
 		SaveBackupTime: func(t time.Time) {
 			if err := n.dir.SaveBackupTime(t); err != nil {
 				n.config.Logger.Warn("cannot record the time of a backup; a restart would forget it", "error", err)
@@ -26,13 +34,69 @@ func (n *Node) newMonitor() *diagnosis.Monitor {
 			return nil
 		},
 	}
-	if id, err := ulid.Parse(n.identity().Incarnation); err == nil {
-		c.Created = ulid.Time(id.Time())
-	}
 	if n.keys != nil {
 		c.TLSProblem = n.tlsProblem
+		c.Expiries = n.expiries
 	}
 	return diagnosis.NewMonitor(c)
+}
+
+// clusterCreated returns when the data directory of the first bootstrap server was created. A server
+// that joins later has the same result, so it does not postpone the alert about a missing backup.
+func (n *Node) clusterCreated() time.Time {
+	for _, s := range n.identity().BootstrapServers {
+		if id, err := ulid.Parse(s.Incarnation); err == nil {
+			return ulid.Time(id.Time())
+		}
+	}
+	return n.started
+}
+
+// sharedSettings returns the values that must be equal on all servers, by flag.
+func (n *Node) sharedSettings() map[string]string {
+	c := &n.config
+	settings := map[string]string{"timing": c.Timing, "max-placements": fmt.Sprint(c.PlacementsMax)}
+	if n.keys == nil {
+		return settings
+	}
+	trust := n.keys.Trust()
+	grants := slices.Compact(slices.Sorted(slices.Values(c.Grants)))
+	settings["tls-ca"] = trust.CAs
+	settings["tls-crl"] = trust.Revoked
+	settings["require-roles"] = fmt.Sprint(c.RequireRoles)
+	settings["grant"] = fmt.Sprintf("%d granted, hash %.8x", len(grants), sha256.Sum256([]byte(strings.Join(grants, "\n"))))
+	return settings
+}
+
+// expiries returns the certificates of this server and of its connected callers.
+func (n *Node) expiries() (list []*peerv1.Expiry) {
+	for _, c := range n.keys.InUse() {
+		list = append(list, diagnosis.NewExpiry(n.guard.Identify(c.Leaf).ID, c.Leaf.NotBefore, c.NotAfter))
+	}
+	return list
+}
+
+// compareReplicas regularly compares the other servers' states with this one's while it leads.
+func (n *Node) compareReplicas() {
+	g := n.group()
+	replicas := diagnosis.Replicas{AwaitIndex: g.AwaitIndex, Progress: n.progressOf}
+	for ctxtime.Wait(n.ctx, diagnosis.ComparisonInterval) {
+		var others []string
+		for _, s := range g.Servers() {
+			if g.Tenure() != nil && s.Name != n.config.Name {
+				others = append(others, s.Name)
+			}
+		}
+		n.monitor.CompareReplicas(n.ctx, replicas, others)
+	}
+}
+
+func (n *Node) progressOf(ctx context.Context, server string, index uint64) (*peerv1.ProgressResponse, error) {
+	conn, err := n.peers.Conn(server)
+	if err != nil {
+		return nil, err
+	}
+	return peerv1.NewPeerClient(conn).Progress(ctx, &peerv1.ProgressRequest{AtLeast: index})
 }
 
 // onMember handles a member event on the state machine's goroutine. It does not block.

@@ -307,6 +307,7 @@ func (n *Node) run() error {
 	}
 	n.tasks.Go(n.logGeneration)
 	n.tasks.Go(n.logFeatureLevel)
+	n.tasks.Go(n.compareReplicas)
 	return n.bootstrap.KeepRegistered(n.ctx, n.group(), bootstrap.Registration{
 		Record: n.record(), Local: n.peerService, Conn: n.peers.Conn,
 	})

@@ -3,6 +3,7 @@ package raftnode_test
 import (
 	"io"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -103,7 +104,7 @@ func TestRevoke_IsolatesServer(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		reader := c.Caller(c.Servers[0], c.Issue("reader", mtls.Profile{Role: role.Reader}))
 		s, err := apiv1.NewClusterClient(reader).Status(t.Context(), &apiv1.StatusRequest{})
-		if got, want := strings.Join(s.GetProblems(), "; "), "s3 is not reachable from the leader"; err != nil || got != want {
+		if got, want := strings.Join(s.GetProblems(), "; "), "^s3 is not reachable from the leader; the TLS handshake with s3 fails: .*is revoked$"; !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("got problems %q and error %v, want %q", got, err, want)
 		}
 		if err := c.Servers[2].Node.Ready(t.Context()); err == nil {

@@ -159,6 +159,36 @@ groups:
           summary: "{{ $labels.instance }} cannot use its TLS files."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthcertificateunusable
 
+      - alert: BerthRenewalOverdue
+        expr: |
+          min by (namespace, job, caller) (last_over_time(berth_certificate_renewal_due_timestamp_seconds[2m]))
+          < time()
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The certificate of {{ $labels.caller }} expires soon."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthrenewaloverdue
+
+      - alert: BerthSettingsDiffer
+        expr: |
+          count by (namespace, job, setting) (
+            count by (namespace, job, setting, value) (last_over_time(berth_setting_info[5m]))) > 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "--{{ $labels.setting }} differs among the servers of {{ $labels.job }}."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthsettingsdiffer
+
+      - alert: BerthReplicasDiffer
+        expr: max by (namespace, job) (max_over_time(berth_replicas_differing[10m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The servers of {{ $labels.job }} have different states."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthreplicasdiffer
+
       - alert: BerthPlacementsNearLimit
         expr: |
           max by (namespace, job) (

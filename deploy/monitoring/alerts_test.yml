@@ -115,6 +115,43 @@ tests:
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthbackupold
       - {alertname: BerthBackupOld, eval_time: 65m}
 
+  - name: a restart does not clear these alerts, and a repair does
+    interval: 1m
+    input_series:
+      - series: 'berth_certificate_renewal_due_timestamp_seconds{job="berth", instance="s1", caller="shop"}'
+        values: 60+0x20 stale 60+0x8 99999+0x20
+      - series: 'berth_setting_info{job="berth", instance="s1", setting="timing", value="wan"}'
+        values: 1+0x20 stale 1+0x8
+      - series: 'berth_setting_info{job="berth", instance="s2", setting="timing", value="lan"}'
+        values: 1+0x50
+      - series: 'berth_replicas_differing{job="berth", instance="s1"}'
+        values: 1+0x20 stale 0 1+0x7 0+0x20
+    alert_rule_test:
+      - alertname: BerthRenewalOverdue
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {job: berth, severity: warning, caller: shop}
+            exp_annotations:
+              summary: "The certificate of shop expires soon."
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthrenewaloverdue
+      - {alertname: BerthRenewalOverdue, eval_time: 45m}
+      - alertname: BerthSettingsDiffer
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {job: berth, severity: warning, setting: timing}
+            exp_annotations:
+              summary: "--timing differs among the servers of berth."
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthsettingsdiffer
+      - {alertname: BerthSettingsDiffer, eval_time: 45m}
+      - alertname: BerthReplicasDiffer
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {job: berth, severity: critical}
+            exp_annotations:
+              summary: "The servers of berth have different states."
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthreplicasdiffer
+      - {alertname: BerthReplicasDiffer, eval_time: 45m}
+
   - name: unusable TLS files fire until they are repaired
     interval: 1m
     input_series:

@@ -155,21 +155,23 @@ func (k *Keys) closeOneRenewed(s *fileState, open map[*trackedConn]*admission) {
 	}
 }
 
-// Caller is the peer of an open incoming connection.
-type Caller struct {
-	Certificate *x509.Certificate
-	// NotAfter is the earliest expiry in the certificate's chain.
+// Validity is a certificate, and the earliest expiry in its chain.
+type Validity struct {
+	Leaf     *x509.Certificate
 	NotAfter time.Time
 }
 
-// Callers returns the peer of each connection that a listener for [Members] or [Anybody] has open.
-// k must not be nil.
-func (k *Keys) Callers() (list []Caller) {
+// InUse returns this process's certificate, and that of each connection which a listener for
+// [Members] or [Anybody] has open. k must not be nil.
+func (k *Keys) InUse() []Validity {
+	own := k.state.Load().credentials
+	_, notAfter, _ := own.verify(own.chain, x509.ExtKeyUsageAny) // Status reports the error
+	list := []Validity{{own.chain[0], notAfter}}
 	k.open.mu.Lock()
 	defer k.open.mu.Unlock()
 	for _, a := range k.open.peers {
 		if a.caller {
-			list = append(list, Caller{a.presented[0], a.notAfter})
+			list = append(list, Validity{a.presented[0], a.notAfter})
 		}
 	}
 	return list

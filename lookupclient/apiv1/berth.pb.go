@@ -458,6 +458,12 @@ const (
 	Warning_TLS_FILES Warning_Code = 5
 	// The newest backup is older than the leader's --max-backup-age.
 	Warning_OLD_BACKUP Warning_Code = 6
+	// A setting that must be equal on all servers is not.
+	Warning_SETTINGS_DIFFER Warning_Code = 7
+	// The certificate of a server or a connected caller is due for renewal.
+	Warning_CERTIFICATE_EXPIRING Warning_Code = 8
+	// A server has another state than the leader at the same log index.
+	Warning_REPLICAS_DIFFER Warning_Code = 9
 )
 
 // Enum value maps for Warning_Code.
@@ -470,6 +476,9 @@ var (
 		4: "AUTOMATIC_BLOCKS",
 		5: "TLS_FILES",
 		6: "OLD_BACKUP",
+		7: "SETTINGS_DIFFER",
+		8: "CERTIFICATE_EXPIRING",
+		9: "REPLICAS_DIFFER",
 	}
 	Warning_Code_value = map[string]int32{
 		"CODE_UNSPECIFIED":     0,
@@ -479,6 +488,9 @@ var (
 		"AUTOMATIC_BLOCKS":     4,
 		"TLS_FILES":            5,
 		"OLD_BACKUP":           6,
+		"SETTINGS_DIFFER":      7,
+		"CERTIFICATE_EXPIRING": 8,
+		"REPLICAS_DIFFER":      9,
 	}
 )
 
@@ -14998,12 +15010,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0ePendingUpgrade\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\x12\x18\n" +
 	"\aenables\x18\x02 \x03(\tR\aenables\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\x94\x02\n" +
+	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xd8\x02\n" +
 	"\aWarning\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.berth.v1.Warning.CodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06server\x18\x04 \x01(\tR\x06server\"\x96\x01\n" +
+	"\x06server\x18\x04 \x01(\tR\x06server\"\xda\x01\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPLACEMENT_LIMIT\x10\x01\x12\x18\n" +
@@ -15012,7 +15024,10 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x10AUTOMATIC_BLOCKS\x10\x04\x12\r\n" +
 	"\tTLS_FILES\x10\x05\x12\x0e\n" +
 	"\n" +
-	"OLD_BACKUP\x10\x06\"k\n" +
+	"OLD_BACKUP\x10\x06\x12\x13\n" +
+	"\x0fSETTINGS_DIFFER\x10\a\x12\x18\n" +
+	"\x14CERTIFICATE_EXPIRING\x10\b\x12\x13\n" +
+	"\x0fREPLICAS_DIFFER\x10\t\"k\n" +
 	"\x0fRequestFailures\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +

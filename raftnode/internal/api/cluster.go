@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
@@ -116,6 +119,9 @@ func (s *clusterService) fetchProgress(ctx context.Context, info *apiv1.ServerIn
 		return nil
 	}
 	p, err := peerv1.NewPeerClient(conn).Progress(ctx, &peerv1.ProgressRequest{AtLeast: index, Report: true})
+	if mtls.Failed(err) { // the server cannot report this itself
+		return &peerv1.ProgressResponse{Problem: fmt.Sprintf("the TLS handshake with %s fails: %s", info.Name, dialCause(err))}
+	}
 	if err != nil {
 		return nil
 	}
@@ -123,6 +129,15 @@ func (s *clusterService) fetchProgress(ctx context.Context, info *apiv1.ServerIn
 	info.Behind = index - min(index, p.Index)
 	info.ReadLease = leaseMessage(time.Duration(p.ReadLease))
 	return p
+}
+
+// dialCause returns the message of a gRPC dial error without gRPC's own words.
+func dialCause(err error) string {
+	message := status.Convert(err).Message()
+	if cause, err := strconv.Unquote(strings.TrimPrefix(message, "connection error: desc = ")); err == nil {
+		message = strings.TrimPrefix(cause, "transport: Error while dialing: ")
+	}
+	return strings.ToValidUTF8(message, "?")
 }
 
 // assessHealth reports whether a majority of the voters is reachable, and lists any problems.

@@ -54,6 +54,9 @@ func (m *Monitor) Assess(status *apiv1.StatusResponse, v *snapshot.View, reports
 			a.warn(apiv1.Warning_TLS_FILES, "%s has a problem with its TLS files: %s", name, problem).Server = name
 		}
 	}
+	a.checkSettings(reports)
+	a.checkExpiries(reports)
+	a.checkReplicas(m.divergedServers())
 	if lastBackup != 0 {
 		status.LastBackup = timestamppb.New(time.UnixMilli(lastBackup))
 	}

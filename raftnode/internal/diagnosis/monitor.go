@@ -23,13 +23,18 @@ type Config struct {
 	PlacementsMax int
 	// BackupAgeMax is the age at which a backup is overdue. Zero means never.
 	BackupAgeMax time.Duration
-	// Created is when the server's data directory was created, and LastBackup when it last sent a
-	// backup, if ever.
-	Created, LastBackup time.Time
+	// Created returns when the cluster was created. It is called only once View returns a state.
+	Created func() time.Time
+	// LastBackup is when the server last sent a backup, if ever.
+	LastBackup time.Time
 	// SaveBackupTime stores the time of a backup, for LastBackup after a restart.
 	SaveBackupTime func(time.Time)
 	// TLSProblem returns why the server's TLS files are unusable, or "". It is nil without TLS.
 	TLSProblem func() string
+	// Settings returns the values that must be equal on all servers, by flag. It may be nil.
+	Settings func() map[string]string
+	// Expiries returns the certificates of the server and its connected callers. It is nil without TLS.
+	Expiries func() []*peerv1.Expiry
 	// View returns the server's newest state, or nil if it has none yet.
 	View func() *snapshot.View
 }
@@ -42,6 +47,7 @@ type Monitor struct {
 
 	mu         sync.Mutex
 	lastBackup time.Time
+	diverged   []string             // the result of CompareReplicas
 	lastHosted map[string]time.Time // when a member of the kind last ended; at most snapshot.KindsMax
 }
 
@@ -82,7 +88,7 @@ func (m *Monitor) backupUnixMs() int64 {
 
 // backupDue returns when the backup after the one at lastUnixMs, which may be zero, is overdue.
 func (m *Monitor) backupDue(lastUnixMs int64) time.Time {
-	return time.UnixMilli(cmp.Or(lastUnixMs, m.config.Created.UnixMilli())).Add(m.config.BackupAgeMax)
+	return time.UnixMilli(cmp.Or(lastUnixMs, m.config.Created().UnixMilli())).Add(m.config.BackupAgeMax)
 }
 
 // Report returns what the leader needs from this server for [Monitor.Assess].
@@ -90,6 +96,12 @@ func (m *Monitor) Report() *peerv1.Report {
 	r := &peerv1.Report{Requests: m.requests.recent(), LastBackupUnixMs: m.backupUnixMs()}
 	if m.config.TLSProblem != nil {
 		r.TlsProblem = m.config.TLSProblem()
+	}
+	if m.config.Settings != nil {
+		r.Settings = m.config.Settings()
+	}
+	if m.config.Expiries != nil {
+		r.Expiries = firstDue(m.config.Expiries())
 	}
 	return r
 }

@@ -280,8 +280,12 @@ type Report struct {
 	TlsProblem string `protobuf:"bytes,2,opt,name=tls_problem,json=tlsProblem,proto3" json:"tls_problem,omitempty"`
 	// When the server last sent a backup, or zero.
 	LastBackupUnixMs int64 `protobuf:"varint,3,opt,name=last_backup_unix_ms,json=lastBackupUnixMs,proto3" json:"last_backup_unix_ms,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The values that must be equal on all servers, by flag.
+	Settings map[string]string `protobuf:"bytes,10,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The certificates that are due for renewal first.
+	Expiries      []*Expiry `protobuf:"bytes,11,rep,name=expiries,proto3" json:"expiries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Report) Reset() {
@@ -335,6 +339,81 @@ func (x *Report) GetLastBackupUnixMs() int64 {
 	return 0
 }
 
+func (x *Report) GetSettings() map[string]string {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *Report) GetExpiries() []*Expiry {
+	if x != nil {
+		return x.Expiries
+	}
+	return nil
+}
+
+// Expiry says when a caller's certificate should be renewed, and when it expires.
+type Expiry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Caller        string                 `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	DueUnix       int64                  `protobuf:"varint,2,opt,name=due_unix,json=dueUnix,proto3" json:"due_unix,omitempty"`
+	EndUnix       int64                  `protobuf:"varint,3,opt,name=end_unix,json=endUnix,proto3" json:"end_unix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Expiry) Reset() {
+	*x = Expiry{}
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Expiry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Expiry) ProtoMessage() {}
+
+func (x *Expiry) ProtoReflect() protoreflect.Message {
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
+func (*Expiry) Descriptor() ([]byte, []int) {
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Expiry) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *Expiry) GetDueUnix() int64 {
+	if x != nil {
+		return x.DueUnix
+	}
+	return 0
+}
+
+func (x *Expiry) GetEndUnix() int64 {
+	if x != nil {
+		return x.EndUnix
+	}
+	return 0
+}
+
 type RequestCount struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Method string                 `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
@@ -348,7 +427,7 @@ type RequestCount struct {
 
 func (x *RequestCount) Reset() {
 	*x = RequestCount{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[5]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -360,7 +439,7 @@ func (x *RequestCount) String() string {
 func (*RequestCount) ProtoMessage() {}
 
 func (x *RequestCount) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[5]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -373,7 +452,7 @@ func (x *RequestCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCount.ProtoReflect.Descriptor instead.
 func (*RequestCount) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{5}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RequestCount) GetMethod() string {
@@ -421,7 +500,7 @@ type RegisterRequest struct {
 
 func (x *RegisterRequest) Reset() {
 	*x = RegisterRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[6]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -433,7 +512,7 @@ func (x *RegisterRequest) String() string {
 func (*RegisterRequest) ProtoMessage() {}
 
 func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[6]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -446,7 +525,7 @@ func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterRequest.ProtoReflect.Descriptor instead.
 func (*RegisterRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{6}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RegisterRequest) GetName() string {
@@ -513,7 +592,7 @@ type RegisterResponse struct {
 
 func (x *RegisterResponse) Reset() {
 	*x = RegisterResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[7]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -525,7 +604,7 @@ func (x *RegisterResponse) String() string {
 func (*RegisterResponse) ProtoMessage() {}
 
 func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[7]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -538,7 +617,7 @@ func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterResponse.ProtoReflect.Descriptor instead.
 func (*RegisterResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{7}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 type LeaseRequest struct {
@@ -555,7 +634,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +646,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +659,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{8}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LeaseRequest) GetHolder() uint64 {
@@ -629,7 +708,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -641,7 +720,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -654,7 +733,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{9}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LeaseResponse) GetNonce() uint64 {
@@ -709,7 +788,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +800,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +813,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{10}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AckRequest) GetHolder() uint64 {
@@ -759,7 +838,7 @@ type AckResponse struct {
 
 func (x *AckResponse) Reset() {
 	*x = AckResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +850,7 @@ func (x *AckResponse) String() string {
 func (*AckResponse) ProtoMessage() {}
 
 func (x *AckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +863,7 @@ func (x *AckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckResponse.ProtoReflect.Descriptor instead.
 func (*AckResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{11}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 type OpinionRequest struct {
@@ -797,7 +876,7 @@ type OpinionRequest struct {
 
 func (x *OpinionRequest) Reset() {
 	*x = OpinionRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +888,7 @@ func (x *OpinionRequest) String() string {
 func (*OpinionRequest) ProtoMessage() {}
 
 func (x *OpinionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +901,7 @@ func (x *OpinionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpinionRequest.ProtoReflect.Descriptor instead.
 func (*OpinionRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{12}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *OpinionRequest) GetTerm() uint64 {
@@ -844,7 +923,7 @@ type OpinionResponse struct {
 
 func (x *OpinionResponse) Reset() {
 	*x = OpinionResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +935,7 @@ func (x *OpinionResponse) String() string {
 func (*OpinionResponse) ProtoMessage() {}
 
 func (x *OpinionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +948,7 @@ func (x *OpinionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpinionResponse.ProtoReflect.Descriptor instead.
 func (*OpinionResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{13}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OpinionResponse) GetSuspects() bool {
@@ -901,7 +980,7 @@ type ProbeDiskRequest struct {
 
 func (x *ProbeDiskRequest) Reset() {
 	*x = ProbeDiskRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -913,7 +992,7 @@ func (x *ProbeDiskRequest) String() string {
 func (*ProbeDiskRequest) ProtoMessage() {}
 
 func (x *ProbeDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -926,7 +1005,7 @@ func (x *ProbeDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeDiskRequest.ProtoReflect.Descriptor instead.
 func (*ProbeDiskRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{14}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 type ProbeDiskResponse struct {
@@ -937,7 +1016,7 @@ type ProbeDiskResponse struct {
 
 func (x *ProbeDiskResponse) Reset() {
 	*x = ProbeDiskResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -949,7 +1028,7 @@ func (x *ProbeDiskResponse) String() string {
 func (*ProbeDiskResponse) ProtoMessage() {}
 
 func (x *ProbeDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -962,7 +1041,7 @@ func (x *ProbeDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeDiskResponse.ProtoReflect.Descriptor instead.
 func (*ProbeDiskResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{15}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 var File_raftnode_internal_peerv1_peer_proto protoreflect.FileDescriptor
@@ -986,12 +1065,22 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"read_lease\x18\x05 \x01(\x04R\treadLease\x12\x12\n" +
 	"\x04slot\x18Z \x01(\tR\x04slot\x12\x18\n" +
 	"\aproblem\x18d \x01(\tR\aproblem\x12-\n" +
-	"\x06report\x182 \x01(\v2\x15.berth.peer.v1.ReportR\x06report\"\x91\x01\n" +
+	"\x06report\x182 \x01(\v2\x15.berth.peer.v1.ReportR\x06report\"\xc2\x02\n" +
 	"\x06Report\x127\n" +
 	"\brequests\x18\x01 \x03(\v2\x1b.berth.peer.v1.RequestCountR\brequests\x12\x1f\n" +
 	"\vtls_problem\x18\x02 \x01(\tR\n" +
 	"tlsProblem\x12-\n" +
-	"\x13last_backup_unix_ms\x18\x03 \x01(\x03R\x10lastBackupUnixMs\"h\n" +
+	"\x13last_backup_unix_ms\x18\x03 \x01(\x03R\x10lastBackupUnixMs\x12?\n" +
+	"\bsettings\x18\n" +
+	" \x03(\v2#.berth.peer.v1.Report.SettingsEntryR\bsettings\x121\n" +
+	"\bexpiries\x18\v \x03(\v2\x15.berth.peer.v1.ExpiryR\bexpiries\x1a;\n" +
+	"\rSettingsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"V\n" +
+	"\x06Expiry\x12\x16\n" +
+	"\x06caller\x18\x01 \x01(\tR\x06caller\x12\x19\n" +
+	"\bdue_unix\x18\x02 \x01(\x03R\adueUnix\x12\x19\n" +
+	"\bend_unix\x18\x03 \x01(\x03R\aendUnix\"h\n" +
 	"\fRequestCount\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
@@ -1055,47 +1144,51 @@ func file_raftnode_internal_peerv1_peer_proto_rawDescGZIP() []byte {
 	return file_raftnode_internal_peerv1_peer_proto_rawDescData
 }
 
-var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_raftnode_internal_peerv1_peer_proto_goTypes = []any{
 	(*ReadIndexRequest)(nil),  // 0: berth.peer.v1.ReadIndexRequest
 	(*ReadIndexResponse)(nil), // 1: berth.peer.v1.ReadIndexResponse
 	(*ProgressRequest)(nil),   // 2: berth.peer.v1.ProgressRequest
 	(*ProgressResponse)(nil),  // 3: berth.peer.v1.ProgressResponse
 	(*Report)(nil),            // 4: berth.peer.v1.Report
-	(*RequestCount)(nil),      // 5: berth.peer.v1.RequestCount
-	(*RegisterRequest)(nil),   // 6: berth.peer.v1.RegisterRequest
-	(*RegisterResponse)(nil),  // 7: berth.peer.v1.RegisterResponse
-	(*LeaseRequest)(nil),      // 8: berth.peer.v1.LeaseRequest
-	(*LeaseResponse)(nil),     // 9: berth.peer.v1.LeaseResponse
-	(*AckRequest)(nil),        // 10: berth.peer.v1.AckRequest
-	(*AckResponse)(nil),       // 11: berth.peer.v1.AckResponse
-	(*OpinionRequest)(nil),    // 12: berth.peer.v1.OpinionRequest
-	(*OpinionResponse)(nil),   // 13: berth.peer.v1.OpinionResponse
-	(*ProbeDiskRequest)(nil),  // 14: berth.peer.v1.ProbeDiskRequest
-	(*ProbeDiskResponse)(nil), // 15: berth.peer.v1.ProbeDiskResponse
+	(*Expiry)(nil),            // 5: berth.peer.v1.Expiry
+	(*RequestCount)(nil),      // 6: berth.peer.v1.RequestCount
+	(*RegisterRequest)(nil),   // 7: berth.peer.v1.RegisterRequest
+	(*RegisterResponse)(nil),  // 8: berth.peer.v1.RegisterResponse
+	(*LeaseRequest)(nil),      // 9: berth.peer.v1.LeaseRequest
+	(*LeaseResponse)(nil),     // 10: berth.peer.v1.LeaseResponse
+	(*AckRequest)(nil),        // 11: berth.peer.v1.AckRequest
+	(*AckResponse)(nil),       // 12: berth.peer.v1.AckResponse
+	(*OpinionRequest)(nil),    // 13: berth.peer.v1.OpinionRequest
+	(*OpinionResponse)(nil),   // 14: berth.peer.v1.OpinionResponse
+	(*ProbeDiskRequest)(nil),  // 15: berth.peer.v1.ProbeDiskRequest
+	(*ProbeDiskResponse)(nil), // 16: berth.peer.v1.ProbeDiskResponse
+	nil,                       // 17: berth.peer.v1.Report.SettingsEntry
 }
 var file_raftnode_internal_peerv1_peer_proto_depIdxs = []int32{
 	4,  // 0: berth.peer.v1.ProgressResponse.report:type_name -> berth.peer.v1.Report
-	5,  // 1: berth.peer.v1.Report.requests:type_name -> berth.peer.v1.RequestCount
-	0,  // 2: berth.peer.v1.Peer.ReadIndex:input_type -> berth.peer.v1.ReadIndexRequest
-	2,  // 3: berth.peer.v1.Peer.Progress:input_type -> berth.peer.v1.ProgressRequest
-	8,  // 4: berth.peer.v1.Peer.Lease:input_type -> berth.peer.v1.LeaseRequest
-	10, // 5: berth.peer.v1.Peer.Ack:input_type -> berth.peer.v1.AckRequest
-	6,  // 6: berth.peer.v1.Peer.Register:input_type -> berth.peer.v1.RegisterRequest
-	12, // 7: berth.peer.v1.Peer.Opinion:input_type -> berth.peer.v1.OpinionRequest
-	14, // 8: berth.peer.v1.Peer.ProbeDisk:input_type -> berth.peer.v1.ProbeDiskRequest
-	1,  // 9: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
-	3,  // 10: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
-	9,  // 11: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
-	11, // 12: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
-	7,  // 13: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
-	13, // 14: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
-	15, // 15: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
-	9,  // [9:16] is the sub-list for method output_type
-	2,  // [2:9] is the sub-list for method input_type
-	2,  // [2:2] is the sub-list for extension type_name
-	2,  // [2:2] is the sub-list for extension extendee
-	0,  // [0:2] is the sub-list for field type_name
+	6,  // 1: berth.peer.v1.Report.requests:type_name -> berth.peer.v1.RequestCount
+	17, // 2: berth.peer.v1.Report.settings:type_name -> berth.peer.v1.Report.SettingsEntry
+	5,  // 3: berth.peer.v1.Report.expiries:type_name -> berth.peer.v1.Expiry
+	0,  // 4: berth.peer.v1.Peer.ReadIndex:input_type -> berth.peer.v1.ReadIndexRequest
+	2,  // 5: berth.peer.v1.Peer.Progress:input_type -> berth.peer.v1.ProgressRequest
+	9,  // 6: berth.peer.v1.Peer.Lease:input_type -> berth.peer.v1.LeaseRequest
+	11, // 7: berth.peer.v1.Peer.Ack:input_type -> berth.peer.v1.AckRequest
+	7,  // 8: berth.peer.v1.Peer.Register:input_type -> berth.peer.v1.RegisterRequest
+	13, // 9: berth.peer.v1.Peer.Opinion:input_type -> berth.peer.v1.OpinionRequest
+	15, // 10: berth.peer.v1.Peer.ProbeDisk:input_type -> berth.peer.v1.ProbeDiskRequest
+	1,  // 11: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
+	3,  // 12: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
+	10, // 13: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
+	12, // 14: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
+	8,  // 15: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
+	14, // 16: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
+	16, // 17: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
+	11, // [11:18] is the sub-list for method output_type
+	4,  // [4:11] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_raftnode_internal_peerv1_peer_proto_init() }
@@ -1109,7 +1202,7 @@ func file_raftnode_internal_peerv1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftnode_internal_peerv1_peer_proto_rawDesc), len(file_raftnode_internal_peerv1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
