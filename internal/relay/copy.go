@@ -20,7 +20,7 @@ func (buffers) Put(b []byte) { pool.Put((*[largeBytes]byte)(b)) }
 
 // copyIdle is like [io.Copy] for a connection that is idle most of the time. It waits with a small
 // buffer, and borrows a large one only while the data keeps filling it. It uses only Read and Write,
-// so it can implement ReadFrom and WriteTo.
+// so it can implement WriteTo.
 func copyIdle(dst io.Writer, src io.Reader) (written int64, err error) {
 	small := make([]byte, smallBytes)
 	for buffer := small; ; {

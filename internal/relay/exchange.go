@@ -1,12 +1,14 @@
 package relay
 
 import (
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"net/http/httputil"
 	"slices"
 	"sync/atomic"
+	"time"
 )
 
 // exchange is one request in a [Proxy]. It is the writer that ReverseProxy gets.
@@ -19,6 +21,11 @@ type exchange struct {
 	// header is the client's once the final response has arrived. Until then it is a separate map,
 	// because ReverseProxy clears it after each informational response.
 	header http.Header
+
+	writeTimeout time.Duration // of the server
+	length       int64         // of the response's body, or -1
+	trailer      http.Header   // of the response
+	complete     bool          // the response was not cut
 }
 
 func (x *exchange) rewrite(r *httputil.ProxyRequest) {
@@ -33,7 +40,8 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 		x.upload = &upload{ReadCloser: out.Body}
 		out.Body = x.upload
 		if len(out.Trailer) > 0 {
-			out.ContentLength = -1 // HTTP/1.1 has trailers only after a chunked body
+			out.Trailer = x.in.Trailer // it gets its values at the end of the body
+			out.ContentLength = -1     // HTTP/1.1 has trailers only after a chunked body
 		}
 	}
 	x.proxy.Rewrite(out)
@@ -47,6 +55,15 @@ func (x *exchange) inspect(resp *http.Response) error {
 	}
 	x.header = x.client.Header()
 	x.dropRepeatedHeaders(resp.Header)
+	for _, name := range [...]string{"Content-Type", "Date"} {
+		if _, ok := x.header[name]; !ok {
+			x.header[name] = nil // net/http must not add it if the response has none
+		}
+	}
+	x.trailer = resp.Trailer
+	if resp.Body != http.NoBody {
+		x.length = resp.ContentLength
+	}
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		x.keepUpload()
 	} else if conn, ok := resp.Body.(io.ReadWriteCloser); ok {
@@ -71,19 +88,60 @@ func (x *exchange) dropRepeatedHeaders(response http.Header) {
 // begins. The connection cannot be reused, because a read may still be in flight at the end.
 func (x *exchange) keepUpload() {
 	if x.in.ProtoMajor == 1 && x.upload != nil && !x.upload.complete.Load() {
-		_ = http.NewResponseController(x.client).EnableFullDuplex() // the header has this effect too
-		x.client.Header().Set("Connection", "close")
+		_ = http.NewResponseController(x.client).EnableFullDuplex() // closing has this effect too
+		CloseAfterResponse(x.client)
 	}
 }
 
 func (x *exchange) fail(_ http.ResponseWriter, _ *http.Request, err error) {
+	x.keepUpload() // or net/http would wait for the body before it responds
 	x.proxy.Fail(x.client, x.in, err)
 }
 
-// Unwrap is for [http.ResponseController].
-func (x *exchange) Unwrap() http.ResponseWriter { return x.client }
-func (x *exchange) Header() http.Header         { return x.header }
-func (x *exchange) Write(p []byte) (int, error) { return x.client.Write(p) }
+func (x *exchange) finish() {
+	if x.complete {
+		x.applyWriteTimeout() // for what net/http has buffered
+		return
+	}
+	// Middleware may recover from the panic, and net/http would then end the response as if it were whole.
+	_ = http.NewResponseController(x.client).SetWriteDeadline(time.Unix(1, 0))
+}
+
+func (x *exchange) applyWriteTimeout() {
+	if x.writeTimeout > 0 {
+		_ = http.NewResponseController(x.client).SetWriteDeadline(time.Now().Add(x.writeTimeout))
+	}
+}
+
+func (x *exchange) liftWriteTimeout() {
+	if x.writeTimeout > 0 {
+		_ = http.NewResponseController(x.client).SetWriteDeadline(time.Time{})
+	}
+}
+
+func (x *exchange) Header() http.Header { return x.header }
+
+func (x *exchange) Write(p []byte) (int, error) {
+	x.applyWriteTimeout()
+	defer x.liftWriteTimeout()
+	return x.client.Write(p)
+}
+
+// FlushError may run on a timer's goroutine, where a panic would end the process. The writers of
+// some frameworks panic if they cannot flush.
+func (x *exchange) FlushError() (err error) {
+	if x.length == 0 {
+		return nil
+	}
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("%w: %v", http.ErrNotSupported, v)
+		}
+	}()
+	x.applyWriteTimeout()
+	defer x.liftWriteTimeout()
+	return http.NewResponseController(x.client).Flush()
+}
 
 func (x *exchange) WriteHeader(status int) {
 	switch {
@@ -92,20 +150,19 @@ func (x *exchange) WriteHeader(status int) {
 		x.inform(status)
 	default:
 		x.client.WriteHeader(status)
+		if x.length < 0 {
+			_ = x.FlushError() // the client gets the status even if the body is cut immediately
+		}
+		for name := range x.trailer {
+			delete(x.header, name) // net/http would repeat a header of this name in the trailer
+		}
 	}
 }
 
 // inform sends an informational response past all middleware, or not at all. Many wrappers keep
 // only the first status, and the client would then get 200 in place of the final one.
 func (x *exchange) inform(status int) {
-	w := x.client
-	for {
-		wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter })
-		if !ok {
-			break
-		}
-		w = wrapper.Unwrap()
-	}
+	w := innermost(x.client)
 	if _, fromServer := w.(interface{ EnableFullDuplex() error }); !fromServer {
 		return
 	}

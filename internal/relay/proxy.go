@@ -4,7 +4,12 @@ package relay
 import (
 	"net/http"
 	"net/http/httputil"
+	"time"
 )
+
+// flushDelay is how long part of a response of known length may wait for the rest. Most are complete
+// by then, and take one write. Other responses are flushed immediately.
+const flushDelay = 2 * time.Millisecond
 
 // Proxy passes a request to another server, and the response back, and changes as little of either
 // as HTTP allows. It corrects [httputil.ReverseProxy] where an application would notice it.
@@ -25,6 +30,9 @@ type Proxy struct {
 
 // ServeHTTP proxies one request, and does not close its body. If the response is cut after it has
 // begun, ServeHTTP panics with [http.ErrAbortHandler].
+//
+// The server's WriteTimeout limits each write, and not the whole response, because the handler at
+// the other end may have lifted it. If the request's context ends, a WebSocket gets close code 1012.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 	x := &exchange{proxy: p, client: w, in: in, header: http.Header{}}
 	proxy := httputil.ReverseProxy{
@@ -33,9 +41,14 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 		ModifyResponse: x.inspect,
 		ErrorHandler:   x.fail,
 		BufferPool:     buffers{},
+		FlushInterval:  flushDelay,
 	}
 	if server, ok := in.Context().Value(http.ServerContextKey).(*http.Server); ok {
 		proxy.ErrorLog = server.ErrorLog
+		x.writeTimeout = server.WriteTimeout
 	}
+	x.liftWriteTimeout()
+	defer x.finish()
 	proxy.ServeHTTP(x, in)
+	x.complete = true
 }

@@ -1,0 +1,27 @@
+package relay
+
+import (
+	"io"
+	"net/http"
+	"strings"
+)
+
+// CloseAfterResponse makes an HTTP/1.1 server respond without reading the rest of the request, and
+// then close the connection. Call it before the response begins.
+func CloseAfterResponse(w http.ResponseWriter) {
+	w.Header().Set("Connection", "close")
+	// Closing a connection with unread data resets it, and the client may lose the response. After a
+	// body has exceeded a limit, net/http half-closes the connection first, and waits.
+	_, _ = io.ReadAll(http.MaxBytesReader(innermost(w), io.NopCloser(strings.NewReader("x")), 0))
+}
+
+// innermost returns the writer inside all wrappers that have an Unwrap method.
+func innermost(w http.ResponseWriter) http.ResponseWriter {
+	for {
+		wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter })
+		if !ok {
+			return w
+		}
+		w = wrapper.Unwrap()
+	}
+}
