@@ -108,6 +108,7 @@ func (a *attempt) invoke(ctx context.Context, method string, args, reply any, op
 	defer a.release()
 	defer a.owners.Waits.End(&a.wait)
 	err := a.conn.Invoke(call, method, args, reply, append(slices.Clip(options), failFast, grpc.Peer(&a.peer), grpc.Trailer(&a.trailer))...)
+	hideMarks(options)
 	a.sent = a.peer.Addr != nil
 	if !a.sent { // gRPC sets it only if it opened a stream on a connection
 		return err
@@ -133,7 +134,7 @@ func (a *attempt) open(ctx, opening context.Context, desc *grpc.StreamDesc, meth
 		a.release()
 		return nil, err
 	}
-	s := &clientStream{ClientStream: stream, attempt: a}
+	s := &clientStream{ClientStream: stream, attempt: a, options: options, singleReply: !desc.ServerStreams}
 	s.sending = route.Wait{Target: &a.target, Call: a}
 	s.receiving = s.sending
 	return s, nil
@@ -161,6 +162,8 @@ func (a *attempt) awaitAcceptance(ctx context.Context, stream grpc.ClientStream)
 type clientStream struct {
 	grpc.ClientStream
 	attempt            *attempt
+	options            []grpc.CallOption
+	singleReply        bool
 	sending, receiving route.Wait
 }
 
@@ -175,5 +178,28 @@ func (s *clientStream) RecvMsg(m any) error {
 	waits := &s.attempt.owners.Waits
 	waits.Begin(&s.receiving)
 	defer waits.End(&s.receiving)
-	return s.attempt.explain(s.ClientStream.RecvMsg(m))
+	err := s.ClientStream.RecvMsg(m)
+	if err != nil || s.singleReply { // gRPC has ended the call, and filled the options
+		hideMarks(s.options)
+	}
+	return s.attempt.explain(err)
+}
+
+func (s *clientStream) Header() (metadata.MD, error) {
+	header, err := s.ClientStream.Header() // a copy
+	delete(header, keyAccepted)
+	return header, err
+}
+
+// hideMarks removes the routing metadata from the copies that a call has given to its options.
+func hideMarks(options []grpc.CallOption) {
+	for _, option := range options {
+		switch o := option.(type) {
+		case grpc.HeaderCallOption:
+			delete(*o.HeaderAddr, keyAccepted)
+		case grpc.TrailerCallOption:
+			delete(*o.TrailerAddr, keyAccepted)
+			delete(*o.TrailerAddr, keyNotHandled)
+		}
+	}
 }

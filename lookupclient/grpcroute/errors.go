@@ -39,8 +39,22 @@ type statusError struct {
 func (e *statusError) Error() string { return e.err.Error() }
 func (e *statusError) Unwrap() error { return e.err }
 
-// GRPCStatus lets package status, and a handler that returns the error, find its code.
-func (e *statusError) GRPCStatus() *status.Status { return status.New(e.code, e.Error()) }
+// GRPCStatus lets package status, and a handler that returns the error, find its code. The
+// message has no internal text, because such a handler sends it to its client.
+func (e *statusError) GRPCStatus() *status.Status { return status.New(e.code, publicText(e.err)) }
+
+func publicText(err error) string {
+	return route.PublicText(err, lookupclient.ErrNoSuchIdentity, lookupclient.ErrBusy)
+}
+
+// isServerError reports whether a handler's result is its own failure, and not the caller's mistake.
+func isServerError(err error) bool {
+	switch status.Code(err) {
+	case codes.Unknown, codes.DeadlineExceeded, codes.Unimplemented, codes.Internal, codes.Unavailable, codes.DataLoss:
+		return err != errStreamEnded && !errors.Is(err, context.Canceled)
+	}
+	return false
+}
 
 // newNotHandledError returns the error of a call whose handler did not start.
 func newNotHandledError(cause error) error {
@@ -50,11 +64,14 @@ func newNotHandledError(cause error) error {
 // rejections are the reasons for which an owner rejects a call for good, by code.
 var rejections = map[codes.Code]error{
 	codes.ResourceExhausted: lookupclient.ErrBusy, codes.InvalidArgument: route.ErrInvalidRoute, codes.Aborted: ErrLoop,
+	codes.NotFound: lookupclient.ErrNoSuchIdentity,
 }
 
 // codeOf returns the code for the reason why a call was not handled.
 func codeOf(err error) codes.Code {
 	switch {
+	case errors.Is(err, lookupclient.ErrNoSuchIdentity):
+		return codes.NotFound
 	case errors.Is(err, ErrInvalid):
 		return codes.InvalidArgument
 	case errors.Is(err, ErrLoop):

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
@@ -43,6 +44,9 @@ func Activation(ctx context.Context) (*lookupclient.Activation, error) {
 // as health checks, run without an activation. If a routed handler panics, the activation ends as a
 // crash, and the call fails with code Internal.
 //
+// A protobuf reply of a serial kind is copied inside its turn, so it may refer to the state. The
+// reply of another codec must not.
+//
 // Earlier interceptors also run for rejected calls, so they must have no effect that may happen
 // only once.
 func UnaryInterceptor(m *lookupclient.Member) grpc.UnaryServerInterceptor {
@@ -55,6 +59,9 @@ func UnaryInterceptor(m *lookupclient.Member) grpc.UnaryServerInterceptor {
 				_ = grpc.SetTrailer(ctx, metadata.Pairs(keyAccepted, "1")) // fails only if the call has ended
 			}
 			reply, err = handler(withActivation(ctx, a), req)
+			if message, ok := reply.(proto.Message); ok && err == nil && route.HostOf(m).IsSerial(a.Identity.Kind) {
+				reply = proto.Clone(message) // gRPC marshals it during a later turn
+			}
 			return err
 		})
 		return reply, err
@@ -107,6 +114,9 @@ func serve(ctx context.Context, m *lookupclient.Member, subscriber bool, handler
 		started = true
 		result = handler(ctx, a, to.Mark)
 		returned = true
+		if isServerError(result) {
+			return route.ErrHandlerFailed
+		}
 		return nil
 	}
 	scope := to.Enter(metadata.NewIncomingContext(ctx, md))
@@ -128,7 +138,10 @@ func serve(ctx context.Context, m *lookupclient.Member, subscriber bool, handler
 func reject(ctx context.Context, attempt string, err error) error {
 	_ = grpc.SetTrailer(ctx, metadata.Pairs(keyNotHandled, attempt)) // fails only if the call has ended
 	if errors.Is(err, lookupclient.ErrGone) {
-		return status.Error(codes.Unavailable, err.Error())
+		return status.Error(codes.Unavailable, publicText(err))
 	}
-	return status.Error(codeOf(err), err.Error())
+	if errors.Is(err, route.ErrInvalidRoute) {
+		return status.Error(codes.InvalidArgument, err.Error()) // it describes only the call
+	}
+	return status.Error(codeOf(err), publicText(err))
 }

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"net/textproto"
 	"net/url"
 	"strings"
 	"sync"
@@ -67,11 +68,19 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 		ctx, a.cancel = context.WithCancelCause(ctx)
 	}
 	a.hooks.GetConn, a.hooks.GotConn = a.getConn, a.gotConn
+	if trace := httptrace.ContextClientTrace(ctx); trace != nil && trace.Got1xxResponse != nil {
+		a.hooks.Got1xxResponse = hideMark // it runs before the caller's hook
+	}
 	a.req = *req.WithContext(httptrace.WithClientTrace(ctx, &a.hooks))
 	a.req.URL, a.req.Header = &a.url, make(http.Header, len(req.Header)+1)
 	maps.Copy(a.req.Header, req.Header)
 	a.req.Header[headerRoute] = a.header[:]
 	return a
+}
+
+func hideMark(_ int, informational textproto.MIMEHeader) error {
+	delete(informational, headerAccepted)
+	return nil
 }
 
 // getConn is called before each of the transport's own tries.
@@ -168,12 +177,17 @@ func (a *attempt) send() (resp *http.Response, retry, final error) {
 func (a *attempt) rejection(resp *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 1024)) // it only explains the marker
 	_ = resp.Body.Close()
+	if resp.Header.Get("Content-Encoding") != "" { // middleware has compressed it
+		text = []byte(http.StatusText(resp.StatusCode))
+	}
 	err := fmt.Errorf("%s responded %d %q", a.target.Member, resp.StatusCode, strings.TrimSpace(string(text)))
 	switch resp.StatusCode {
 	case http.StatusMisdirectedRequest:
 		return fmt.Errorf("%w: %w", lookupclient.ErrGone, err)
 	case http.StatusTooManyRequests:
 		return fmt.Errorf("%w: %w", lookupclient.ErrBusy, err)
+	case http.StatusNotFound:
+		return fmt.Errorf("%w: %w", lookupclient.ErrNoSuchIdentity, err)
 	case http.StatusBadRequest:
 		return fmt.Errorf("%w: %w", route.ErrInvalidRoute, err)
 	}

@@ -1,6 +1,7 @@
 package httproute
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -17,10 +18,11 @@ type bodySource struct {
 	trailer http.Header
 }
 
+// newBodySource returns the source for req. limit is [Router.ReplayBytes].
 func newBodySource(req *http.Request, limit int) bodySource {
 	s := bodySource{req: req}
 	if req.Body != nil && req.Body != http.NoBody && req.GetBody == nil {
-		s.replay = &replayBuffer{source: req.Body, limit: max(limit, 0)}
+		s.replay = &replayBuffer{source: req.Body, limit: max(cmp.Or(limit, ReplayBytesDefault), 0), elastic: limit == 0}
 	}
 	return s
 }
@@ -49,7 +51,10 @@ func (s *bodySource) attach(out *http.Request) (err error) {
 // finish closes the request's body once the last attempt no longer reads it.
 func (s *bodySource) finish() {
 	if s.replay != nil {
-		s.replay.update(func() { s.replay.finished = true })
+		s.replay.update(func() {
+			s.replay.finished = true
+			s.replay.memory.release()
+		})
 	} else if !s.used && s.req.Body != nil {
 		_ = s.req.Body.Close()
 	}
@@ -62,6 +67,8 @@ type replayBuffer struct {
 
 	mu       sync.Mutex
 	limit    int
+	elastic  bool // the limit grows while the process has memory for it
+	memory   reservation
 	reading  bool // a read of the source is in flight
 	readDone sync.Cond
 	retained []byte
@@ -137,6 +144,15 @@ func (b *replayBuffer) readSource(p []byte) int {
 	return n
 }
 
+// raiseLimit makes room for size bytes if it can. The network may take several megabytes before an
+// owner's rejection arrives.
+func (b *replayBuffer) raiseLimit(size int) {
+	wanted := b.elastic && !b.finished && !b.overflow && size > b.limit
+	if wanted && size <= messageBytesMax && b.memory.grow(size-b.limit) {
+		b.limit = size
+	}
+}
+
 // awaitRead waits for the read in flight. It releases mu meanwhile.
 func (b *replayBuffer) awaitRead() {
 	if b.readDone.L == nil {
@@ -179,8 +195,10 @@ func (r *replayReader) read(p []byte) (int, error) {
 		return 0, b.err
 	}
 	n := b.readSource(p)
+	b.raiseLimit(len(b.retained) + n)
 	if b.overflow || b.current == r && n > 0 && len(b.retained)+n > b.limit {
 		b.overflow, b.retained = true, nil
+		b.memory.release()
 	} else {
 		b.retained = append(b.retained, p[:n]...)
 		r.offset += n

@@ -11,6 +11,8 @@
 //			… // a.Value is the state; fence writes with a.Epoch
 //		}))
 //
+// [Wrap] puts a whole framework behind such a handler. Call [Router.Shutdown] before the process exits.
+//
 // [Router.Do] calls an owner directly, and [Router.Forward] is a gateway that owns nothing. Set
 // Config.Cache on the client, or each request also costs a call to the cluster.
 //

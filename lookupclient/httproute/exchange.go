@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
@@ -14,11 +13,6 @@ import (
 
 // writeGrace is how long a write may block after the exchange was interrupted.
 const writeGrace = 250 * time.Millisecond
-
-// queuedBytesMax limits the memory of a process for the bodies of requests that wait for a turn.
-const queuedBytesMax = 64 << 20
-
-var queuedBytes atomic.Int64
 
 // exchange is one request on its owner. It ends the handler's reads and writes when the activation
 // may no longer serve it. It is also the context that is passed to the member.
@@ -36,11 +30,14 @@ type exchange struct {
 
 	marked   bool // the response is marked as the owner's
 	hijacked bool
+	status   int // of the response, or zero before the handler has begun it
+	response heldResponse
 	queued   *replayBuffer // the body that was read while the request waited, or nil
 
 	mu               sync.Mutex
 	streamDone       chan struct{} // non-nil for a stream; closed when the handler has returned
 	reading, writing int           // calls in flight
+	events           bool          // the response is an event stream, which must not outlast the lease
 	interrupted      bool
 	readAborted      bool
 	detached         bool // the handler has returned, or has taken over the connection
@@ -52,16 +49,16 @@ func (x *exchange) Queued() {
 	if x.in.ProtoMajor != 2 || x.in.ContentLength == 0 {
 		return
 	}
-	buffer, ctx := &replayBuffer{source: x.in.Body, limit: queuedBytesMax}, x.in.Context()
+	if body, ok := x.in.Body.(*prefetchedBody); ok && body.err != nil {
+		return
+	}
+	buffer, ctx := &replayBuffer{source: x.in.Body, limit: bufferedBytesMax}, x.in.Context()
 	x.queued = buffer
 	x.in.Body, _ = buffer.open() // also for forwarding, if the activation stops first
 	go func() {
-		var total int64
-		buffer.readAhead(func(n int) bool {
-			total += int64(n)
-			return queuedBytes.Add(int64(n)) < queuedBytesMax
-		})
-		context.AfterFunc(ctx, func() { queuedBytes.Add(-total) })
+		var memory reservation
+		buffer.readAhead(memory.grow)
+		context.AfterFunc(ctx, memory.release)
 	}()
 }
 
@@ -141,7 +138,8 @@ func (x *exchange) limitWrite() {
 // streamEnded reports whether the exchange is a stream that may no longer be used. It reads the
 // clock, so it is accurate just after a process pause. The caller holds mu.
 func (x *exchange) streamEnded() bool {
-	return x.streamDone != nil && (x.interrupted || x.activation.LeaseLeft() <= 0)
+	isStream := x.streamDone != nil || x.events
+	return isStream && (x.interrupted || x.activation.LeaseLeft() <= 0)
 }
 
 // beginWrite returns nil if the handler may write. The caller must then call endWrite.
@@ -152,6 +150,9 @@ func (x *exchange) beginWrite() error {
 		return route.ErrStreamEnded
 	}
 	x.writing++
+	if x.status == 0 {
+		x.status = http.StatusOK
+	}
 	if x.interrupted && !x.detached {
 		x.limitWrite()
 	}

@@ -1,11 +1,13 @@
 package httproute
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/berth/berth/internal/relay"
@@ -17,38 +19,136 @@ import (
 // server's ReadTimeout may be shorter than a failover.
 const readAheadDelay = 100 * time.Millisecond
 
-// forwarding proxies one request to the owner of its identity.
-type forwarding struct {
-	router *Router
-	id     placement.Identity
-	w      http.ResponseWriter
-	in     *http.Request
-	target *url.URL // the path and query on the owner
-	// peer indicates that the owner runs the same middleware as this process.
-	peer bool
-
-	body bodySource
+// forwarder proxies the requests of one handler to their owners.
+type forwarder struct {
+	router  *Router
+	streams *streamSet
+	// peer indicates that the owners run the same server and middleware as this process.
+	peer       bool
+	subscriber bool
 }
 
-func (f *forwarding) serve(from route.Route) {
-	scope := from.Enter(f.in.Context())
-	proxy := relay.Proxy{Transport: f, Rewrite: f.rewrite, Fail: f.fail, SameMiddleware: f.peer}
-	proxy.ServeHTTP(f.w, f.in.WithContext(&scope))
+// forwarding is one request in a forwarder.
+type forwarding struct {
+	*forwarder
+	id       placement.Identity
+	w        http.ResponseWriter
+	in       *http.Request
+	cancel   context.CancelFunc
+	isStream bool
+}
+
+func (fw *forwarder) forward(w http.ResponseWriter, req *http.Request, id placement.Identity, from route.Route) {
+	ctx, cancel := context.WithCancel(req.Context())
+	scope := from.Enter(ctx)
+	f := &forwarding{forwarder: fw, id: id, w: w, in: req.WithContext(&scope), cancel: cancel}
+	defer f.finish()
+	if hasParsedForm(f.in) {
+		restoreForm(f.in)
+		defer func() { _ = f.in.Body.Close() }()
+	}
+	if f.subscriber {
+		f.beginStream()
+	}
+	proxy := relay.Proxy{Transport: f, Rewrite: f.rewrite, Inspect: f.inspect, Fail: f.fail, SameMiddleware: f.peer}
+	proxy.ServeHTTP(w, f.in)
 }
 
 func (f *forwarding) rewrite(out *http.Request) {
-	out.URL = &url.URL{Path: f.target.Path, RawPath: f.target.RawPath, RawQuery: f.target.RawQuery}
+	out.URL = f.target()
+	out.Trailer = out.Trailer.Clone() // each attempt reads the names, while the body fills the original
+	if f.peer && variesByEncoding(f.w.Header()) {
+		// Middleware here will compress the response, perhaps even if the owner's has done so.
+		delete(out.Header, "Accept-Encoding")
+	}
+}
+
+func variesByEncoding(header http.Header) bool {
+	return slices.ContainsFunc(header["Vary"], func(v string) bool { return strings.Contains(v, "Accept-Encoding") })
+}
+
+// target returns the path and query for the owner. A peer gets them as the client sent them,
+// because it must not get a path that http.StripPrefix has already shortened.
+func (f *forwarding) target() *url.URL {
+	from := f.in.URL
+	if f.peer {
+		if original, err := url.ParseRequestURI(f.in.RequestURI); err == nil {
+			from = original
+		}
+	}
+	to := &url.URL{Path: from.Path, RawPath: from.RawPath, RawQuery: from.RawQuery, ForceQuery: from.ForceQuery}
+	if hasUnescapedCharacters(to) {
+		to.Opaque = to.RawPath
+	}
+	return to
+}
+
+// hasUnescapedCharacters reports whether the raw path has a character such as "|", and can be sent
+// as it is. Package url would encode the whole path again, which turns "%2F" into a slash.
+func hasUnescapedCharacters(u *url.URL) bool {
+	if u.RawPath == "" || u.RawPath == u.EscapedPath() {
+		return false
+	}
+	decoded, _ := url.PathUnescape(u.RawPath)
+	return decoded == u.Path && !strings.HasPrefix(u.RawPath, "//") && !strings.ContainsAny(u.RawPath, " ?#")
 }
 
 // RoundTrip implements [http.RoundTripper].
 func (f *forwarding) RoundTrip(out *http.Request) (*http.Response, error) {
-	f.body = newBodySource(out, cmp.Or(f.router.ReplayBytes, ReplayBytesDefault))
-	if replay := f.body.replay; replay != nil {
-		f.body.trailer = f.in.Trailer
+	body := newBodySource(out, f.router.ReplayBytes)
+	if replay := body.replay; replay != nil {
+		body.trailer = f.in.Trailer
 		timer := time.AfterFunc(readAheadDelay, func() { replay.readAhead(nil) })
 		defer timer.Stop()
 	}
-	return f.router.do(f.id, out, &f.body)
+	router := f.router
+	if f.needsUnencryptedHTTP2() {
+		copied := *router
+		copied.Transport = unencryptedHTTP2
+		router = &copied
+	}
+	return router.do(f.id, out, &body)
+}
+
+// needsUnencryptedHTTP2 reports whether the request is an RPC stream that came over HTTP/2 without
+// TLS, which a peer therefore serves too. The default transport would use HTTP/1.1.
+func (f *forwarding) needsUnencryptedHTTP2() bool {
+	usesDefault := f.router.Transport == nil && f.router.Scheme != "https"
+	if !f.peer || !usesDefault || f.in.ProtoMajor != 2 || f.in.TLS != nil {
+		return false
+	}
+	mediaType := f.in.Header.Get("Content-Type")
+	isRPC := strings.HasPrefix(mediaType, "application/grpc") || strings.HasPrefix(mediaType, "application/connect+")
+	return isRPC && f.in.ContentLength < 0
+}
+
+func (f *forwarding) inspect(resp *http.Response) error {
+	if resp.StatusCode == http.StatusSwitchingProtocols || isSubscription(f.in, resp.Header) {
+		f.beginStream()
+	}
+	return nil
+}
+
+// beginStream makes the request end with the router, and not with the server's ReadTimeout.
+func (f *forwarding) beginStream() {
+	f.isStream = true
+	f.streams.add(f)
+	if f.in.ProtoMajor == 2 { // over HTTP/1.1, net/http would wait for the rest of the body for ever
+		_ = http.NewResponseController(f.w).SetReadDeadline(time.Time{})
+	}
+}
+
+// endStream interrupts the stream. It must not be called after finish.
+func (f *forwarding) endStream() {
+	f.cancel()
+	_ = http.NewResponseController(f.w).SetWriteDeadline(time.Now().Add(writeGrace))
+}
+
+func (f *forwarding) finish() {
+	if f.isStream {
+		f.streams.remove(f)
+	}
+	f.cancel()
 }
 
 func (f *forwarding) fail(w http.ResponseWriter, req *http.Request, err error) {
@@ -56,13 +156,4 @@ func (f *forwarding) fail(w http.ResponseWriter, req *http.Request, err error) {
 		err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, err) // a failed protocol upgrade
 	}
 	f.router.fail(w, req, err)
-}
-
-// originalURL returns the URL as the client sent it. The owner runs the same middleware, so it must
-// not get a path that http.StripPrefix has already shortened.
-func originalURL(req *http.Request) *url.URL {
-	if u, err := url.ParseRequestURI(req.RequestURI); err == nil {
-		return u
-	}
-	return req.URL
 }

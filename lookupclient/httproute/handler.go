@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+	"strings"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
@@ -16,12 +18,24 @@ import (
 type IdentityFunc func(r *http.Request) placement.Identity
 
 // PathValue returns an [IdentityFunc] whose key is the named wildcard of an [http.ServeMux]
-// pattern. Build such paths with [EscapeKey]. Only a wildcard of the form {name...} matches the key
-// "/".
+// pattern, or of another router that sets path values, such as chi. Build such paths with
+// [EscapeKey]. Only a wildcard of the form {name...} matches the key "/".
 func PathValue(kind, name string) IdentityFunc {
 	return func(r *http.Request) placement.Identity {
-		return placement.Identity{Kind: kind, Key: r.PathValue(name)}
+		return placement.Identity{Kind: kind, Key: decodePathValue(r.URL, r.PathValue(name))}
 	}
+}
+
+// decodePathValue decodes a value that was taken from the raw path, as chi and echo do if there is
+// one. A value of ServeMux is already decoded: it is whole segments of the decoded path.
+func decodePathValue(u *url.URL, value string) string {
+	if !strings.Contains(u.RawPath, value) || strings.Contains(u.Path+"/", "/"+value+"/") {
+		return value
+	}
+	if decoded, err := url.PathUnescape(value); err == nil {
+		return decoded
+	}
+	return value
 }
 
 // HandlerFunc serves a request inside [lookupclient.Member.Do].
@@ -34,12 +48,15 @@ type HandlerFunc func(w http.ResponseWriter, r *http.Request, a *lookupclient.Ac
 // with status 421 unless this member owns the identity under that epoch.
 //
 // Middleware around the handler also runs for requests that are forwarded or rejected, so it must
-// have no effect that may happen only once. If serve panics, the activation ends as a crash, and
-// the response has status 500 unless serve has already set one.
+// have no effect that may happen only once. [Wrap] avoids that. If serve panics, the activation ends
+// as a crash, and the response has status 500 unless serve has already set one.
 //
-// Upgraded connections, such as WebSockets, and flushed responses of type text/event-stream are
-// streams. Half a second after the activation begins to stop, or as soon as it loses its lease, their
-// reads and writes fail and the request's context is canceled. Other requests may finish.
+// For a serial kind, a body of up to 1 MiB is read before the turn, and a response that serve does
+// not flush is sent after it.
+//
+// Upgraded connections, such as WebSockets, and flushed responses of type text/event-stream to a GET
+// are streams. Half a second after the activation begins to stop, or as soon as it loses its lease,
+// their reads and writes fail and the request's context is canceled. Other requests may finish.
 //
 // Handler panics if the router has no Client or no Member.
 func (r *Router) Handler(identify IdentityFunc, serve HandlerFunc) http.Handler {
@@ -57,6 +74,7 @@ func (r *Router) SubscriberHandler(identify IdentityFunc, serve HandlerFunc) htt
 // Forward returns a handler that forwards each request to the owner of its identity, for a gateway
 // that is not a member. Of a routing header in the request, it uses only the hops and the chain.
 func (r *Router) Forward(identify IdentityFunc) http.Handler {
+	f := &forwarder{router: r, streams: r.relayedStreams()}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		var from route.Route
 		if header := takeRoute(req.Header); len(header) > 0 {
@@ -66,7 +84,7 @@ func (r *Router) Forward(identify IdentityFunc) http.Handler {
 				return
 			}
 		}
-		(&forwarding{router: r, id: identify(req), w: w, in: req, target: req.URL}).serve(from)
+		f.forward(w, req, identify(req), from)
 	})
 }
 
@@ -74,14 +92,15 @@ func (r *Router) Forward(identify IdentityFunc) http.Handler {
 // a member that owns nothing, it forwards a request without a routing header, and rejects any other
 // with status 421. Such a request is meant for the previous process at this address.
 func (r *Router) Standby(identify IdentityFunc) http.Handler {
+	f := &forwarder{router: r, streams: r.relayedStreams(), peer: true}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		header := takeRoute(req.Header)
 		if len(header) == 0 {
-			(&forwarding{router: r, id: identify(req), w: w, in: req, target: originalURL(req), peer: true}).serve(route.Route{})
+			f.forward(w, req, identify(req), route.Route{})
 			return
 		}
 		to, err := route.Parse(header)
-		reject(w, to.Attempt, cmp.Or(err, errNotJoined))
+		reject(w, req, to.Attempt, cmp.Or(err, errNotJoined))
 	})
 }
 
@@ -89,25 +108,35 @@ var errNotJoined = fmt.Errorf("%w: the member at this address has not joined", l
 
 // memberHandler serves requests on a member.
 type memberHandler struct {
-	router     *Router
-	identify   IdentityFunc
-	handler    HandlerFunc
-	subscriber bool
+	forwarder
+	host     route.Host
+	identify IdentityFunc
+	handler  HandlerFunc
 }
 
 func (r *Router) newHandler(identify IdentityFunc, serve HandlerFunc, subscriber bool) http.Handler {
 	if r.Client == nil || r.Member == nil {
 		panic("httproute: Router.Handler needs a Client and a Member")
 	}
-	return &memberHandler{r, identify, serve, subscriber}
+	f := forwarder{router: r, streams: r.relayedStreams(), peer: true, subscriber: subscriber}
+	return &memberHandler{f, route.HostOf(r.Member), identify, serve}
+}
+
+func (h *memberHandler) takesTurn(id placement.Identity) bool {
+	return !h.subscriber && h.host.IsSerial(id.Kind)
 }
 
 func (h *memberHandler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	header, id := takeRoute(req.Header), h.identify(req)
 	if len(header) > 0 {
 		h.serveRouted(w, req, id, header)
-	} else if err := h.serveIfOwner(w, req, id); errors.Is(err, lookupclient.ErrGone) {
-		(&forwarding{router: h.router, id: id, w: w, in: req, target: originalURL(req), peer: true}).serve(route.Route{})
+		return
+	}
+	if h.takesTurn(id) && shouldPrefetch(req) {
+		req = prefetch(req)
+	}
+	if err := h.serveIfOwner(w, req, id); errors.Is(err, lookupclient.ErrGone) {
+		h.forward(w, req, id, route.Route{})
 	} else if err != nil {
 		h.router.fail(w, req, route.NotHandled(err))
 	}
@@ -126,11 +155,14 @@ func (h *memberHandler) serveRouted(w http.ResponseWriter, req *http.Request, id
 	if err == nil && to.Identity != id { // the application may have authorized the request by its path
 		err = fmt.Errorf("%w: the request is for %.80q, but was routed to %.80q", route.ErrInvalidRoute, id.String(), to.Identity.String())
 	}
+	if err == nil && h.takesTurn(id) && shouldPrefetch(req) {
+		req, err = prefetchRouted(h.host, req, to)
+	}
 	if err == nil {
 		err = h.serve(w, req, to)
 	}
 	if err != nil {
-		reject(w, to.Attempt, err)
+		reject(w, req, to.Attempt, err)
 	}
 }
 
@@ -147,6 +179,8 @@ func (h *memberHandler) serveIfOwner(w http.ResponseWriter, req *http.Request, i
 // serve runs the handler in the activation. It returns an error only if the handler did not start.
 func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route.Route) (err error) {
 	x := &exchange{Scope: to.Enter(req.Context()), w: w, in: req, marked: to.Mark}
+	x.response = heldResponse{w: w, holding: h.takesTurn(to.Identity)}
+	defer x.response.memory.release()
 	var started, aborted bool
 	run := func(ctx context.Context, a *lookupclient.Activation) error {
 		started = true
@@ -159,6 +193,9 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 			}
 		}()
 		x.run(ctx, a, h.subscriber, h.handler)
+		if x.status >= http.StatusInternalServerError {
+			return route.ErrHandlerFailed
+		}
 		return nil
 	}
 	if h.subscriber {
@@ -168,14 +205,16 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 	}
 	if !started {
 		x.endQueueing()
+		return err
 	}
 	if aborted {
 		panic(http.ErrAbortHandler)
 	}
-	if crash, ok := err.(*lookupclient.PanicError); ok && started {
+	if crash, ok := err.(*lookupclient.PanicError); ok {
 		// Send a status before net/http logs the panic and closes the connection. Without one, the
-		// client would resend a GET, which would crash the next activation too.
-		if !x.hijacked {
+		// client would resend a GET, which would crash the next activation too. A write must not get
+		// the status of success that its handler has set.
+		if !x.hijacked && (x.status == 0 || idempotent(req)) {
 			w.Header().Set("Content-Length", "0")
 			w.Header().Set("Connection", "close")
 			w.WriteHeader(http.StatusInternalServerError)
@@ -183,43 +222,6 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 		}
 		panic(fmt.Errorf("%w\n\n%s", crash, crash.Stack))
 	}
-	return err
-}
-
-// reject responds to a routed request whose handler did not start.
-func reject(w http.ResponseWriter, attempt string, err error) {
-	status := Status(err)
-	if errors.Is(err, lookupclient.ErrGone) {
-		status = http.StatusMisdirectedRequest
-	}
-	w.Header().Set(headerNotHandled, attempt)
-	w.Header().Set("Cache-Control", "no-store")
-	http.Error(w, err.Error(), status)
-}
-
-func (r *Router) fail(w http.ResponseWriter, req *http.Request, err error) {
-	if r.ErrorHandler != nil {
-		r.ErrorHandler(w, req, err)
-		return
-	}
-	http.Error(w, err.Error(), Status(err))
-}
-
-// Status returns the HTTP status for a routing error: 502 for [ErrOutcomeUnknown], 400 for
-// [ErrInvalid], 508 for [ErrLoop], 429 for [lookupclient.ErrBusy], and otherwise 503. If the body
-// exceeded the limit of an [http.MaxBytesReader], it is 413, and the handler may have read its start.
-func Status(err error) int {
-	switch {
-	case errors.As(err, new(*http.MaxBytesError)):
-		return http.StatusRequestEntityTooLarge
-	case errors.Is(err, ErrOutcomeUnknown):
-		return http.StatusBadGateway
-	case errors.Is(err, ErrInvalid):
-		return http.StatusBadRequest
-	case errors.Is(err, ErrLoop):
-		return http.StatusLoopDetected
-	case errors.Is(err, lookupclient.ErrBusy):
-		return http.StatusTooManyRequests
-	}
-	return http.StatusServiceUnavailable
+	_ = x.response.send() // fails only if the client has gone
+	return nil
 }

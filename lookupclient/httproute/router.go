@@ -1,7 +1,6 @@
 package httproute
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/lazyctx"
 	"github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
@@ -61,14 +61,30 @@ type Router struct {
 	// Scheme is "http" or "https". The default is the scheme of the request's URL, or else "http".
 	Scheme string
 	// ReplayBytes is how much of a body without GetBody is retained for a retry. A longer body is
-	// still sent. Zero means [ReplayBytesDefault], and a negative value retains nothing.
+	// still sent. Zero means at least [ReplayBytesDefault], and up to 16 MiB while the process
+	// buffers less than 64 MiB in all. A negative value retains nothing.
 	ReplayBytes int
-	// ErrorHandler responds to a request that could not be routed. The default responds with
-	// [Status] and the error's text, which may name members and their addresses.
+	// OwnerTimeout limits how long a request waits for an owner that accepts it, for example during
+	// a graceful stop. It does not limit the handler. The default is the request's deadline, or else
+	// the timeout of [lookupclient.Client.Reach].
+	OwnerTimeout time.Duration
+	// ErrorHandler responds to a request that could not be routed. The error's text may name members
+	// and addresses, and quote an error of Activate. The default responds with [Status] and a fixed
+	// text. For a status of 500 or more, it writes up to one error a second to the server's ErrorLog.
 	ErrorHandler func(w http.ResponseWriter, r *http.Request, err error)
+
+	streams *streamSet // set with the first handler, and shared with later copies of the router
 }
 
 var defaultTransport = NewTransport(nil)
+
+var unencryptedHTTP2 = func() *http.Transport {
+	t := NewTransport(nil)
+	t.Protocols = new(http.Protocols)
+	t.Protocols.SetUnencryptedHTTP2(true)
+	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: 15 * time.Second} // finds the connection to a dead host
+	return t
+}()
 
 // NewTransport returns a transport with the router's defaults and the given TLS configuration,
 // which may be nil. It uses no proxy, and waits 2s for a connection and 30s for the response
@@ -96,7 +112,7 @@ func NewTransport(config *tls.Config) *http.Transport {
 // error wraps its cause and either [ErrNotHandled] or [ErrOutcomeUnknown]. Do, and a read of
 // the response, stop waiting for an owner about a second after its placement has ended.
 func (r *Router) Do(id placement.Identity, req *http.Request) (*http.Response, error) {
-	body := newBodySource(req, cmp.Or(r.ReplayBytes, ReplayBytesDefault))
+	body := newBodySource(req, r.ReplayBytes)
 	return r.do(id, req, &body)
 }
 
@@ -106,10 +122,16 @@ func (r *Router) do(id placement.Identity, req *http.Request, body *bodySource) 
 	if err != nil {
 		return nil, route.NotHandled(err)
 	}
+	ctx := req.Context()
+	if r.OwnerTimeout > 0 {
+		timeout := lazyctx.WithTimeout(ctx, r.OwnerTimeout)
+		defer timeout.Close()
+		ctx = timeout
+	}
 	var resp *http.Response
 	var final error // kept from Reach, which would retry if it happened to wrap ErrGone
 	// Attempts use the request's context: that of Reach ends before the response has been read.
-	err = r.Client.ReachFrom(req.Context(), r.Member, id, func(_ context.Context, p lookupclient.Placement) (retry error) {
+	err = r.Client.ReachFrom(ctx, r.Member, id, func(_ context.Context, p lookupclient.Placement) (retry error) {
 		a := r.newAttempt(req, p, hops)
 		if err := body.attach(&a.req); err != nil {
 			final = route.NotHandled(err)

@@ -224,3 +224,18 @@ func TestCallbackDuringStop(t *testing.T) {
 		t.Errorf("got %q, %v; want the inner response", resp.body, err)
 	}
 }
+
+// An event stream that responds to a POST is no subscription, and outlasts the grace of streams.
+func TestStreamedResult_DuringStop(t *testing.T) {
+	t.Parallel()
+	s := newService(t, patient, func(w http.ResponseWriter, _ *http.Request, a *lookupclient.Activation) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		w.(http.Flusher).Flush()
+		a.Stop()
+		time.Sleep(time.Second)
+		fmt.Fprint(w, "done")
+	})
+	if resp, err := post(t.Context(), s.router, "1", nil); resp.body != "done" {
+		t.Errorf("got %q, %v; want the whole result", resp.body, err)
+	}
+}

@@ -18,6 +18,7 @@ import (
 // also if the handler has passed it on and returned.
 type upgradedConn struct {
 	net.Conn
+	raw        net.Conn
 	activation *lookupclient.Activation
 	unmarked   atomic.Bool // the response is yet to be written, and needs the owner's mark
 	closeOnce  sync.Once
@@ -26,7 +27,8 @@ type upgradedConn struct {
 
 // newUpgradedConn wraps conn, and makes buffers use the result.
 func newUpgradedConn(x *exchange, conn net.Conn, buffers *bufio.ReadWriter) *upgradedConn {
-	c := &upgradedConn{Conn: conn, activation: x.activation, closed: make(chan struct{})}
+	c := &upgradedConn{raw: conn, activation: x.activation, closed: make(chan struct{})}
+	c.Conn = relay.WithRestartCode(conn, x.in, c.isStopping)
 	c.unmarked.Store(x.marked)
 	pending, _ := buffers.Peek(buffers.Reader.Buffered())
 	buffers.Reader.Reset(io.MultiReader(bytes.NewReader(slices.Clone(pending)), c))
@@ -40,6 +42,15 @@ func newUpgradedConn(x *exchange, conn net.Conn, buffers *bufio.ReadWriter) *upg
 		}
 	}()
 	return c
+}
+
+func (c *upgradedConn) isStopping() bool {
+	select {
+	case <-c.activation.Stopping():
+		return true
+	default:
+		return c.activation.LeaseLeft() <= 0
+	}
 }
 
 // Read and Write read the clock, so that a process that resumes after a pause serves no message.
@@ -81,4 +92,4 @@ func (c *upgradedConn) Close() error {
 func (c *upgradedConn) CloseWrite() error { return relay.CloseWrite(c.Conn) }
 
 // NetConn returns the underlying connection, as the method of a tls.Conn does.
-func (c *upgradedConn) NetConn() net.Conn { return c.Conn }
+func (c *upgradedConn) NetConn() net.Conn { return c.raw }

@@ -15,17 +15,27 @@ type responseWriter struct{ exchange *exchange }
 // Unwrap is for [http.ResponseController].
 func (w *responseWriter) Unwrap() http.ResponseWriter { return w.exchange.w }
 func (w *responseWriter) Header() http.Header         { return w.exchange.w.Header() }
-func (w *responseWriter) WriteHeader(status int)      { w.exchange.w.WriteHeader(status) }
+
+func (w *responseWriter) WriteHeader(status int) {
+	x := w.exchange
+	if final := status >= http.StatusOK || status == http.StatusSwitchingProtocols; final && x.status == 0 {
+		x.status = status
+	}
+	x.w.WriteHeader(status)
+}
 
 func (w *responseWriter) Write(p []byte) (int, error) {
 	if err := w.exchange.beginWrite(); err != nil {
 		return 0, err
 	}
 	defer w.exchange.endWrite()
-	return w.exchange.w.Write(p)
+	return w.exchange.response.Write(p)
 }
 
 func (w *responseWriter) WriteString(s string) (int, error) {
+	if w.exchange.response.holding {
+		return w.Write([]byte(s))
+	}
 	if err := w.exchange.beginWrite(); err != nil {
 		return 0, err
 	}
@@ -37,9 +47,9 @@ func (w *responseWriter) WriteString(s string) (int, error) {
 func (w *responseWriter) ReadFrom(r io.Reader) (int64, error) {
 	x := w.exchange
 	x.mu.Lock()
-	stream := x.streamDone != nil
+	stream := x.streamDone != nil || x.events
 	x.mu.Unlock()
-	if stream {
+	if stream || x.response.holding {
 		return io.Copy(struct{ io.Writer }{w}, r)
 	}
 	if err := x.beginWrite(); err != nil {
@@ -53,19 +63,43 @@ func (w *responseWriter) Flush() { _ = w.FlushError() }
 
 func (w *responseWriter) FlushError() error {
 	x := w.exchange
-	const events = "text/event-stream"
-	if t := x.w.Header().Get("Content-Type"); len(t) >= len(events) && strings.EqualFold(t[:len(events)], events) {
+	if isSubscription(x.in, x.w.Header()) {
 		x.beginStream()
+	} else if isEventStream(x.w.Header()) {
+		x.mu.Lock()
+		x.events = true
+		x.mu.Unlock()
 	}
 	if err := x.beginWrite(); err != nil {
 		return err
 	}
 	defer x.endWrite()
+	if err := x.response.send(); err != nil {
+		return err
+	}
 	return http.NewResponseController(x.w).Flush()
+}
+
+func isEventStream(response http.Header) bool {
+	const events = "text/event-stream"
+	t := response.Get("Content-Type")
+	return len(t) >= len(events) && strings.EqualFold(t[:len(events)], events)
+}
+
+// isSubscription reports whether a response may never end. An event stream for another method than
+// GET is the result of one call, in parts.
+func isSubscription(req *http.Request, response http.Header) bool {
+	return req.Method == http.MethodGet && isEventStream(response)
 }
 
 func (w *responseWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	x := w.exchange
+	if gin, ok := x.w.(interface{ WriteHeaderNow() }); ok && x.status == http.StatusSwitchingProtocols {
+		gin.WriteHeaderNow() // gin defers the status, and a library cannot find this method behind w
+	}
+	if err := x.response.send(); err != nil {
+		return nil, nil, err
+	}
 	conn, buffers, err := http.NewResponseController(x.w).Hijack()
 	if err != nil {
 		return nil, nil, err

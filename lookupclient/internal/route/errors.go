@@ -37,3 +37,20 @@ func (e notHandledError) Is(target error) bool {
 func OutcomeUnknown(t Target, cause error) error {
 	return fmt.Errorf("%w: the request may have been handled: %v on %s: %w", ErrOutcomeUnknown, t.Identity, t.Member, cause)
 }
+
+// ErrHandlerFailed is what a router returns to Member.Do if the response reports a server error.
+var ErrHandlerFailed = errors.New("the handler responded with a server error")
+
+// PublicText describes a routing error to a client. The error's own text may name members,
+// addresses, and whatever Activate has returned. Of its causes, only the given ones are named.
+func PublicText(err error, causes ...error) string {
+	if errors.Is(err, ErrOutcomeUnknown) {
+		return "outcome unknown: the request may have been handled"
+	}
+	for _, cause := range append(causes, ErrInvalidRoute, ErrLoop) {
+		if errors.Is(err, cause) {
+			return NotHandled(cause).Error()
+		}
+	}
+	return ErrNotHandled.Error()
+}

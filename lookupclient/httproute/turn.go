@@ -1,0 +1,141 @@
+package httproute
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/route"
+)
+
+// This file keeps a client's network out of the turn of a serial kind. The request's body is read
+// before the turn, and the response is sent after it.
+
+// prefetchBytesMax is how much of a body is read before the turn. A sender can replay that much.
+const prefetchBytesMax = ReplayBytesDefault
+
+// shouldPrefetch reports whether req has a body that may be small, and is no stream. The client of
+// a stream may wait for the handler before it sends more.
+func shouldPrefetch(req *http.Request) bool {
+	if req.ContentLength >= 0 {
+		return req.ContentLength > 0 && req.ContentLength <= prefetchBytesMax
+	}
+	mediaType, _, _ := mime.ParseMediaType(req.Header.Get("Content-Type"))
+	return mediaType == "application/json" || mediaType == typeEncodedForm || mediaType == typeMultipartForm
+}
+
+// prefetchedBody is a body whose start has been read.
+type prefetchedBody struct {
+	io.ReadCloser
+	start bytes.Buffer
+	err   error // that follows start, if the body has ended
+}
+
+func (b *prefetchedBody) Read(p []byte) (int, error) {
+	if b.start.Len() == 0 && b.err == nil {
+		return b.ReadCloser.Read(p)
+	}
+	n, _ := b.start.Read(p)
+	if b.start.Len() > 0 {
+		return n, nil
+	}
+	return n, b.err
+}
+
+// prefetch returns a copy of req whose body is in memory, as far as the limits allow. The handler
+// gets any error when it reads that far.
+func prefetch(req *http.Request) *http.Request {
+	b := &prefetchedBody{ReadCloser: req.Body}
+	var memory reservation
+	for b.err == nil && b.start.Len() < prefetchBytesMax {
+		b.start.Grow(bytes.MinRead)
+		free := b.start.AvailableBuffer()
+		var n int
+		n, b.err = req.Body.Read(free[:cap(free)])
+		b.start.Write(free[:n])
+		if b.start.Len() > readAheadBytes && !memory.grow(n) { // a short body is always read
+			break
+		}
+	}
+	if memory.bytes > 0 {
+		context.AfterFunc(req.Context(), memory.release)
+	}
+	copied := *req
+	copied.Body = b
+	return &copied
+}
+
+// prefetchRouted is like prefetch, but fails if the activation stops first. The sender would
+// otherwise take this member for frozen, and could not retry.
+func prefetchRouted(host route.Host, req *http.Request, to route.Route) (*http.Request, error) {
+	scope := to.Enter(req.Context())
+	stopping, err := host.Stopping(&scope, to.Identity, to.Epoch)
+	if err != nil {
+		return req, err
+	}
+	select {
+	case <-stopping:
+		return req, nil // Member.Do knows whether the sender may retry
+	default:
+	}
+	done := make(chan *http.Request, 1)
+	go func() { done <- prefetch(req) }()
+	select {
+	case copied := <-done:
+		return copied, nil
+	case <-stopping:
+		return req, fmt.Errorf("%w: %v stopped before the body had arrived", lookupclient.ErrGone, to.Identity)
+	}
+}
+
+// passedBytesMax is how much of a response net/http buffers, so that a write cannot block.
+const passedBytesMax = 2048
+
+// heldResponse holds back the body of a response. It passes on the start, so that the headers are
+// fixed by the first write, as usual.
+type heldResponse struct {
+	w       io.Writer
+	holding bool
+	passed  int
+	rest    []byte
+	memory  reservation
+}
+
+func (h *heldResponse) Write(p []byte) (n int, err error) {
+	if !h.holding {
+		return h.w.Write(p)
+	}
+	if h.passed < passedBytesMax {
+		n, err = h.w.Write(p[:min(len(p), passedBytesMax-h.passed)])
+		h.passed += n
+		if err != nil || n == len(p) {
+			return n, err
+		}
+	}
+	if more := p[n:]; len(h.rest)+len(more) <= messageBytesMax && h.memory.grow(len(more)) {
+		h.rest = append(h.rest, more...)
+		return len(p), nil
+	}
+	if err := h.send(); err != nil {
+		return n, err
+	}
+	m, err := h.w.Write(p[n:])
+	return n + m, err
+}
+
+// send writes what is held, and passes on all later writes.
+func (h *heldResponse) send() (err error) {
+	if !h.holding {
+		return nil
+	}
+	defer h.memory.release()
+	if len(h.rest) > 0 {
+		_, err = h.w.Write(h.rest)
+	}
+	h.holding, h.rest = false, nil
+	return err
+}

@@ -1,0 +1,22 @@
+package route
+
+import (
+	"context"
+
+	"github.com/berth/berth/placement"
+)
+
+// Host is what the routers need to know about their member, beyond its exported methods.
+type Host interface {
+	// IsSerial reports whether the member hosts the kind, and its requests take turns.
+	IsSerial(kind string) bool
+	// IsLingering reports whether Leave has been called, and the member's Linger has not ended. The
+	// member may have left already.
+	IsLingering() bool
+	// Stopping returns a channel that is closed when an activation begins to stop. It finds the
+	// activation as Member.Do does, and has the same errors.
+	Stopping(ctx context.Context, id placement.Identity, epoch placement.Epoch) (<-chan struct{}, error)
+}
+
+// HostOf returns the Host of a *lookupclient.Member. That package sets it.
+var HostOf func(member any) Host
