@@ -157,14 +157,17 @@ func (f *fanout) resolve(subscribers []*cluster.SubscriberIdentity) ([]lookupcli
 	return owners, errs
 }
 
-// flush waits for the deliveries on some members, which are given like f.unflushed. One of them may
-// wait for a subscriber's successor, and the next ones then for the same time again.
+// flush waits for the deliveries on some members, which are given like f.unflushed. A member that
+// shuts down takes up to LeaveTimeout to release its grains, and as long again for its deliveries. One
+// delivery may wait for a subscriber's successor, and the next ones then for the same time again.
 func (f *fanout) flush(members map[string]uint64) {
-	deadline := time.Now().Add(2 * f.lookup.cluster.Config.PubSubConfig.SubscriberTimeout)
+	deadline := time.Now().Add(2 * max(f.topology.leaveTimeout, f.lookup.cluster.Config.PubSubConfig.SubscriberTimeout))
 	var flushes sync.WaitGroup
 	for address, index := range members {
 		delete(f.unflushed, address)
-		flushes.Go(func() { flushDelivery(f.lookup, address, index, deadline) })
+		if !f.topology.departed(address, index) {
+			flushes.Go(func() { flushDelivery(f.lookup, address, index, deadline) })
+		}
 	}
 	flushes.Wait()
 }

@@ -61,7 +61,7 @@ func (p *provider) StartMember(c *cluster.Cluster) error { return p.start(c, tru
 func (p *provider) StartClient(c *cluster.Cluster) error { return p.start(c, false) }
 
 func (p *provider) start(c *cluster.Cluster, isMember bool) error {
-	p.cluster, p.isMember, p.topology = c, isMember, newTopology(c, p.lookup)
+	p.cluster, p.isMember, p.topology = c, isMember, newTopology(c, p.lookup, p.config.LeaveTimeout)
 	p.lookup.attach(c)
 	ctx, cancel := context.WithTimeout(p.ctx, p.config.StartTimeout)
 	defer cancel()

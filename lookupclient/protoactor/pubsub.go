@@ -36,10 +36,21 @@ func replaceDelivery(l *lookup) error {
 }
 
 // flushDelivery waits until the delivery actor of a member has finished the batches that this
-// process has sent to it, the member is gone, or the deadline has passed. The member was alive at
-// the log index.
+// process has sent to it, the member or its connection is gone, or the deadline has passed. The member
+// was alive at the log index.
 func flushDelivery(l *lookup, address string, index uint64, deadline time.Time) {
-	_, _ = l.peers.send(l.cluster.ActorSystem.Root, actor.NewPID(address, cluster.PubSubDeliveryName), index, &actor.Touch{}, deadline).result()
+	disconnected := l.peers.disconnection(address)
+	x := l.peers.send(l.cluster.ActorSystem.Root, actor.NewPID(address, cluster.PubSubDeliveryName), index, &actor.Touch{}, deadline)
+	flushed := make(chan struct{})
+	go func() {
+		defer close(flushed)
+		_, _ = x.result()
+	}()
+	select {
+	case <-flushed:
+	case <-disconnected: // the request may be lost
+		x.wake()
+	}
 }
 
 // Receive returns when all subscribers have responded, which keeps the batches in order.

@@ -22,8 +22,8 @@ import (
 const memberIDLabel = "protoactor.id"
 
 // A member that has left gracefully stays in the topology until it closes its connection, within
-// these limits. Its removal discards the messages on their way to it, such as the responses to its
-// last requests.
+// these limits, or until LeaveTimeout if that is longer. Its removal discards the messages in flight
+// to it, such as the responses to its last requests and deliveries.
 const (
 	departureDelayMin = 500 * time.Millisecond
 	departureDelayMax = 10 * time.Second
@@ -31,9 +31,10 @@ const (
 
 // topology publishes berth's members to a cluster's MemberList.
 type topology struct {
-	cluster   *cluster.Cluster
-	lookup    *lookup
-	published chan struct{} // closed after the first list from berth
+	cluster      *cluster.Cluster
+	lookup       *lookup
+	leaveTimeout time.Duration // how long a member that has left may need for its deliveries
+	published    chan struct{} // closed after the first list from berth
 
 	mu        sync.Mutex
 	members   []lookupclient.MemberInfo
@@ -43,8 +44,11 @@ type topology struct {
 	hasSelf   bool
 }
 
-func newTopology(c *cluster.Cluster, l *lookup) *topology {
-	return &topology{cluster: c, lookup: l, published: make(chan struct{}), departing: map[placement.Incarnation]lookupclient.MemberInfo{}}
+func newTopology(c *cluster.Cluster, l *lookup, leaveTimeout time.Duration) *topology {
+	return &topology{
+		cluster: c, lookup: l, leaveTimeout: leaveTimeout,
+		published: make(chan struct{}), departing: map[placement.Incarnation]lookupclient.MemberInfo{},
+	}
 }
 
 // filter selects the cluster's members. Every member hosts the cluster's topics.
@@ -83,7 +87,7 @@ func (t *topology) awaitDeparture(ctx context.Context, m lookupclient.MemberInfo
 	if disconnected := t.lookup.peers.disconnection(m.Address); disconnected != nil && !blocked && t.lookup.isSetUp {
 		select {
 		case <-disconnected:
-		case <-time.After(departureDelayMax - departureDelayMin):
+		case <-time.After(max(departureDelayMax, t.leaveTimeout) - departureDelayMin):
 		case <-ctx.Done():
 		}
 	}
@@ -100,6 +104,14 @@ func (t *topology) hosts(kind string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.ContainsFunc(t.members, func(m lookupclient.MemberInfo) bool { return slices.Contains(m.Kinds, kind) })
+}
+
+// departed reports whether the member that had an address at a log index is no longer in the topology.
+func (t *topology) departed(address string, index uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, listed := t.listed[address]
+	return !listed && index <= t.index && address != t.cluster.ActorSystem.Address()
 }
 
 // update applies a change, and publishes the newest incarnation at each address.
