@@ -27,6 +27,8 @@ var checks = []struct {
 	{"cordon", "0.1.0", checkCordon},
 	{"pipeline", "0.2.0", checkPipeline},
 	{"chart", "0.2.0", checkChart},
+	{"agent", "0.3.0", checkAgent},
+	{"files", "0.3.0", checkFiles},
 }
 
 func TestCompat(t *testing.T) {

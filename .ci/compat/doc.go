@@ -19,7 +19,8 @@
 //   - flags: every command, alias, flag, variable and configuration key remains, and accepts the
 //     same values.
 //   - chart: the Helm chart accepts and reads every value.
-//   - pipeline: the release's messages work on the pipeline of a cluster with both versions.
+//   - pipeline: the release's calls and call groups work on the pipeline of a cluster with both
+//     versions.
 //   - output: the same command lines give the same exit statuses, error reasons and JSON fields, and
 //     metrics keep their names, types and labels. Each version's client also runs against the
 //     other's servers.
@@ -30,6 +31,9 @@
 //   - roles: the same holds while a cluster moves to roles, which are enforced afterwards.
 //   - cordon: in a cluster of both versions, cordons and lingering evict nothing, and the lingering
 //     member gets no new placement.
+//   - agent: agents and gateways of both versions serve one kind from one configuration file, with
+//     the same hooks, headers, statuses and metrics, and hand keys over in both directions.
+//   - files: each version continues the other's contexts file and backup directory.
 //
 // Nothing here checks the defaults of flags, values and JSON fields that the command lines in
 // testdata do not exercise, Go declarations for other operating systems, or what the chart's
@@ -37,7 +41,8 @@
 //
 // # Making a release
 //
-//  1. Run `make verify-full` and `make modules`, give the changelog's section its version, and commit.
+//  1. Run `make verify-full` and `make modules`, put the version into the changelog and into
+//     cmd/internal/cli/version.go, and commit.
 //  2. Tag the commit, as in v0.3.0, and add the version and the commit to releases.txt.
 //  3. Run `make compat`. If the release has a new kind of stored record, the check data names it.
 //     Cause one in a new file of testdata/client whose name ends in .since-VERSION.go.

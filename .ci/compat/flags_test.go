@@ -69,6 +69,8 @@ var textValues = map[string][]string{
 	"type":        {"placed", "settled,member-expired"},
 	"weight":      {"m1=200", "m1=200,m2=100"},
 
+	"route":         {"doc=/docs/{key}", "room=/ws?room={key}"},
+	"pass":          {"/static"},
 	"otlp-endpoint": {"http://127.0.0.1:4317"},
 	"join":          {"127.0.0.1:7421", "s1:7421,s2:7421"},
 	"server":        {"127.0.0.1:7420", "s1:7420,s2:7420"},
@@ -117,6 +119,9 @@ func checkFlags(t *testing.T, release, tree *version) {
 		samples = append(samples,
 			"berth serve: the configuration file accepts member-ttl: 2s",
 			"berth serve: the configuration file accepts join: [s1:7421,s2:7421]")
+	}
+	if release.atLeast("0.3.0") {
+		samples = append(samples, "berth agent: the configuration file accepts stop-timeout: 2s")
 	}
 	for _, fact := range samples {
 		if !before[fact] {

@@ -97,6 +97,9 @@ func probeTry(root *Command, trial flagTrial, add func(format string, args ...an
 	} else {
 		add(": %s needs no value", long)
 	}
+	if f.Value.Type() == "string" {
+		defer f.Value.Set(f.DefValue) // or an unknown --context would fail the later trials
+	}
 	var accepted []string
 	for _, value := range trial.Values {
 		if c.ParseFlags([]string{long + "=" + value}) == nil {

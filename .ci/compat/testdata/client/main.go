@@ -10,6 +10,7 @@
 //	client level                   prints the highest feature level
 //	client pipeline SERVER NAME    see pipeline.since-0.2.0.go
 //	client linger SERVERS NAME     see linger.since-0.3.0.go
+//	client service ADDRESS NAME    see service.go
 package main
 
 import (
@@ -34,6 +35,7 @@ var commands = map[string]func(args []string){
 	"populate": func(args []string) { populate(open(args[0]), args[1]) },
 	"log":      func(args []string) { emit(logRecords(args[0])) },
 	"snapshot": func(args []string) { emit(snapshotRecords(args[0])) },
+	"service":  func(args []string) { runService(args[0], args[1]) },
 	"level":    func([]string) { emit(fsm.FeatureLevel) },
 	"schema":   func(args []string) { emit(newRecords(args[0])) },
 }

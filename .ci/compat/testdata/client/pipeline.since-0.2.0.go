@@ -18,6 +18,9 @@ func init() {
 	commands["pipeline"] = func(args []string) { runPipeline(args[0], args[1]) }
 }
 
+// pipelineSteps make the calls that later releases have added.
+var pipelineSteps []func(p *pipeline, name string)
+
 // runPipeline makes each kind of call on a server's pipeline. It does not use the library for that,
 // which would fall back to unary calls and so hide a stream that no longer works.
 func runPipeline(server, name string) {
@@ -54,6 +57,9 @@ func runPipeline(server, name string) {
 	release := &apiv1.ReleaseLockRequest{Name: name, Session: lock.AcquireLock.Session, Token: lock.AcquireLock.Token}
 	if r := p.call(&apiv1.Call{ReleaseLock: release}); r.ReleaseLock == nil {
 		log.Fatalf("release: got %v, want a response", r)
+	}
+	for _, step := range pipelineSteps {
+		step(p, name)
 	}
 	emit("passed")
 }
