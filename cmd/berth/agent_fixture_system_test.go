@@ -187,6 +187,7 @@ type labAgent struct {
 func (l *agentLab) newAgent(name string, service func(port string) []string, flags ...string) *labAgent {
 	a := &labAgent{listen: freeport.Address(l.t), admin: freeport.Address(l.t), upstream: freeport.Address(l.t), flags: flags, service: service}
 	args := []string{executable, "agent", "--name", name, "--server", strings.Join(l.servers, ","), "--listen", a.listen, "--admin-listen", a.admin}
+	args = append(args, "--shutdown-delay=0")
 	if service != nil {
 		flags = slices.Concat([]string{"--upstream", a.upstream}, flags, []string{"--"}, service(labPort(a.upstream)))
 	}

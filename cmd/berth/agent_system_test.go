@@ -189,8 +189,14 @@ func TestAgent_HookFailures(t *testing.T) {
 		l.awaitDocEvents(key, "activate start")
 		before := owner.restarts("hook_failed")
 		l.move(docID(key), others[0])
-		events := l.awaitDocEvents(key, "activate start deactivate activate start")
-		l.must(wantEqual(key+": live previous owners", events[4].Rivals, 0))
+		var events []docEvent
+		l.await("the next start of "+key, func() error {
+			var names string
+			events, names = l.docEvents(key)
+			withoutRetries := slices.Compact(strings.Fields(names))
+			return wantEqual("events", strings.Join(withoutRetries, " "), "activate start deactivate activate start")
+		})
+		l.must(wantEqual(key+": live previous owners", events[len(events)-1].Rivals, 0))
 		l.await("a restart", func() error { return wantEqual("restarts", owner.restarts("hook_failed"), before+1) })
 		owner.awaitReady()
 	}
@@ -230,6 +236,7 @@ func TestAgent_StartFailures(t *testing.T) {
 		{"sleep 600 & wait", "--start-timeout=200ms", 1, "within --start-timeout 200ms"},
 		{"echo started", "--upstream=" + taken.Addr().String(), 1, "another process already listens"},
 		{"echo started", "--listen=" + taken.Addr().String(), 1, "--listen: "},
+		{"echo started", "--check", 0, "is valid"},
 		{"echo started", "--route=note=/docs/{key}", 2, "invalid --route"},
 	} {
 		a := l.newAgent(fmt.Sprint("a", i), func(string) []string { return []string{"sh", "-c", c.script} }, docRoute, c.flag)

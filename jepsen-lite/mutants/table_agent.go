@@ -19,7 +19,7 @@ func agentMutants() []Mutant {
 		{
 			Name: "service-keeps-released-key", About: "an agent releases a key whose deactivate hook has failed (A2)",
 			Test:    "TestRun_FailedHook",
-			patches: []patch{{agent + "/hooks.go", "	if err != nil {\n		h.service.fail(reasonHook", "	if false {\n		h.service.fail(reasonHook"}},
+			patches: []patch{{agent + "/hooks.go", "	if err == nil {\n		return true", "	if true {\n		return true"}},
 		},
 		{
 			Name: "declared-before-exit", About: "an agent declares an incarnation stopped while its processes run (A3)",

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -36,8 +37,9 @@ type Agent struct {
 	report   *reporter
 	linger   *linger
 
-	front   *frontend
-	servers []*http.Server
+	front    *frontend
+	servers  []*http.Server
+	rejected atomic.Bool // the cluster rejects this gateway
 }
 
 // New returns an agent. Its error lists the invalid settings, by the names of their flags. A write
@@ -56,8 +58,8 @@ func New(config Config, log *slog.Logger) (*Agent, error) {
 // Metrics returns the agent's metrics.
 func (a *Agent) Metrics() prometheus.Gatherer { return a.report.registry }
 
-// Run serves until ctx is done, and then shuts down gracefully: the member leaves, and only then
-// the service gets SIGTERM and the listeners close. Call it once.
+// Run serves until ctx is done, and then shuts down gracefully: the service stops, and only then
+// the listeners close. Call it once.
 func (a *Agent) Run(ctx context.Context, client *lookupclient.Client) error {
 	keys, err := mtls.Open(a.config.TLS)
 	if err != nil {
@@ -72,13 +74,15 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, keys *mt
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	context.AfterFunc(running, a.linger.begin)
+	delayed := newEvent()
+	context.AfterFunc(running, func() { time.AfterFunc(a.config.ShutdownDelay, delayed.fire) })
 	defer a.closeServers()
 	peerAddress, err := a.listen(running, keys, stop)
 	if err != nil {
 		return err
 	}
 	if a.config.isGateway() {
-		<-running.Done()
+		err = a.watchCluster(running, client)
 	} else {
 		s := &supervisor{
 			config: &a.config, host: a.host, client: client, front: a.front, report: a.report,
@@ -89,6 +93,7 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, keys *mt
 	if ctx.Err() == nil {
 		err = errors.Join(err, context.Cause(running))
 	} else {
+		<-delayed.done // load balancers need time to notice that /readyz fails
 		a.linger.awaitConnections()
 	}
 	return err
@@ -122,7 +127,7 @@ func (a *Agent) listen(ctx context.Context, keys *mtls.Keys, fail func(error)) (
 			}
 			l = &limitListener{Listener: l, limit: int64(c.MaxConnections), secure: port.keys != nil, report: a.report}
 		}
-		server := &http.Server{Handler: port.handler, ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: headerBytesMax, IdleTimeout: keepAliveTimeout, ErrorLog: a.report.httpLog}
+		server := &http.Server{Handler: closeAfter(ctx, port.handler), ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: headerBytesMax, IdleTimeout: keepAliveTimeout, ErrorLog: a.report.httpLog}
 		a.servers = append(a.servers, server)
 		if counted, ok := l.(*limitListener); ok {
 			a.linger.track(server, counted)
@@ -130,6 +135,17 @@ func (a *Agent) listen(ctx context.Context, keys *mtls.Keys, fail func(error)) (
 		go func() { fail(fmt.Errorf("--%s: %w", port.flag, server.Serve(port.keys.Listener(l, mtls.Members)))) }()
 	}
 	return peerAddress, nil
+}
+
+// closeAfter makes clients close their connections once ctx is done. If the server closed an idle
+// connection, it could lose a request that is in flight.
+func closeAfter(ctx context.Context, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if ctx.Err() != nil && req.Header["Upgrade"] == nil {
+			w.Header().Set("Connection", "close")
+		}
+		next.ServeHTTP(w, req)
+	})
 }
 
 // closeServers lets the requests that this agent forwards finish, for up to the stop timeout.
@@ -159,6 +175,8 @@ func (a *Agent) adminHandler(ctx context.Context) http.Handler {
 		switch {
 		case ctx.Err() != nil:
 			http.Error(w, "the agent is shutting down", http.StatusServiceUnavailable)
+		case a.rejected.Load():
+			http.Error(w, "the cluster rejects this gateway", http.StatusServiceUnavailable)
 		case !a.config.isGateway() && a.front.backend.Load().proxy == nil:
 			http.Error(w, "the service is not ready", http.StatusServiceUnavailable)
 		case !a.config.isGateway() && a.front.memberState().LeaseLeft <= 0:

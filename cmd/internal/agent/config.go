@@ -13,6 +13,7 @@ import (
 
 	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
@@ -42,6 +43,8 @@ type Config struct {
 	TLS lookupclient.TLSFiles
 	// MaxConnections limits the open connections of Listen, and separately those of PeerListen.
 	MaxConnections int
+	// MaxHooks limits the concurrent activate hooks of a kind, and separately its deactivate hooks.
+	MaxHooks int
 
 	// Member describes the member. The agent sets its address, kinds and callbacks. Its Linger
 	// also applies to a gateway.
@@ -54,6 +57,7 @@ type Config struct {
 	IdleTimeout     time.Duration // until an unused key is released; zero means never
 	StopTimeout     time.Duration // for running requests, the deactivate hook, and the service's exit
 	LeaveTimeout    time.Duration // for releasing all keys
+	ShutdownDelay   time.Duration // from the start of a shutdown until the ports may close
 }
 
 func invalid(flag string, value any, rule string, args ...any) error {
@@ -81,6 +85,12 @@ func (c *Config) validate() error {
 	}
 	if c.Member.Linger != 0 {
 		errs = append(errs, checkDuration("linger", c.Member.Linger, lookupclient.LingerMax))
+	}
+	if c.ShutdownDelay != 0 {
+		errs = append(errs, checkDuration("shutdown-delay", c.ShutdownDelay, time.Hour))
+	}
+	if c.MaxHooks < 1 || c.MaxHooks > apiv1.ActivatingLimitMax {
+		errs = append(errs, invalid("max-hooks", c.MaxHooks, "must be between 1 and %d", apiv1.ActivatingLimitMax))
 	}
 	if c.AdminListen != "" {
 		errs = append(errs, checkListen("admin-listen", c.AdminListen))

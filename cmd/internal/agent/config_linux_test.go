@@ -29,6 +29,8 @@ func TestConfig(t *testing.T) {
 		{"invalid --health", func(c *Config) { c.Health = "healthz" }},
 		{"invalid --stop-timeout", func(c *Config) { c.StopTimeout = 0 }},
 		{"invalid --max-connections", func(c *Config) { c.MaxConnections = 0 }},
+		{"invalid --max-hooks", func(c *Config) { c.MaxHooks = 0 }},
+		{"invalid --shutdown-delay", func(c *Config) { c.ShutdownDelay = -1 }},
 		{"invalid --name", func(c *Config) { c.Member.Name = "a b" }},
 		{"invalid --label", func(c *Config) { c.Member.Labels = map[string]string{"": "x"} }},
 		{"--name is required", func(c *Config) { c.Member.Name = "" }},

@@ -5,6 +5,9 @@
 // runs the service as a child process. Each run of the service has its own member, and neither
 // outlives the other. run.go has the states of a run.
 //
+// While the agent has its lease, it kills no service that makes progress, and a graceful stop loses
+// no save and fails no request. The stop timeout and the leave timeout bound such a stop.
+//
 // Invariants, each of which has a mutant:
 //   - A1. A request for a key reaches the service only inside [lookupclient.Member.Do].
 //   - A2. If the lease is lost, or the service may have kept a key that the member is about to

@@ -41,6 +41,8 @@ type backend struct {
 	proxy  *serviceProxy        // nil unless the service is ready
 	member *lookupclient.Member // nil unless it has joined
 	keyed  http.Handler         // for requests that have a key
+
+	keyedOnly bool // the service is about to stop
 }
 
 func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, keys *mtls.Keys, report *reporter) *frontend {
@@ -76,8 +78,16 @@ func (f *frontend) attach(proxy *serviceProxy, member *lookupclient.Member) {
 		b.keyed = router.Handler(identityOf, func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
 			f.serveOwned(b, w, req, a)
 		})
+		b.keyed = movePolls(f.peers, b.keyed)
 	}
 	f.backend.Store(b)
+}
+
+// detachKeyless directs new requests without a key to other agents.
+func (f *frontend) detachKeyless() {
+	b := *f.backend.Load()
+	b.keyedOnly = true
+	f.backend.Store(&b)
 }
 
 // memberState returns the zero value if there is no member.

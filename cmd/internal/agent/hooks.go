@@ -8,9 +8,27 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
+)
+
+const (
+	// The delay before another attempt of the deactivate hook doubles up to retryDelayMax.
+	retryDelayMin, retryDelayMax = 100 * time.Millisecond, time.Second
+	// However busy the service is, deactivate ends after slowSaveFactor stop timeouts or the leave
+	// timeout, whichever is longer, and at the latest after saveTimeMax.
+	slowSaveFactor = 6
+	saveTimeMax    = 30 * time.Minute
+	// memberSaveTimeout is when the member would release a key although deactivate has not returned.
+	// The agent kills the service killMargin earlier.
+	memberSaveTimeout, killMargin = time.Hour, time.Minute
 )
 
 // hookRequest is the body of a hook.
@@ -26,31 +44,71 @@ type hookRequest struct {
 // or the service's death interrupts a hook, so the hooks of one key run one after the other.
 type hooks struct {
 	service *service
+	config  *Config
 	report  *reporter
+
+	// stuck fires if the service does not give up a key. Only a kill can then free that key.
+	stuck        *event
+	hasActivated atomic.Bool
+	drops        atomic.Int64 // successful deactivate hooks
+	loaded       sync.Map     // the set of each *loadedKey for which drop has not finished
 }
 
-func (h hooks) call(name string, timeout time.Duration, a *lookupclient.Activation, save *bool) error {
-	body, err := json.Marshal(hookRequest{a.Identity.Kind, a.Identity.Key, uint64(a.Epoch), save})
+// loadedKey is a key of which the service may have a copy. It is the Value of its activation.
+type loadedKey struct {
+	*lookupclient.Activation
+	turn    chan struct{} // holds a token while the start or deactivate hook runs
+	dropErr error         // the result of drop; turn guards it
+}
+
+func newHooks(s *service) *hooks {
+	return &hooks{service: s, config: s.config, report: s.report, stuck: newEvent()}
+}
+
+func (h *hooks) call(ctx context.Context, name string, key *loadedKey, save *bool) error {
+	body, err := json.Marshal(hookRequest{key.Identity.Kind, key.Identity.Key, uint64(key.Epoch), save})
 	if err != nil {
 		return err
 	}
-	path := url.URL{Path: strings.TrimSuffix(h.service.config.Hooks, "/") + "/" + name}
-	err = h.service.call(h.service.ctx, timeout, http.MethodPost, path.EscapedPath(), body)
-	if e, ok := errors.AsType[*statusError](err); ok && name == "start" && e.status == http.StatusNotFound {
-		return nil // that hook is optional
-	}
-	if err != nil && h.service.ctx.Err() == nil {
-		h.report.hookError(name, a.Identity, err)
-	}
-	return err
+	path := url.URL{Path: strings.TrimSuffix(h.config.Hooks, "/") + "/" + name}
+	return h.service.call(ctx, h.service.hookTransport, http.MethodPost, path.EscapedPath(), body)
 }
 
-func (h hooks) activate(ctx context.Context, a *lookupclient.Activation) error {
-	err := h.call("activate", h.service.config.HookTimeout, a, nil)
-	if _, refused := errors.AsType[*statusError](err); err == nil || refused {
+// callOnce calls the activate or start hook.
+func (h *hooks) callOnce(name string, key *loadedKey) error {
+	ctx, cancel := context.WithTimeoutCause(h.service.ctx, h.config.HookTimeout, noResponse(h.config.HookTimeout))
+	defer cancel()
+	return h.call(ctx, name, key, nil)
+}
+
+func (h *hooks) reportFailure(name string, key *loadedKey, err error) {
+	if h.service.ctx.Err() == nil {
+		h.report.hookError(name, key.Identity, err)
+	}
+}
+
+func (h *hooks) activate(ctx context.Context, a *lookupclient.Activation) error {
+	key := &loadedKey{Activation: a, turn: make(chan struct{}, 1)}
+	a.Value = key
+	err := h.callOnce("activate", key)
+	if err == nil {
+		h.hasActivated.Store(true)
+		h.loaded.Store(key, nil)
+		return nil
+	}
+	status := statusOf(err)
+	if status == http.StatusNotFound || status == http.StatusGone {
+		if !h.hasActivated.Load() {
+			h.report.warn("the activate hook has refused every key so far; check --hooks", "error", err)
+		}
+		return fmt.Errorf("%w: %w", lookupclient.ErrNoSuchIdentity, err)
+	}
+	h.reportFailure("activate", key, err)
+	if status != 0 {
 		return err
 	}
-	if !h.drop(a, false) { // the service may have loaded the key
+	h.loaded.Store(key, nil) // the service may have loaded it
+	if !h.dropOrKill(key, false) {
 		// The key may have crashed the service. A reported failure would pass it straight to the next
 		// member, so wait until this one is closed, and let the leader see a death.
 		<-ctx.Done()
@@ -58,31 +116,110 @@ func (h hooks) activate(ctx context.Context, a *lookupclient.Activation) error {
 	return err
 }
 
-func (h hooks) run(a *lookupclient.Activation) {
-	if a.Check() != nil {
-		return
-	}
-	if err := h.call("start", h.service.config.HookTimeout, a, nil); err != nil {
+func (h *hooks) run(a *lookupclient.Activation) {
+	if err := h.start(a.Value.(*loadedKey)); err != nil {
 		a.Fail(err)
 		return
 	}
 	<-a.Context().Done()
 }
 
-func (h hooks) deactivate(a *lookupclient.Activation, d lookupclient.Deactivation) {
+func (h *hooks) start(key *loadedKey) error {
+	key.turn <- struct{}{}
+	defer func() { <-key.turn }()
+	if key.Check() != nil {
+		return nil // it is stopping already
+	}
+	err := h.callOnce("start", key)
+	if err == nil || statusOf(err) == http.StatusNotFound { // the hook is optional
+		return nil
+	}
+	h.reportFailure("start", key, err)
+	return err
+}
+
+func (h *hooks) deactivate(a *lookupclient.Activation, d lookupclient.Deactivation) {
 	if errors.Is(d.Cause, lookupclient.ErrLeaseLost) {
 		h.service.killForLostLease()
 	}
-	h.drop(a, d.MaySave)
+	h.dropOrKill(a.Value.(*loadedKey), d.MaySave)
 }
 
-// drop returns when the service has no copy of a key. If the hook does not confirm that, drop kills
-// the service, and returns false.
-func (h hooks) drop(a *lookupclient.Activation, save bool) bool {
-	err := h.call("deactivate", h.service.config.StopTimeout, a, &save)
-	if err != nil {
-		h.service.fail(reasonHook, fmt.Errorf("cannot deactivate %v: %w", a.Identity, err))
-		_ = h.service.process.wait() // if it survives, the member is closed by now, and releases nothing
+// dropOrKill returns when the service has no copy of a key. If the hook does not confirm that, it
+// waits until the run has saved the other keys and killed the service, and returns false.
+func (h *hooks) dropOrKill(key *loadedKey, save bool) bool {
+	lastResort := time.AfterFunc(memberSaveTimeout-killMargin, func() {
+		h.service.fail(reasonHook, fmt.Errorf("cannot deactivate %v in time", key.Identity))
+	})
+	defer lastResort.Stop()
+	err := h.drop(key, save)
+	if err == nil {
+		return true
 	}
-	return err == nil
+	h.service.retire(serviceFailure{reasonHook, fmt.Errorf("cannot deactivate %v: %w", key.Identity, err)})
+	h.stuck.fire()
+	_ = h.service.process.wait() // if it survives, the member is closed by now, and releases nothing
+	return false
+}
+
+// drop makes the service give up a key. Further calls return the result of the first.
+func (h *hooks) drop(key *loadedKey, save bool) error {
+	key.turn <- struct{}{}
+	defer func() { <-key.turn }()
+	if _, ok := h.loaded.Load(key); ok {
+		key.dropErr = h.retryDeactivate(key, save)
+		h.loaded.Delete(key)
+	}
+	return key.dropErr
+}
+
+// retryDeactivate calls the deactivate hook until it succeeds. A hook may be waiting for its turn in
+// the service, so the stop timeout counts only time without progress: for a hook without a response,
+// since the service last sent anything, and for one that fails, since any key was last dropped.
+func (h *hooks) retryDeactivate(key *loadedKey, save bool) error {
+	timeout := h.config.StopTimeout
+	limit := min(max(slowSaveFactor*timeout, h.config.LeaveTimeout), saveTimeMax)
+	ctx, cancel := context.WithTimeoutCause(h.service.ctx, limit, noResponse(limit))
+	defer cancel()
+	silence := timeout
+	if h.service.activity.hasWork() { // one long request may be ahead of the hook
+		silence += h.config.ResponseTimeout
+	}
+	ctx, stopWatch := h.service.activity.withSilenceLimit(ctx, silence)
+	defer stopWatch()
+	delays := &backoff.ExponentialBackOff{InitialInterval: retryDelayMin, MaxInterval: retryDelayMax, Multiplier: 2, RandomizationFactor: 0.5}
+	drops, lastDrop := h.drops.Load(), time.Now()
+	for {
+		err := h.call(ctx, "deactivate", key, &save)
+		if err == nil {
+			h.drops.Add(1)
+			return nil
+		}
+		h.reportFailure("deactivate", key, err)
+		if n := h.drops.Load(); n != drops {
+			drops, lastDrop = n, time.Now()
+		}
+		if time.Since(lastDrop) >= timeout || !ctxtime.Wait(ctx, delays.NextBackOff()) {
+			return err
+		}
+	}
+}
+
+// saveAll stops each key that the member owns, and waits until its deactivate hook has succeeded or
+// failed for good. The member could not, because stuck keys may fill all its slots for Deactivate.
+func (h *hooks) saveAll() {
+	var saves errgroup.Group
+	saves.SetLimit(h.config.MaxHooks)
+	for k := range h.loaded.Range {
+		key := k.(*loadedKey)
+		saves.Go(func() error {
+			key.Stop()
+			<-key.Context().Done() // follows the key's last request
+			if key.LeaseLeft() <= 0 {
+				return nil
+			}
+			return h.drop(key, true)
+		})
+	}
+	_ = saves.Wait() // drop has reported the errors
 }

@@ -4,6 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"time"
+
+	"github.com/berth/berth/cmd/internal/proctree"
+	"github.com/berth/berth/internal/ctxtime"
 )
 
 // host is the machine on which an agent runs. Tests replace it, to run agents in virtual time.
@@ -14,6 +18,8 @@ type host interface {
 	startService(ctx context.Context, onExit func(status int)) (process, error)
 	// dialService connects to the service. It ignores the network and the address.
 	dialService(ctx context.Context, network, address string) (net.Conn, error)
+	// workers returns the pids of the processes that serve the service's address.
+	workers(ctx context.Context) []int
 }
 
 // process is the service's command and all its descendants. Only wait blocks.
@@ -36,6 +42,9 @@ func (osHost) listen(address string) (net.Listener, error) { return net.Listen("
 
 func (h osHost) startService(ctx context.Context, onExit func(int)) (process, error) {
 	if err := h.upstream.claim(ctx); err != nil {
+		if pids := h.workers(ctx); len(pids) > 0 {
+			err = fmt.Errorf("%w (pids %v, perhaps left by an agent that was killed)", err, pids)
+		}
 		return nil, err
 	}
 	p, err := startProcess(h.config.Command, h.config.StopTimeout/2, onExit)
@@ -47,4 +56,21 @@ func (h osHost) startService(ctx context.Context, onExit func(int)) (process, er
 
 func (h osHost) dialService(ctx context.Context, network, address string) (net.Conn, error) {
 	return h.upstream.dial(ctx, network, address)
+}
+
+// workers opens some connections first, because the workers of Node.js hold no socket until their
+// parent passes them one.
+func (h osHost) workers(ctx context.Context) []int {
+	const connections, acceptTime = 4, 20 * time.Millisecond
+	var address net.Addr
+	for range connections {
+		conn, err := h.dialService(ctx, "", "")
+		if err != nil {
+			return nil
+		}
+		defer func() { _ = conn.Close() }()
+		address = conn.RemoteAddr()
+	}
+	ctxtime.Wait(ctx, acceptTime)
+	return proctree.Servers(address)
 }

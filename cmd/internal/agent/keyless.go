@@ -50,7 +50,7 @@ func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to tar
 // tryLocally passes a request to this agent's service, and returns false if that cannot take it.
 func (f *frontend) tryLocally(w http.ResponseWriter, req *http.Request, to target) bool {
 	b := f.backend.Load()
-	if b.proxy == nil {
+	if b.proxy == nil || b.keyedOnly {
 		return false
 	}
 	finish := func() {}

@@ -217,6 +217,8 @@ func (a *labAgent) want(status int, method, path string, header ...string) strin
 	return body
 }
 
+func (a *labAgent) workers(context.Context) []int { return nil }
+
 func (a *labAgent) listen(address string) (net.Listener, error) {
 	return a.lab.network.Host(a.name).Listen(address)
 }

@@ -2,12 +2,9 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"sync"
 	"time"
-
-	"github.com/berth/berth/lookupclient"
 )
 
 // connectionPollInterval is how often a lingering agent counts its open connections.
@@ -38,28 +35,6 @@ func (a *Agent) EndLinger() { a.linger.end() }
 
 // begin starts the countdown.
 func (g *linger) begin() { time.AfterFunc(g.limit, g.end) }
-
-// leave makes a member leave. The timeout starts when the linger ends.
-func (g *linger) leave(member *lookupclient.Member, timeout time.Duration) error {
-	ctx, cancel := context.WithCancelCause(context.Background())
-	defer cancel(nil)
-	defer context.AfterFunc(g.ctx, func() {
-		member.EndLinger()
-		select {
-		case <-time.After(timeout):
-			cancel(fmt.Errorf("--leave-timeout %v has passed", timeout))
-		case <-ctx.Done():
-		}
-	})()
-	return member.Leave(ctx)
-}
-
-// countdown returns a context that is done timeout after the linger has ended, or when parent is.
-func (g *linger) countdown(parent context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(parent)
-	context.AfterFunc(g.ctx, func() { time.AfterFunc(timeout, cancel) })
-	return ctx, cancel
-}
 
 // track adds a server whose connections awaitConnections waits for.
 func (g *linger) track(server *http.Server, l *limitListener) {

@@ -44,11 +44,11 @@ func newReporter(logger *slog.Logger) *reporter {
 		received:     counters("berth_agent_requests_total", "Requests from clients and other agents.").WithLabelValues(),
 		served:       counters("berth_agent_service_requests_total", "Requests that were passed to this agent's service.").WithLabelValues(),
 		errors:       counters("berth_agent_errors_total", "Error responses of the agent itself, by HTTP status.", "status"),
-		restarts:     counters("berth_agent_restarts_total", "Restarts of the service, by reason: exited, unhealthy, lease_lost or hook_failed.", "reason"),
+		restarts:     counters("berth_agent_restarts_total", "Restarts of the service, by reason: exited, unhealthy, lease_lost, hook_failed or start_failed.", "reason"),
 		hookFailures: counters("berth_agent_hook_failures_total", "Hooks that failed or timed out.", "hook"),
 		connections:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "berth_agent_connections", Help: "Open connections of clients and other agents."}),
 	}
-	for _, reason := range []string{reasonExited, reasonUnhealthy, reasonLeaseLost, reasonHook} {
+	for _, reason := range []string{reasonExited, reasonUnhealthy, reasonLeaseLost, reasonHook, reasonStart} {
 		r.restarts.WithLabelValues(reason) // so that a rate shows the first restart
 	}
 	r.registry.MustRegister(r.received, r.served, r.errors, r.restarts, r.hookFailures, r.connections,

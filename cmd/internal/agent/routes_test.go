@@ -14,6 +14,7 @@ func validConfig() Config {
 		Command: []string{"service"}, Upstream: "127.0.0.1:3000", Listen: ":8080", Hooks: "/berth", Routes: []string{"doc=/docs/{key}"}, MaxConnections: 1,
 		StartTimeout: time.Second, HealthInterval: time.Second, HookTimeout: time.Second, ResponseTimeout: time.Second, StopTimeout: time.Second, LeaveTimeout: time.Second,
 	}
+	c.MaxHooks = 64
 	c.Member.Name = "a1"
 	return c
 }

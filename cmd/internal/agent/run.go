@@ -7,20 +7,27 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 )
 
 // runState is a phase of one run of the service. Each state has one method of [run], which waits
 // for an event and returns the next state.
 //
-//	State        Event                                     Next state
-//	starting     the service passes a health check         joining
-//	joining      the cluster accepts the member            serving
-//	either       the agent shuts down                      terminating
-//	serving      the agent shuts down                      leaving
-//	leaving      the member has released all keys          terminating
-//	terminating  the processes have exited                 ended
-//	any          the service is killed                     ended
+//	State        Event                                                Next state
+//	starting     the service passes a health check                    joining
+//	starting     the agent shuts down                                 terminating
+//	joining      the cluster accepts the member                       serving
+//	joining      the agent shuts down, or the service is retired      terminating
+//	serving      the agent shuts down                                 lingering
+//	serving      the service is retired                               leaving
+//	lingering    the linger ends, or the service is idle or retired   leaving
+//	leaving      each key is released, or held without requests       terminating
+//	leaving      a deactivate hook has failed for good                rescuing
+//	rescuing     the other keys are saved                             ended, with a kill
+//	terminating  the processes have exited after SIGTERM              releasing
+//	releasing    the member has released the held keys, and has left  ended
+//	any          the service is killed                                ended
 //
 // A kill never waits for the state machine. The goroutine that sees a failure calls service.kill,
 // which sends SIGKILL and closes the member. A lost lease goes through [service.killForLostLease].
@@ -30,13 +37,24 @@ const (
 	stateStarting runState = iota
 	stateJoining
 	stateServing
+	stateLingering
 	stateLeaving
+	stateRescuing
 	stateTerminating
+	stateReleasing
 	stateEnded
 )
 
-// killMargin lets the agent kill the service before the member gives up on the deactivate hook.
-const killMargin = 500 * time.Millisecond
+const (
+	// requestMargin lets a request that takes exactly the stop timeout finish.
+	requestMargin = 500 * time.Millisecond
+	// releaseTime is the part of the leave timeout that is reserved for releasing held keys.
+	releaseTime = 2 * time.Second
+	// workerStartTime is how long the other workers of a ready service get to start.
+	workerStartTime = 3 * time.Second
+	// stopPollInterval is how often a stopping run counts its keys and requests.
+	stopPollInterval = 20 * time.Millisecond
+)
 
 // run is one run of the service, with its member.
 type run struct {
@@ -45,6 +63,11 @@ type run struct {
 	service  *service
 	proxy    *serviceProxy
 	member   *lookupclient.Member // nil before stateServing
+	hooks    *hooks               // used only with --hooks
+	hold     *keyHold             // used only without
+
+	leaveOnce sync.Once
+	left      *event // Member.Leave has returned
 
 	// tasks, such as the health checks, run until the service gets a signal.
 	tasks     sync.WaitGroup
@@ -53,10 +76,11 @@ type run struct {
 }
 
 func newRun(shutdown context.Context, s *supervisor, svc *service) *run {
-	r := &run{supervisor: s, shutdown: shutdown, service: svc}
+	r := &run{supervisor: s, shutdown: shutdown, service: svc, hooks: newHooks(svc), left: newEvent()}
+	r.hold = &keyHold{service: svc, began: newEvent(), ended: newEvent()}
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.ctx)
 	r.proxy = newServiceProxy(s.upstream, s.config.ResponseTimeout, s.report)
-	r.proxy.transport.DialContext = s.host.dialService
+	r.proxy.transport.DialContext = svc.activity.dial
 	return r
 }
 
@@ -67,8 +91,11 @@ func (r *run) execute() error {
 		stateStarting:    r.start,
 		stateJoining:     r.join,
 		stateServing:     r.serve,
+		stateLingering:   r.awaitIdle,
 		stateLeaving:     r.leave,
+		stateRescuing:    r.rescue,
 		stateTerminating: r.terminate,
+		stateReleasing:   r.release,
 	}
 	var err error
 	for state := stateStarting; state != stateEnded; {
@@ -84,25 +111,37 @@ func (r *run) start() (runState, error) {
 	case r.shutdown.Err() != nil:
 		return stateTerminating, nil
 	case err != nil:
-		return stateEnded, err
+		return stateEnded, r.startFailure(err)
 	}
+	if !r.wasReady {
+		r.tasks.Go(r.warnOfWorkers)
+	}
+	r.wasReady = true
 	r.tasks.Go(func() { r.service.watchHealth(r.tasksCtx) })
 	r.front.attach(r.proxy, nil)
 	return stateJoining, nil
+}
+
+// warnOfWorkers warns if several processes could each have a copy of a key, under the same epoch.
+func (r *run) warnOfWorkers() {
+	if !ctxtime.Wait(r.tasksCtx, workerStartTime) {
+		return
+	}
+	if pids := r.host.workers(r.tasksCtx); len(pids) > 1 {
+		r.report.log.Warn("several processes share --upstream, so a key can have several copies; run one worker for each agent", "pids", pids)
+	}
 }
 
 // join waits for the cluster for as long as the service lives.
 func (r *run) join() (runState, error) {
 	joining, cancel := context.WithCancel(r.shutdown)
 	defer cancel()
-	defer context.AfterFunc(r.service.ctx, cancel)()
+	defer context.AfterFunc(r.service.retired, cancel)()
 	member, err := r.client.Join(joining, r.memberConfig())
 	switch {
 	case err == nil:
-	case r.shutdown.Err() != nil:
+	case joining.Err() != nil:
 		return stateTerminating, nil
-	case r.service.ctx.Err() != nil:
-		return stateEnded, context.Cause(r.service.ctx)
 	default:
 		return stateEnded, err
 	}
@@ -114,15 +153,17 @@ func (r *run) join() (runState, error) {
 }
 
 func (r *run) memberConfig() lookupclient.MemberConfig {
-	kind := lookupclient.Kind{IdleTimeout: r.config.IdleTimeout, StopTimeout: r.config.StopTimeout + killMargin}
+	kind := lookupclient.Kind{IdleTimeout: r.config.IdleTimeout, StopTimeout: r.config.StopTimeout + requestMargin, Run: r.hold.run}
 	if r.config.Hooks != "" {
-		h := hooks{r.service, r.report}
-		kind.Activate = h.activate
-		kind.Run = h.run
-		kind.Deactivate = h.deactivate
+		kind.Activate = r.hooks.activate
+		kind.Run = r.hooks.run
+		kind.Deactivate = r.hooks.deactivate
+		kind.DeactivateTimeout = memberSaveTimeout
+		kind.MaxActivating = r.config.MaxHooks
 	}
 	config := r.config.Member
 	config.Address = r.address
+	config.Linger = lookupclient.LingerMax // the run ends it
 	config.NoRejoin = true
 	config.OnLeaseLost = r.service.killForLostLease
 	config.Kinds = map[string]lookupclient.Kind{}
@@ -152,8 +193,11 @@ func (r *run) replaceIncarnation() {
 func (r *run) serve() (runState, error) {
 	select {
 	case <-r.shutdown.Done():
-		return stateLeaving, nil
-	case <-r.service.ctx.Done():
+		return stateLingering, nil
+	case <-r.service.retired.Done():
+		if r.service.ctx.Err() == nil {
+			return stateLeaving, nil
+		}
 	case <-r.member.Done():
 		if err := r.member.Err(); errors.Is(err, lookupclient.ErrLeaseLost) {
 			r.service.killForLostLease()
@@ -164,29 +208,136 @@ func (r *run) serve() (runState, error) {
 	return stateEnded, context.Cause(r.service.ctx)
 }
 
-// leave deactivates and releases all keys, and lets the requests without a key finish.
-func (r *run) leave() (runState, error) {
+// awaitIdle lets keys and requests finish by themselves, for the time of --linger.
+func (r *run) awaitIdle() (runState, error) {
 	r.front.creator.stop(r.service.ctx)
-	finishing, cancel := r.linger.countdown(r.service.ctx, r.config.StopTimeout)
-	defer cancel()
 	r.report.log.Info("leaving the cluster", "keys", r.member.State().Held, "linger", r.linger.limit)
-	if err := r.linger.leave(r.member, r.config.LeaveTimeout); err != nil {
-		r.service.kill(err) // the remaining keys get new owners when the lease expires
+	if r.linger.limit > 0 {
+		r.beginLeave()
+		r.awaitUntil(time.Now().Add(r.linger.limit), func() bool {
+			isIdle := r.left.hasFired() && r.hasNoKeylessRequest()
+			return isIdle || r.linger.ctx.Err() != nil || r.service.retired.Err() != nil
+		})
 	}
-	if err := context.Cause(r.service.ctx); err != nil {
-		return stateEnded, fmt.Errorf("killed the service before it had released its keys: %v", err)
+	return stateLeaving, nil
+}
+
+// leave stops all keys, and lets the running requests finish.
+func (r *run) leave() (runState, error) {
+	begin, timeout := time.Now(), r.config.LeaveTimeout
+	r.after(timeout, func() {
+		if !r.left.hasFired() { // the remaining keys get new owners when the lease expires
+			r.service.kill(fmt.Errorf("--leave-timeout %v has passed", timeout))
+		}
+	})
+	// --leave-rate promises a gradual release, and held keys are released together.
+	if r.config.Hooks == "" && r.config.Member.LeaveRate == 0 {
+		r.holdKeys()
 	}
-	r.front.attach(r.proxy, nil)
-	for r.proxy.keyless.Load() > 0 && finishing.Err() == nil {
-		time.Sleep(connectionPollInterval)
+	r.member.EndLinger()
+	r.beginLeave()
+	r.await(func() bool { return r.left.hasFired() || r.hold.holdsAll() || r.hooks.stuck.hasFired() })
+	if r.hooks.stuck.hasFired() {
+		return stateRescuing, nil
 	}
+	r.finishKeylessRequests(r.config.StopTimeout - time.Since(begin))
 	return stateTerminating, nil
 }
 
-// terminate lets a service that has no keys exit.
+// holdKeys makes the member keep its keys until the service has exited, or the leave timeout is near.
+func (r *run) holdKeys() {
+	timeout := r.config.LeaveTimeout
+	r.after(timeout-min(releaseTime, timeout/2), func() {
+		if !r.hold.ended.hasFired() && !r.left.hasFired() {
+			r.report.log.Warn("releasing the keys before the service has exited; raise --leave-timeout")
+		}
+		r.hold.ended.fire()
+	})
+	r.finishKeylessRequests(min(r.config.StopTimeout, timeout/3)) // first, while the keys are still served
+	r.hold.began.fire()
+}
+
+// rescue saves what can be saved before the kill that frees a stuck key.
+func (r *run) rescue() (runState, error) {
+	r.hooks.saveAll()
+	r.finishKeylessRequests(r.config.StopTimeout)
+	r.service.kill(context.Cause(r.service.retired))
+	return stateEnded, r.stopResult()
+}
+
+// terminate lets a service that has no requests exit.
 func (r *run) terminate() (runState, error) {
+	if r.service.ctx.Err() != nil {
+		return stateEnded, r.stopResult()
+	}
 	r.detach()
-	return stateEnded, r.service.terminate()
+	if err := r.service.terminate(); err != nil {
+		return stateEnded, err
+	}
+	return stateReleasing, nil
+}
+
+// release releases the keys that were held for the service's exit.
+func (r *run) release() (runState, error) {
+	r.hold.ended.fire()
+	if r.member != nil {
+		r.await(r.left.hasFired)
+	}
+	return stateEnded, r.stopResult()
+}
+
+// stopResult returns the result of a run that has tried to stop gracefully.
+func (r *run) stopResult() error {
+	if r.shutdown.Err() == nil {
+		return context.Cause(r.service.retired)
+	}
+	if err := context.Cause(r.service.ctx); err != nil {
+		return fmt.Errorf("killed the service before it had released its keys: %v", err)
+	}
+	return nil
+}
+
+// beginLeave calls Member.Leave in the background, once. A kill closes the member, which ends it.
+func (r *run) beginLeave() {
+	r.leaveOnce.Do(func() {
+		go func() {
+			defer r.left.fire()
+			if err := r.member.Leave(context.Background()); err != nil {
+				r.service.kill(err)
+			}
+		}()
+	})
+}
+
+// finishKeylessRequests sends new requests without a key to other agents, and waits for the running
+// ones.
+func (r *run) finishKeylessRequests(timeout time.Duration) {
+	r.front.detachKeyless()
+	r.awaitUntil(time.Now().Add(timeout), r.hasNoKeylessRequest)
+}
+
+func (r *run) hasNoKeylessRequest() bool { return r.proxy.keyless.Load() == 0 }
+
+// await returns when done reports true, or the service is killed.
+func (r *run) await(done func() bool) {
+	for ctxtime.Wait(r.service.ctx, stopPollInterval) {
+		if done() {
+			return
+		}
+	}
+}
+
+func (r *run) awaitUntil(deadline time.Time, done func() bool) {
+	r.await(func() bool { return done() || !time.Now().Before(deadline) })
+}
+
+// after calls f after a delay, unless the run has ended.
+func (r *run) after(delay time.Duration, f func()) {
+	go func() {
+		if ctxtime.Wait(r.service.ctx, delay) {
+			f()
+		}
+	}()
 }
 
 // detach stops all traffic to the service.

@@ -44,6 +44,7 @@ func TestRun_LostLease(t *testing.T) {
 		"serving":               {hooks: "/berth"},
 		"serving without hooks": {},
 		"lingering":             {linger: time.Hour, shutDown: true},
+		"exiting":               {shutDown: true},
 		"saving":                {hooks: "/berth", shutDown: true},
 	} {
 		t.Run(name, func(t *testing.T) {

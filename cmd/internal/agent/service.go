@@ -2,7 +2,6 @@ package agent
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,19 +13,13 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-const (
-	// healthFailuresMax is the number of consecutive failed checks at which the service is killed.
-	healthFailuresMax = 3
-	// readyInterval is the time between health checks while the service starts.
-	readyInterval = 50 * time.Millisecond
-)
-
-// Why the agent kills the service. They are the values of a metric's label.
+// Why the agent restarts the service. They are the values of a metric's label.
 const (
 	reasonExited    = "exited"
 	reasonUnhealthy = "unhealthy"
 	reasonLeaseLost = "lease_lost"
 	reasonHook      = "hook_failed"
+	reasonStart     = "start_failed"
 )
 
 // serviceFailure is a failure after which the agent restarts the service.
@@ -37,21 +30,30 @@ type serviceFailure struct {
 
 // service is one run of the service.
 type service struct {
-	config  *Config
-	address upstreamAddress
-	process process
-	// control sends hooks and health checks. Each has a new connection, which cannot be one that the
-	// service is closing, and which shows that the service still accepts connections.
-	control *http.Transport
+	config   *Config
+	address  upstreamAddress
+	process  process
+	report   *reporter
+	activity *activity
+	// Each hook and health check has a new connection, which cannot be one that the service is closing,
+	// and which shows that the service still accepts connections.
+	hookTransport, healthTransport *http.Transport
 
 	// ctx is canceled by kill, with the reason. That kills all processes of the service.
 	ctx  context.Context
 	kill context.CancelCauseFunc
+	// retired is canceled by retire, which requests a graceful restart, and also by kill.
+	retired context.Context
+	retire  context.CancelCauseFunc
 }
 
-func startService(ctx context.Context, c *Config, h host, address upstreamAddress) (*service, error) {
-	s := &service{config: c, address: address, control: &http.Transport{DialContext: h.dialService, DisableKeepAlives: true}}
+func startService(ctx context.Context, c *Config, h host, address upstreamAddress, report *reporter) (*service, error) {
+	s := &service{config: c, address: address, report: report}
+	s.activity = &activity{host: h, begin: time.Now()}
+	s.hookTransport = &http.Transport{DialContext: s.activity.dial, DisableKeepAlives: true}
+	s.healthTransport = &http.Transport{DialContext: h.dialService, DisableKeepAlives: true}
 	s.ctx, s.kill = context.WithCancelCause(context.Background())
+	s.retired, s.retire = context.WithCancelCause(s.ctx)
 	var err error
 	s.process, err = h.startService(ctx, func(status int) {
 		s.fail(reasonExited, fmt.Errorf("the service exited with status %d", status))
@@ -73,63 +75,12 @@ func (s *service) killForLostLease() { s.fail(reasonLeaseLost, lookupclient.ErrL
 // terminate sends SIGTERM, and SIGKILL after the stop timeout. It waits for the processes.
 func (s *service) terminate() error {
 	s.process.terminate()
-	timeout := time.AfterFunc(s.config.StopTimeout, s.process.kill)
+	timeout := time.AfterFunc(s.config.StopTimeout, func() {
+		s.report.log.Warn("killing the service, because it has not exited within --stop-timeout of SIGTERM")
+		s.process.kill()
+	})
 	defer timeout.Stop()
 	return s.process.wait()
-}
-
-// awaitReady waits for the first successful health check.
-func (s *service) awaitReady(ctx context.Context) error {
-	deadline := time.Now().Add(s.config.StartTimeout)
-	for {
-		err := s.checkHealth(ctx, min(s.config.HealthInterval, s.config.StartTimeout))
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-s.ctx.Done():
-			return fmt.Errorf("%v before it was ready", context.Cause(s.ctx))
-		case <-time.After(readyInterval):
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("the service was not ready at --upstream %s within --start-timeout %v: %w", s.address.address, s.config.StartTimeout, err)
-		}
-	}
-}
-
-// watchHealth kills the service if it stops responding. It returns when ctx is done.
-func (s *service) watchHealth(ctx context.Context) {
-	ticker := time.NewTicker(s.config.HealthInterval)
-	defer ticker.Stop()
-	for failures := 0; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		err := s.checkHealth(ctx, s.config.HealthInterval)
-		if err == nil || ctx.Err() != nil {
-			failures = 0
-			continue
-		}
-		failures++
-		if failures == healthFailuresMax {
-			s.fail(reasonUnhealthy, fmt.Errorf("the service failed %d health checks: %w", failures, err))
-			return
-		}
-	}
-}
-
-// checkHealth makes one health check. Without --health, any response will do. A connection would
-// not, because the kernel accepts those for a process that hangs.
-func (s *service) checkHealth(ctx context.Context, timeout time.Duration) error {
-	err := s.call(ctx, timeout, http.MethodGet, cmp.Or(s.config.Health, "/"), nil)
-	if _, responded := errors.AsType[*statusError](err); responded && s.config.Health == "" {
-		return nil
-	}
-	return err
 }
 
 // statusError is a response of the service whose status is not 2xx.
@@ -140,10 +91,16 @@ type statusError struct {
 
 func (e *statusError) Error() string { return fmt.Sprintf("status %d %q", e.status, e.body) }
 
+// statusOf returns the status of a [statusError], or zero for any other error.
+func statusOf(err error) int {
+	if e, ok := errors.AsType[*statusError](err); ok {
+		return e.status
+	}
+	return 0
+}
+
 // call sends one of the agent's own requests. It follows no redirect.
-func (s *service) call(ctx context.Context, timeout time.Duration, method, path string, body []byte) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no response within %v", timeout))
-	defer cancel()
+func (s *service) call(ctx context.Context, transport *http.Transport, method, path string, body []byte) error {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+s.address.host()+path, bytes.NewReader(body))
 	if err != nil {
 		return err
@@ -152,7 +109,7 @@ func (s *service) call(ctx context.Context, timeout time.Duration, method, path 
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	resp, err := s.control.RoundTrip(req)
+	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", method, path, err)
 	}

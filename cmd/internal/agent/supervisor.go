@@ -31,10 +31,12 @@ type supervisor struct {
 
 	// incarnation belongs to the latest run that has joined.
 	incarnation placement.Incarnation
+	// wasReady indicates that a run has become ready.
+	wasReady bool
 }
 
 // supervise restarts the service after each failure, until ctx is done. It returns an error if the
-// service cannot be started or killed, or the cluster rejects the member for good.
+// first start fails, the service cannot be killed, or the cluster rejects the member for good.
 func (s *supervisor) supervise(ctx context.Context) error {
 	delays := &backoff.ExponentialBackOff{InitialInterval: restartDelayMin, MaxInterval: restartDelayMax, Multiplier: 2}
 	for {
@@ -57,9 +59,18 @@ func (s *supervisor) supervise(ctx context.Context) error {
 
 // runService starts the service, and returns the result of [run.execute].
 func (s *supervisor) runService(ctx context.Context) error {
-	svc, err := startService(ctx, s.config, s.host, s.upstream)
+	svc, err := startService(ctx, s.config, s.host, s.upstream, s.report)
 	if err != nil {
-		return err
+		return s.startFailure(err)
 	}
 	return newRun(ctx, s, svc).execute()
+}
+
+// startFailure returns the result of a run whose service did not become ready. The first start shows
+// whether the configuration is right. A later failure may pass, so it leads to another restart.
+func (s *supervisor) startFailure(err error) error {
+	if !s.wasReady {
+		return err
+	}
+	return serviceFailure{reasonStart, err}
 }

@@ -68,7 +68,6 @@ type serviceProxy struct {
 	transport *http.Transport
 	report    *reporter
 	keyless   atomic.Int64 // running requests without a key; the member counts the others
-	responses atomic.Int64 // responses that the service has begun
 }
 
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
@@ -99,13 +98,11 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 		Transport: uploadTransport{p.transport},
 		Rewrite:   func(out *http.Request) { p.rewrite(out, a) },
 		Fail:      p.report.serviceError,
-		Inspect: func(resp *http.Response) error {
-			p.responses.Add(1)
-			if inspect == nil {
-				return nil
-			}
-			return inspect(resp)
-		},
+		Inspect:   inspect,
+	}
+	if poll := pollOf(req); poll != nil {
+		poll.serve(proxy, w, req, a)
+		return
 	}
 	proxy.ServeHTTP(w, req)
 }

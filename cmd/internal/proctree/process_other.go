@@ -3,6 +3,7 @@
 package proctree
 
 import (
+	"net"
 	"os/signal"
 	"syscall"
 )
@@ -16,6 +17,9 @@ func adoptOrphans()            {}
 func listProcesses() []Process { return nil }
 func isListed(int) bool        { return false }
 func hasEnv(int, string) bool  { return false }
+
+// Servers returns nil, because it needs Linux.
+func Servers(net.Addr) []int { return nil }
 
 // IgnoredByParent reports whether berth was started with sig ignored.
 func IgnoredByParent(sig syscall.Signal) bool { return signal.Ignored(sig) }

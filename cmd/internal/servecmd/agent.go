@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"os/exec"
 	"os/signal"
 	"syscall"
 	"time"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent"
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/telemetry"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -63,7 +66,8 @@ to PATH/activate, PATH/start and PATH/deactivate. Without hooks, the service mus
 when it is unused, or reload it when the epoch changes.
 
 If the lease is lost, or the service exits or hangs, the agent kills all its processes and restarts
-it. On SIGTERM the agent releases all keys, and then sends SIGTERM to the service. On SIGHUP it
+it. On SIGTERM the service saves its keys before the agent releases them: in the deactivate hook, or
+without hooks when it gets SIGTERM itself. On SIGHUP the agent
 reloads log-level from the file in --config. With --tls-cert, --tls-key and --tls-ca, agents connect
 to each other's --peer-listen with mutual TLS.`
 	c.Example = `  berth agent --name docs-1 --listen :8080 --upstream 127.0.0.1:3000 --route 'doc=/docs/{key}' -- node server.js
@@ -79,6 +83,7 @@ type agentCmd struct {
 	*cli.App
 	config              agent.Config
 	level, format, otlp string
+	check               bool
 }
 
 func (g *agentCmd) addFlags(f *pflag.FlagSet) {
@@ -105,13 +110,17 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.Uint32Var(&c.Member.Capacity, "capacity", 0, "maximum number of keys (0: no limit)")
 	f.Uint32Var(&c.Member.LeaveRate, "leave-rate", 0, "maximum keys released per second while leaving (0: no limit)")
 	f.DurationVar(&c.StartTimeout, "start-timeout", time.Minute, "time for the service to become ready")
-	f.DurationVar(&c.HealthInterval, "health-interval", 2*time.Second, "time between health checks, and the timeout of each; three failures restart the service")
+	f.DurationVar(&c.HealthInterval, "health-interval", 2*time.Second, "time between health checks, and the timeout of each; three failures restart the service, unless it is busy")
 	f.DurationVar(&c.HookTimeout, "hook-timeout", 10*time.Second, "timeout of the activate and start hooks")
 	f.DurationVar(&c.ResponseTimeout, "response-timeout", 30*time.Second, "time for the service to send a response's headers")
 	f.DurationVar(&c.IdleTimeout, "idle-timeout", 10*time.Minute, "release a key that has had no request or open connection for this long (0: never)")
 	f.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "time for each step of a stop: running requests, the deactivate hook, and the service's exit")
 	f.DurationVar(&c.Member.Linger, "linger", 0, "after SIGTERM, take no new keys, and wait this long for keys to become idle and connections to close; a second SIGTERM ends the wait")
 	f.DurationVar(&c.LeaveTimeout, "leave-timeout", 30*time.Second, "time to release all keys after SIGTERM and --linger")
+	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second, "keep forwarding requests for at least this long after SIGTERM, until load balancers have noticed")
+	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations, "maximum concurrent activate hooks of a kind, and deactivate hooks")
+	f.BoolVar(&g.check, "check", false, "validate the settings, the TLS files and the command, and exit without starting")
+	cli.IgnoreEnvironment(f, "check")
 	addOTLPFlag(f, &g.otlp)
 	f.StringVar(&g.level, "log-level", "info", "trace, debug, info, warn or error")
 	cli.SetEnum(f, "log-level", "trace", "debug", "info", "warn", "error")
@@ -136,6 +145,9 @@ func (g *agentCmd) run(ctx context.Context, flags *pflag.FlagSet) error {
 	if err != nil {
 		return cli.Usagef("%w", err)
 	}
+	if g.check {
+		return g.runCheck(name)
+	}
 	for _, note := range g.EnvironmentNotes {
 		logger.Info(note)
 	}
@@ -154,6 +166,22 @@ func (g *agentCmd) run(ctx context.Context, flags *pflag.FlagSet) error {
 	}
 	err = g.WithCachingClient(agentCacheSize, logger, func(c *lookupclient.Client) error { return a.Run(running, c) })
 	return cli.DuringShutdown(err)
+}
+
+// runCheck implements --check.
+func (g *agentCmd) runCheck(name string) error {
+	if err := telemetry.CheckEndpoint(g.otlp); err != nil {
+		return cli.Usagef("invalid --otlp-endpoint %w", err)
+	}
+	if len(g.config.Command) > 0 {
+		if _, err := exec.LookPath(g.config.Command[0]); err != nil {
+			return cli.Usagef("cannot start the service: %w", err)
+		}
+	}
+	// Opening a client validates its flags and the TLS files, and waits for no server.
+	return g.WithCachingClient(0, nil, func(*lookupclient.Client) error {
+		return g.Printer.Print(map[string]bool{"valid": true}, func(r *output.Rows) { r.Line("the configuration of %s is valid", name) })
+	})
 }
 
 // onSecondStopSignal calls f at the second SIGTERM or SIGINT, which would otherwise terminate the

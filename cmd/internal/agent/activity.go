@@ -1,0 +1,94 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+)
+
+// activity tells a slow service from one that hangs. It watches the connections that carry requests
+// and hooks: whatever the service sends on them is progress. It is safe for concurrent use.
+type activity struct {
+	host     host
+	begin    time.Time
+	lastRead atomic.Int64 // a duration since begin
+	waiting  atomic.Int64 // connections on which the agent was the last to send
+}
+
+// dial returns a watched connection to the service.
+func (a *activity) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := a.host.dialService(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return &watchedConn{Conn: conn, activity: a}, nil
+}
+
+func (a *activity) lastSent() time.Time { return a.begin.Add(time.Duration(a.lastRead.Load())) }
+
+func (a *activity) hasSentSince(t time.Time) bool { return !a.lastSent().Before(t) }
+
+// hasWork reports whether the service may be working on a request.
+func (a *activity) hasWork() bool { return a.waiting.Load() > 0 }
+
+// withSilenceLimit returns a context that is canceled once the service has sent nothing for limit.
+func (a *activity) withSilenceLimit(parent context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	go func() {
+		for left := limit; left > 0 && ctxtime.Wait(ctx, left); {
+			left = limit - time.Since(a.lastSent())
+		}
+		cancel(noResponse(limit))
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+func noResponse(timeout time.Duration) error {
+	return fmt.Errorf("no response within %v: %w", timeout, os.ErrDeadlineExceeded)
+}
+
+// The states of a watchedConn.
+const (
+	connIdle int32 = iota
+	connWaiting
+	connClosed
+)
+
+type watchedConn struct {
+	net.Conn
+	activity *activity
+	state    atomic.Int32
+}
+
+func (c *watchedConn) Write(p []byte) (int, error) {
+	if c.state.CompareAndSwap(connIdle, connWaiting) {
+		c.activity.waiting.Add(1)
+	}
+	return c.Conn.Write(p)
+}
+
+func (c *watchedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.activity.lastRead.Store(int64(time.Since(c.activity.begin)))
+		if c.state.CompareAndSwap(connWaiting, connIdle) {
+			c.activity.waiting.Add(-1)
+		}
+	}
+	return n, err
+}
+
+func (c *watchedConn) Close() error {
+	if c.state.Swap(connClosed) == connWaiting {
+		c.activity.waiting.Add(-1)
+	}
+	return c.Conn.Close()
+}
+
+// CloseWrite lets a proxy pass on a half-close.
+func (c *watchedConn) CloseWrite() error { return closeWrite(c.Conn) }

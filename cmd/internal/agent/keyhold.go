@@ -1,0 +1,32 @@
+package agent
+
+import (
+	"sync/atomic"
+
+	"github.com/berth/berth/lookupclient"
+)
+
+// keyHold delays the release of keys, so that a service without hooks can save them on SIGTERM
+// before their next owners load them. A key that stops between began and ended stays the member's.
+type keyHold struct {
+	service      *service
+	began, ended *event
+	serving      atomic.Int64 // keys that may have requests
+}
+
+// run implements [lookupclient.Kind.Run]. The member releases a key only after it has returned.
+func (h *keyHold) run(a *lookupclient.Activation) {
+	h.serving.Add(1)
+	<-a.Context().Done() // follows the key's last request
+	h.serving.Add(-1)
+	if h.began.hasFired() {
+		select {
+		case <-h.ended.done:
+		case <-h.service.ctx.Done():
+			_ = h.service.process.wait() // if it survives, the member is closed by now
+		}
+	}
+}
+
+// holdsAll reports whether the hold is all that keeps the member from releasing its keys.
+func (h *keyHold) holdsAll() bool { return h.began.hasFired() && h.serving.Load() == 0 }

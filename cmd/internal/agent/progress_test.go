@@ -1,0 +1,267 @@
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+)
+
+// This file tests the rule in the package's documentation: the agent kills no service that makes
+// progress, and a graceful stop loses no save and fails no request.
+
+// oneWorker returns a value for labAgent.handle that handles one request at a time, health checks
+// included. It takes the given time for each type of request.
+func oneWorker(times map[string]time.Duration) func(context.Context, string, string) int {
+	turn := make(chan struct{}, 1)
+	return func(ctx context.Context, what, _ string) int {
+		turn <- struct{}{}
+		ctxtime.Wait(ctx, times[what])
+		<-turn
+		return http.StatusOK
+	}
+}
+
+// failUntil returns a value for labAgent.handle that fails one type of request for some time.
+func failUntil(failing string, end time.Time) func(context.Context, string, string) int {
+	return func(_ context.Context, what, _ string) int {
+		if what == failing && time.Now().Before(end) {
+			return http.StatusServiceUnavailable
+		}
+		return http.StatusOK
+	}
+}
+
+func (a *labAgent) placeKeys(n int) {
+	for key := range n {
+		a.want(200, "PUT", fmt.Sprint("/docs/", key))
+	}
+}
+
+// load sends two requests a second for the given number of keys, all of which must succeed. The
+// function that it returns ends the load, and returns the longest wait.
+func (a *labAgent) load(keys int) (end func() time.Duration) {
+	ctx, cancel := context.WithCancel(a.lab.Context())
+	var requests sync.WaitGroup
+	var mu sync.Mutex
+	var longest time.Duration
+	requests.Go(func() {
+		for n := 0; ctxtime.Wait(ctx, 500*time.Millisecond); n++ {
+			requests.Go(func() {
+				begin := time.Now()
+				a.want(200, "PATCH", fmt.Sprint("/docs/", n%keys))
+				mu.Lock()
+				defer mu.Unlock()
+				longest = max(longest, time.Since(begin))
+			})
+		}
+	})
+	return func() time.Duration {
+		cancel()
+		requests.Wait()
+		return longest
+	}
+}
+
+func TestProgress_BusyServiceLives(t *testing.T) {
+	for name, requests := range map[string]int{"a burst": 25, "one long request": 1} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, func(l *lab) {
+				a := l.newAgent("a1")
+				a.config.IdleTimeout = time.Second // a save waits behind the requests
+				a.handle = oneWorker(map[string]time.Duration{"POST": 25 * time.Second / time.Duration(requests)})
+				a.start().placeKeys(2)
+				var burst sync.WaitGroup
+				for range requests {
+					burst.Go(func() { a.want(200, "POST", "/docs/1") })
+				}
+				burst.Wait()
+				time.Sleep(5 * time.Second)
+				l.wantCount("a1 SIG", 0)
+				l.wantCount("a1 deactivate", 2)
+			})
+		})
+	}
+}
+
+func TestProgress_HungServiceIsKilled(t *testing.T) {
+	for limit, hasRequests := range map[time.Duration]bool{9 * time.Second: false, 35 * time.Second: true} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			var hung atomic.Bool
+			a.handle = func(ctx context.Context, _, _ string) int {
+				if hung.Load() {
+					<-ctx.Done()
+				}
+				return http.StatusOK
+			}
+			a.start().placeKeys(1)
+			hung.Store(true)
+			for range limit / time.Second {
+				if hasRequests {
+					go l.request("POST", "http://a1:8080/docs/0")
+				}
+				time.Sleep(time.Second)
+			}
+			l.wantCount("a1 SIGKILL", 1)
+			hung.Store(false)
+			a.awaitRestart(reasonUnhealthy)
+		})
+	}
+}
+
+func TestProgress_StopSavesAllKeys(t *testing.T) {
+	const keys = 20
+	for name, prepare := range map[string]func(*labAgent){
+		"saves take turns": func(a *labAgent) {
+			a.handle = oneWorker(map[string]time.Duration{"deactivate": 700 * time.Millisecond})
+		},
+		"the database is down": func(a *labAgent) { a.handle = failUntil("deactivate", time.Now().Add(8*time.Second)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, func(l *lab) {
+				a := l.newAgent("a1")
+				prepare(a)
+				a.start().placeKeys(keys)
+				defer l.newAgent("a2").start().load(keys)()
+				a.stop()
+				l.wantCount("a1 deactivate", keys)
+				l.wantCount("a1 SIGKILL", 0)
+			})
+		})
+	}
+}
+
+func TestProgress_SaveOnSIGTERM(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Hooks, a.exitTime = "", 9*time.Second
+		a.handle = delay("POST", 4*time.Second)
+		other := l.startPair(a)
+		go other.want(200, "POST", "/docs/1")
+		end := other.load(2)
+		time.Sleep(time.Second)
+		a.stop()
+		end()
+		l.wantOrder("a1 POST 1", "a1 SIGTERM", "a1 exit", "a2 activate 1")
+		l.wantCount("a1 SIGKILL", 0)
+	})
+}
+
+func TestProgress_FailedSaveSparesOtherKeys(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.MaxHooks = 1 // the stuck key takes the only slot
+		a.handle = respond("deactivate 1", 500)
+		a.start().placeKeys(5)
+		l.move("1", l.newAgent("a2").start())
+		l.wantCount("a1 deactivate", 4)
+		l.wantOrder("a1 deactivate 4", "a1 SIGKILL", "a2 activate 1")
+	})
+}
+
+func TestProgress_UnhealthyServiceSaves(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Health = "/"
+		a.handle = func(_ context.Context, what, _ string) int {
+			if what == "health" && l.count("a1 PUT") == l.count("a1 exec") {
+				return http.StatusServiceUnavailable
+			}
+			return http.StatusOK
+		}
+		a.start().placeKeys(1)
+		a.awaitRestart(reasonUnhealthy)
+		l.wantOrder("a1 deactivate 0", "a1 SIGTERM")
+	})
+}
+
+func TestProgress_FailedRestartIsRetried(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1").start()
+		a.failsToStart.Store(true)
+		a.process.Load().crash()
+		l.await("four starts", func() bool { return l.count("a1 exec") >= 4 })
+		a.failsToStart.Store(false)
+		a.awaitRestart(reasonExited)
+	})
+}
+
+func TestProgress_PortOutlivesReadiness(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.ShutdownDelay = 5 * time.Second
+		l.startPair(a)
+		a.shutDown()
+		end := a.load(2)
+		time.Sleep(4 * time.Second)
+		end()
+		if a.isReady() {
+			l.Error("the agent is ready during its shutdown")
+		}
+		a.stop()
+	})
+}
+
+func TestProgress_LongPoll(t *testing.T) {
+	for _, entry := range []string{"a1", "a2"} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.handle = delay("GET", 25*time.Second)
+			end := l.startPair(a).load(2)
+			time.AfterFunc(2*time.Second, a.shutDown)
+			if status, body := l.request("GET", "http://"+entry+":8080/docs/1"); body != "a2[doc/1]" {
+				l.Errorf("poll at %s: got %d %q, want the next owner's response", entry, status, body)
+			}
+			if longest := end(); longest > 3*time.Second {
+				l.Errorf("a request waited for %v, want at most 3s", longest)
+			}
+		})
+	}
+}
+
+// Without a next owner, a slow GET finishes where it is.
+func TestProgress_LastAgentFinishesGET(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.handle = delay("GET", 8*time.Second)
+		time.AfterFunc(time.Second, a.start().shutDown)
+		a.want(200, "GET", "/docs/1")
+	})
+}
+
+func TestProgress_MaxHooks(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.MaxHooks = 2
+		a.handle = delay("deactivate", time.Second)
+		a.start().placeKeys(6)
+		a.shutDown()
+		time.Sleep(1500 * time.Millisecond)
+		l.wantCount("a1 deactivate", 2)
+		a.stop()
+		l.wantCount("a1 deactivate", 6)
+	})
+}
+
+// The keys do not wait for the service's exit beyond the leave timeout, or with a leave rate.
+func TestProgress_SlowExitIsNotKilled(t *testing.T) {
+	for rate, timeout := range map[uint32]time.Duration{0: 5 * time.Second, 10: time.Minute} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.config.Hooks, a.exitTime = "", 9*time.Second
+			a.config.Member.LeaveRate, a.config.LeaveTimeout = rate, timeout
+			defer l.startPair(a).load(2)()
+			a.stop()
+			l.wantOrder("a2 activate 1", "a1 exit")
+			l.wantCount("a1 SIGKILL", 0)
+		})
+	}
+}
