@@ -149,11 +149,12 @@ func closeAfter(ctx context.Context, next http.Handler) http.Handler {
 }
 
 // closeServers lets the requests that this agent forwards finish, for up to the stop timeout.
-// Forwarded WebSockets close when the process exits.
+// It ends the forwarded WebSockets and subscriptions.
 func (a *Agent) closeServers() {
 	ctx, cancel := context.WithTimeout(context.Background(), a.config.StopTimeout)
 	defer cancel()
 	var closing sync.WaitGroup
+	closing.Go(func() { _ = a.front.router.Shutdown(ctx) })
 	for _, server := range a.servers {
 		closing.Go(func() {
 			if server.Shutdown(ctx) != nil {

@@ -23,6 +23,9 @@ const (
 // that the client gets the owner's status.
 const forwardMargin = 5 * time.Second
 
+// A request waits for an owner for as long as a graceful stop may take, within these bounds.
+const ownerWaitMin, ownerWaitMax = 15 * time.Second, 2 * time.Minute
+
 // frontend handles the requests of clients and of other agents.
 type frontend struct {
 	table     *routeTable
@@ -53,6 +56,7 @@ func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, keys
 	f.usage = &usageTable{report: report, keys: map[placement.Identity]*keyUsage{}}
 	f.creator = &creator{config: c, client: client, peers: f.peers, usage: f.usage, report: report, stopped: make(chan struct{})}
 	f.router = httproute.Router{Client: client, Transport: transport, Scheme: "http", ErrorHandler: report.routingError}
+	f.router.OwnerTimeout = min(max(c.LeaveTimeout, ownerWaitMin), ownerWaitMax)
 	if keys != nil {
 		f.router.Scheme = "https"
 		transport.DialTLSContext = func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -121,7 +121,7 @@ func TestProgress_StopSavesAllKeys(t *testing.T) {
 	const keys = 20
 	for name, prepare := range map[string]func(*labAgent){
 		"saves take turns": func(a *labAgent) {
-			a.handle = oneWorker(map[string]time.Duration{"deactivate": 700 * time.Millisecond})
+			a.handle = oneWorker(map[string]time.Duration{"deactivate": 1200 * time.Millisecond})
 		},
 		"the database is down": func(a *labAgent) { a.handle = failUntil("deactivate", time.Now().Add(8*time.Second)) },
 	} {
@@ -143,7 +143,7 @@ func TestProgress_SaveOnSIGTERM(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a := l.newAgent("a1")
 		a.config.Hooks, a.exitTime = "", 9*time.Second
-		a.handle = delay("POST", 4*time.Second)
+		a.handle = delay("POST", 9*time.Second)
 		other := l.startPair(a)
 		go other.want(200, "POST", "/docs/1")
 		end := other.load(2)
