@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -15,15 +16,18 @@ import (
 )
 
 // NewStream opens a stream to any healthy server. Streams are not retried. A stream ends with
-// [io.EOF] or an [*Error].
+// [io.EOF] or an [*Error]. If a stream of responses does not start because its server is not ready,
+// it fails with [ErrUnavailable], and the next one goes to another server.
 func (c *Conn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	c.prober.ProbeUnhealthy()
 	r := &balancer.Route{Stats: c.stats}
-	s, err := c.cc.NewStream(c.withClusterID(r.Context(ctx)), d, method, append(opts, grpc.WaitForReady(false))...)
+	streamCtx, cancel := context.WithCancel(ctx)
+	s, err := c.cc.NewStream(c.withClusterID(r.Context(streamCtx)), d, method, append(opts, grpc.WaitForReady(false))...)
 	if err != nil {
+		cancel()
 		return nil, c.streamError(ctx, r.WrapError(err))
 	}
-	return &clientStream{ClientStream: s, conn: c, route: r, callerCtx: ctx}, nil
+	return &clientStream{ClientStream: s, conn: c, route: r, callerCtx: ctx, cancel: cancel, mayFailOver: !d.ClientStreams}, nil
 }
 
 // streamError converts the error of a stream to this package's errors.
@@ -40,6 +44,8 @@ type clientStream struct {
 	conn           *Conn
 	route          *balancer.Route
 	callerCtx      context.Context // not the stream's own context, which gRPC cancels on any error
+	cancel         context.CancelFunc
+	mayFailOver    bool // until the first response
 	clusterChecked bool
 }
 
@@ -73,9 +79,32 @@ func markInvalidRequest(request any, err error) error {
 	return err
 }
 
+// receive waits for a response. For the first one, it fails over as a unary call does.
+func (s *clientStream) receive(m any) error {
+	if !s.mayFailOver {
+		return s.ClientStream.RecvMsg(m)
+	}
+	s.mayFailOver = false
+	waiting, stop := context.WithCancel(s.callerCtx)
+	defer stop()
+	var decided sync.Once // a late probe must not cancel a stream that has started
+	watched := s.conn.prober.Watch(waiting, s.route, func() { decided.Do(s.cancel) })
+	defer watched.Stop()
+	err := s.ClientStream.RecvMsg(m)
+	decided.Do(func() {})
+	if watched.FailedOver() {
+		// Not UNREACHABLE, at which a caller with Config.GiveUpAfter may give up.
+		return apiv1.Status(apiv1.ReasonNoLeader, status.Convert(errNotReady).Message(), nil, 0).Err()
+	}
+	return err
+}
+
 // RecvMsg implements [grpc.ClientStream].
 func (s *clientStream) RecvMsg(m any) error {
-	err := s.ClientStream.RecvMsg(m)
+	err := s.receive(m)
+	if err != nil {
+		s.cancel()
+	}
 	if err == nil && !s.clusterChecked {
 		s.clusterChecked = true
 		_, err = s.conn.checkStreamClusterID(s.ClientStream)

@@ -78,7 +78,7 @@ func (cmd *consoleCmd) run(ctx context.Context, c *lookupclient.Client) error {
 	return nil
 }
 
-// discover finds the HTTP addresses, that of the responding server first. It needs no leader.
+// discover finds the HTTP addresses, that of the responding server first if it knows a leader.
 func (cmd *consoleCmd) discover(ctx context.Context, c *lookupclient.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
 	defer cancel()
@@ -91,6 +91,9 @@ func (cmd *consoleCmd) discover(ctx context.Context, c *lookupclient.Client) err
 		if other.HttpAddress != "" && !slices.Contains(cmd.upstreams, other.HttpAddress) {
 			cmd.upstreams = append(cmd.upstreams, other.HttpAddress)
 		}
+	}
+	if s.Leader == "" {
+		slices.Reverse(cmd.upstreams)
 	}
 	return nil
 }

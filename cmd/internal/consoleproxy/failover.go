@@ -1,15 +1,18 @@
 package consoleproxy
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 const (
@@ -55,6 +58,10 @@ func (f *failover) RoundTrip(r *http.Request) (*http.Response, error) {
 		attempt := r.Clone(r.Context())
 		attempt.URL.Scheme, attempt.URL.Host, attempt.Host = f.scheme, f.servers[i], ""
 		resp, err := f.transport.RoundTrip(attempt)
+		if err == nil && lacksLeader(resp) {
+			// The console repeats the request. It would time out if each server were tried now.
+			f.current.CompareAndSwap(i, (i+1)%n)
+		}
 		if err == nil || r.Context().Err() != nil {
 			return resp, err
 		}
@@ -62,4 +69,18 @@ func (f *failover) RoundTrip(r *http.Request) (*http.Response, error) {
 		errs = append(errs, fmt.Errorf("%s: %w", f.servers[i], err))
 	}
 	return nil, errors.Join(errs...)
+}
+
+// errorBytesMax is more than any error of the API has.
+const errorBytesMax = 64 << 10
+
+// lacksLeader reports whether a response says that its server cannot reach a leader.
+func lacksLeader(resp *http.Response) bool {
+	if resp.StatusCode != http.StatusServiceUnavailable {
+		return false
+	}
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, errorBytesMax)) // the console reports a truncated one
+	_ = resp.Body.Close()
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	return bytes.Contains(body, []byte(apiv1.ReasonNoLeader)) || bytes.Contains(body, []byte(apiv1.ReasonNoQuorum))
 }

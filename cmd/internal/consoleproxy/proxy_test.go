@@ -79,3 +79,21 @@ func TestUserListener(t *testing.T) {
 		}
 	}
 }
+
+func TestProxy_LeavesPartitionedServer(t *testing.T) {
+	serve := func(status int, body string) string {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, status) }))
+		t.Cleanup(s.Close)
+		return s.Listener.Addr().String()
+	}
+	for reason, second := range map[string]string{"NO_QUORUM": "ok", "NO_LEADER": "ok", "UNSETTLED": "UNSETTLED"} {
+		p := New(Config{Servers: []string{serve(503, reason), serve(200, "ok")}})
+		for _, want := range []string{reason, second} {
+			w := httptest.NewRecorder()
+			p.ServeHTTP(w, httptest.NewRequest("GET", "http://127.0.0.1:9"+p.prefix+"/v1/cluster", nil))
+			if got := strings.TrimSpace(w.Body.String()); got != want {
+				t.Errorf("%s: got %q, want %q", reason, got, want)
+			}
+		}
+	}
+}
