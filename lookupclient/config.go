@@ -70,6 +70,9 @@ type Config struct {
 	// TLS names the client's certificate and key, and the CAs that it trusts. The files are
 	// reloaded when they change. The zero value disables encryption.
 	TLS TLSFiles
+	// CRLFile is the path of a file of certificate revocation lists. The client rejects the servers
+	// in it. It needs TLS, and is reloaded when it changes.
+	CRLFile string
 	// MeterProvider receives the metrics of the client and its members, whose names start with
 	// "berth.client." and "berth.member.". By default nothing is measured, even if a global
 	// provider is set.

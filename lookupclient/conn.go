@@ -56,7 +56,7 @@ type Conn struct {
 }
 
 func newConn(c Config) (*Conn, error) {
-	keys, err := mtls.Open(c.TLS)
+	keys, err := mtls.OpenWithCRL(c.TLS, c.CRLFile)
 	if err != nil {
 		return nil, fmt.Errorf("config: %w", err)
 	}
