@@ -137,3 +137,14 @@ func (d backupDir) prune(saved string, keep int) (left []string, _ error) {
 	}
 	return d.names()
 }
+
+// previousBackup returns the path of the same cluster's backup before the one at path, or "".
+func previousBackup(path string) string {
+	d, name := backupDir(filepath.Dir(path)), filepath.Base(path)
+	names, _ := d.names()
+	earlier := names[:max(0, slices.Index(names, name))]
+	if series := d.series(earlier, name); len(series) > 0 {
+		return d.path(series[len(series)-1])
+	}
+	return ""
+}

@@ -3,10 +3,15 @@ package admincmd
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -52,5 +57,30 @@ func TestBackupDir_ConcurrentSavesKeepNewest(t *testing.T) {
 				t.Errorf("%s, order %v: got %q, want one backup", name, order, left)
 			}
 		}
+	}
+}
+
+func TestRestore_UsesNeighbors(t *testing.T) {
+	d := backupDir(t.TempDir())
+	old := writeBackup(t, d, snapshot.Cluster{ID: "old", FeatureLevel: 1}, 0, 5)
+	writeBackup(t, d, snapshot.Cluster{ID: "new", Generation: 3}, 1, 5)
+	restore := func(path string, dryRun bool) (string, error) {
+		var out strings.Builder
+		r := restoreCmd{App: &cli.App{Out: &out, Err: &out, Printer: output.Printer{Format: output.Table, Out: &out}}}
+		r.config = raftnode.RestoreConfig{Name: "s1", DataDir: t.TempDir(), DryRun: dryRun}
+		err := r.run([]string{path})
+		return out.String(), err
+	}
+	for i, want := range []int{4, 4, 5} {
+		if got, err := restore(old, i == 0); !strings.Contains(got, fmt.Sprintf("generation %d\n", want)) {
+			t.Errorf("restore %d: got %s (%v), want generation %d", i, got, err, want)
+		}
+	}
+	if err := os.Truncate(writeBackup(t, d, snapshot.Cluster{ID: "old"}, 2, 6), 10); err != nil {
+		t.Fatal(err)
+	}
+	_, err := restore(string(d), true)
+	if e, ok := errors.AsType[*cli.ExitError](err); !ok || !strings.Contains(e.Hint, old) {
+		t.Errorf("truncated backup: got %#v, want a hint that names %s", err, old)
 	}
 }

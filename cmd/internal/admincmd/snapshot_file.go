@@ -15,6 +15,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
@@ -70,6 +71,9 @@ func decodeSnapshot(a *cli.App, r io.Reader, path string, size int64) (*apiv1.Sn
 // badSnapshot returns the error for an unusable snapshot file.
 func badSnapshot(path string, err error) error {
 	next := "save a new snapshot; the servers have their own copies of the state"
+	if previous := previousBackup(path); previous != "" {
+		next = "try the previous backup, which lacks the later changes: berth snapshot verify " + safetext.Shell(previous)
+	}
 	var newer *snapshot.NewerFormatError
 	if errors.As(err, &newer) {
 		next = "use the version of berth that saved it, or a newer one"

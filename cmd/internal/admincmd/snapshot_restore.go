@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -57,10 +58,10 @@ not delayed. If all old holders have stopped, --holders-ended skips this wait. T
 later, find the placeholder lock with berth lock list and its session with berth lock get, and
 release it with berth lock release.
 
-If any snapshot of the old cluster has been restored before, set --above-generation to the
-generation of the newest restored cluster, which berth status and berth snapshot inspect show. A
-file does not record earlier restores, so resources could otherwise treat that cluster's tokens as
-newer.`
+The new generation is above those of the .berth files beside FILE, and of the restores that a
+directory of backups has recorded. If the old cluster was restored from another place, set
+--above-generation to the generation of the newest restored cluster, which berth status and berth
+snapshot inspect show. Resources could otherwise treat that cluster's tokens as newer.`
 	c.Example = `  berth snapshot restore before.berth --name s1 --data-dir /var/lib/berth --dry-run
   berth snapshot restore before.berth --name s1 --data-dir /var/lib/berth
   berth snapshot restore --empty --above-generation 0 --name s1 --data-dir /var/lib/berth`
@@ -92,6 +93,10 @@ func (r *restoreCmd) run(args []string) error {
 		return err
 	}
 	r.config.View = view
+	dir := backupDir(filepath.Dir(info.File))
+	if !r.empty && info.File != stdio {
+		r.skipTakenGenerations(dir)
+	}
 	restored, err := r.restore(int64(info.Size))
 	var refused *raftnode.RefusedError
 	switch {
@@ -102,6 +107,11 @@ func (r *restoreCmd) run(args []string) error {
 	case err != nil:
 		return err
 	}
+	if !r.config.DryRun && backupName.MatchString(filepath.Base(info.File)) {
+		if err := dir.recordRestore(restored.Cluster.Generation); err != nil {
+			r.Note(fmt.Sprintf("the backups have no record of this restore, so save a backup of the new cluster soon: %v", err))
+		}
+	}
 	done := &apiv1.SnapshotRestore{
 		From: info, DryRun: r.config.DryRun, LocksKept: r.config.KeepLocks, Generation: uint32(restored.Cluster.Generation), Server: r.config.Name, DataDir: r.config.DataDir,
 		Start: localcluster.Command([]string{"berth", "serve", "--name", r.config.Name, "--data-dir", r.config.DataDir}),
@@ -110,6 +120,15 @@ func (r *restoreCmd) run(args []string) error {
 		done.Cluster = restored.Cluster.ID
 	}
 	return r.Printer.Print(done, func(rows *output.Rows) { r.table(rows, done) })
+}
+
+// skipTakenGenerations raises the new generation above all that dir shows.
+func (r *restoreCmd) skipTakenGenerations(dir backupDir) {
+	taken, path := dir.highestGeneration()
+	if taken > max(r.config.AboveGeneration, r.config.View.Cluster.Generation) {
+		r.config.AboveGeneration = taken
+		r.Note(fmt.Sprintf("%s shows that generation %d is taken, so the new one is higher", path, taken))
+	}
 }
 
 // source returns the state to restore, and its summary.
