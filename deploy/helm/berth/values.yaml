@@ -70,11 +70,11 @@ spread:
 # With OnDelete, an upgrade restarts no pod. A pod is updated when you delete it.
 updateStrategy: RollingUpdate
 
-# Helm reads the namespace's Secrets, Pods and StatefulSets for these.
+# Helm reads the namespace's Secrets, ConfigMaps, Pods and StatefulSets for these.
 checks:
-  # Fail if tls.secretName is missing or incomplete. A dependency of another chart never checks.
+  # Fail if a Secret or ConfigMap for TLS is missing. A dependency of another chart never checks.
   secret: true
-  # Fail an upgrade that would stop a server while another is down.
+  # Fail an upgrade that would stop a server while another is down, or leave no majority.
   readiness: true
 
 # A CronJob that saves snapshots. See docs/backup-restore.md.

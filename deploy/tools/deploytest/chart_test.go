@@ -60,6 +60,15 @@ func TestChart_Render(t *testing.T) {
 		"tls-crl: /etc/berth/crl/ca.crl", "{name: crl, mountPath: /etc/berth/crl,", `secretName: "revoked"`)
 }
 
+func TestChart_VersionLabel(t *testing.T) {
+	long := "1.0.0-" + strings.Repeat("a", 50)
+	for version, want := range map[string]string{"0.3.0+4c176b4": "0.3.0_4c176b4", long + "+b": long} {
+		dir := t.TempDir()
+		must(t, exec.Command("helm", "package", chartDir(), "--version", version, "-d", dir))
+		wantText(t, must(t, helmOf(dir+"/berth-"+version+".tgz", "template", "insecure=true")), "helm.sh/chart: berth-"+want+"\n")
+	}
+}
+
 // The alerts tell the clusters of one namespace apart by the label job.
 func TestChart_JobLabel(t *testing.T) {
 	job := func(release string) string {
@@ -76,7 +85,21 @@ func TestChart(t *testing.T) {
 	startControlPlane(t)
 	t.Run("Valid", testValid)
 	t.Run("Dependency", testDependency)
+	t.Run("Missing", testMissing)
 	t.Run("Lifecycle", testLifecycle)
+}
+
+// testMissing names objects that do not exist.
+func testMissing(t *testing.T) {
+	must(t, kubectl("wait --for=create serviceaccount/default --timeout 1m"))
+	for values, want := range map[string]string{
+		"tls.crl.configMapName=a":                                    `tls.crl: there is no ConfigMap "a"`,
+		"tls.caBundle.secretName=a":                                  `tls.caBundle: there is no Secret "a"`,
+		"backup.enabled=true,backup.claimName=c,backup.secretName=a": `backup.secretName: there is no Secret "a"`,
+	} {
+		_, err := output(helm("install --dry-run=server", "tls.secretName=s", values))
+		wantText(t, fmt.Sprint(err), want)
+	}
 }
 
 // testDependency installs a parent chart that creates the servers' Secret.

@@ -256,6 +256,8 @@ func testLifecycle(t *testing.T) {
 
 	r.step("scaling from 3 to 5 restarts no pod")
 	addNodes(t, "node-4", "node-5")
+	_, refusal := output(helm("upgrade --reuse-values --dry-run=server", "replicas=1"))
+	wantText(t, fmt.Sprint(refusal), "leaves no majority")
 	r.upgrade("replicas=5")
 	five := r.settle(5)
 	wantReplaced(t, three, five)

@@ -4,12 +4,28 @@ These templates read the cluster. helm template sees none, and neither does a fi
 */}}
 
 {{/*
-Fails if tls.secretName is missing or incomplete. Its pods would otherwise hang in ContainerCreating.
+Fails if a Secret or ConfigMap that pods mount is missing, or if tls.secretName is incomplete. The
+pods would otherwise hang in ContainerCreating.
 A parent chart may create the Secret in the same release.
 */}}
 {{- define "berth.checkSecret" -}}
 {{- $enabled := and (dig "secret" true (default dict .Values.checks)) (not (contains "/charts/" .Template.BasePath)) -}}
-{{- if and $enabled .Values.tls.secretName (lookup "v1" "ServiceAccount" .Release.Namespace "default") -}}
+{{- $mounted := list -}}
+{{- range $value := list "crl" "caBundle" -}}
+{{- with get $.Values.tls $value -}}
+{{- $mounted = append $mounted (list (print "tls." $value) (ternary "Secret" "ConfigMap" (empty .configMapName)) (or .configMapName .secretName)) -}}
+{{- end -}}
+{{- end -}}
+{{- if and (.Values.backup).enabled (not .Values.insecure) -}}
+{{- $mounted = append $mounted (list "backup.secretName" "Secret" .Values.backup.secretName) -}}
+{{- end -}}
+{{- $enabled = and $enabled (or $mounted .Values.tls.secretName) (lookup "v1" "ServiceAccount" .Release.Namespace "default") -}}
+{{- range $mounted -}}
+{{- if and $enabled (last .) (not (lookup "v1" (index . 1) $.Release.Namespace (last .))) -}}
+{{- fail (printf "%s: there is no %s %q in the namespace %q; create it first, or set checks.secret=false" (first .) (index . 1) (last .) $.Release.Namespace) -}}
+{{- end -}}
+{{- end -}}
+{{- if and $enabled .Values.tls.secretName -}}
 {{- $secret := lookup "v1" "Secret" .Release.Namespace .Values.tls.secretName -}}
 {{- if not $secret -}}
 {{- fail (printf "tls.secretName: there is no Secret %q in the namespace %q; create it with the keys tls.crt, tls.key and ca.crt, for the hosts %s" .Values.tls.secretName .Release.Namespace (include "berth.certificateHosts" .)) -}}
@@ -32,8 +48,8 @@ A parent chart may create the Secret in the same release.
 {{- end -}}
 
 {{/*
-Fails if the upgrade would stop a ready server while another is down. It takes: context, checksum of
-the new pods.
+Fails if the upgrade would stop a ready server while another is down, or would scale down to a
+minority of the ready servers. It takes: context, checksum of the new pods.
 
 Kubernetes replaces and removes pods from the highest number down. It waits for those that it has
 replaced, but ignores the lower ones. So only a pod below a ready one counts, and an upgrade can
@@ -47,17 +63,22 @@ still repair one that failed at the highest pod.
 {{- $rolls := and (ne $checksum (dig "annotations" "checksum/pods" "" .metadata)) (ne (toString $root.Values.updateStrategy) "OnDelete") -}}
 {{- $replicas := int $root.Values.replicas -}}
 {{- $down := "" -}}
+{{- $running := 0 -}}
 {{- range $i := until (int .spec.replicas) -}}
 {{- $pod := lookup "v1" "Pod" $root.Release.Namespace (printf "%s-%d" $name $i) -}}
 {{- $ready := false -}}
 {{- range dig "status" "conditions" list $pod -}}
 {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}{{ $ready = true }}{{ end -}}
 {{- end -}}
+{{- if $ready }}{{ $running = add1 $running }}{{ end -}}
 {{- if and $ready $down (or $rolls (ge $i $replicas)) -}}
 {{- fail (printf "%s is not ready, and this upgrade would stop %s-%d as well. Repair it first. If that needs this upgrade, add updateStrategy=OnDelete and delete only that pod; see docs/kubernetes.md" $down $name $i) -}}
 {{- else if and (not $ready) (lt $i $replicas) -}}
 {{- $down = printf "%s-%d" $name $i -}}
 {{- end -}}
+{{- end -}}
+{{- if and $replicas (le (mul 2 $replicas) $running) -}}
+{{- fail (printf "replicas=%d leaves no majority of the %d ready servers. Run berth server remove for the highest pods first, and wait until they are not ready; see docs/kubernetes.md" $replicas $running) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
