@@ -210,7 +210,7 @@ func (id MemberID) Validate() error {
 	}
 	for i := 0; i < len(id); i++ {
 		if !isNameByte(id[i], i == 0) {
-			return &MemberError{string(id), "name", fmt.Sprintf("%q at byte %d: a name is an ASCII letter or digit, then letters, digits, '.', '_' or '-'", id[i], i)}
+			return &MemberError{string(id), "name", fmt.Sprintf("%q at byte %d: a name is an ASCII letter or digit, then letters, digits, '.', '_' or '-'", []rune(id[i:])[0], i)}
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"syscall"
 )
 
@@ -19,21 +20,26 @@ func (c Config) Check() error {
 	if info, err := os.Stat(c.DataDir); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
 		errs = append(errs, &FieldError{Field: "DataDir", Value: c.DataDir, Rule: "must be a directory"})
 	}
-	taken := map[string]bool{}
+	hosts := map[int][]string{} // by port
 	advertised := func(field, address string) string {
 		host, service, _ := net.SplitHostPort(address) // Validate has parsed it
 		port, err := net.LookupPort("tcp", service)
 		switch {
 		case err != nil:
 			errs = append(errs, &FieldError{Field: field, Value: address, Rule: "the port must be a number up to 65535"})
-		case port != 0 && taken[address]:
+		case port != 0 && slices.ContainsFunc(hosts[port], func(other string) bool { return hostsOverlap(host, other) }):
 			errs = append(errs, &FieldError{Field: field, Value: address, Rule: "must differ from the server's other addresses"})
 		}
-		taken[address] = true
+		hosts[port] = append(hosts[port], host)
 		return n.config.advertisedAddress(address, &net.TCPAddr{IP: net.ParseIP(host), Port: port})
 	}
 	n.raftAddress, n.grpcAddress = advertised("RaftAddress", n.config.RaftAddress), advertised("GRPCAddress", n.config.GRPCAddress)
-	advertised("HTTPAddress", n.config.HTTPAddress)
+	n.httpAddress = advertised("HTTPAddress", n.config.HTTPAddress)
+	for _, address := range c.Join {
+		if slices.Contains([]string{n.grpcAddress, n.httpAddress, n.config.GRPCAddress, n.config.HTTPAddress}, address) {
+			errs = append(errs, &FieldError{Field: "Join", Value: address, Rule: "must be a Raft address, but is this server's gRPC or HTTP address"})
+		}
+	}
 
 	n.security = newSecurity(&n.config, &n.addresses)
 	if err := n.openKeys(); err != nil {
@@ -49,4 +55,10 @@ func (c Config) Check() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// hostsOverlap reports whether listeners on the two hosts cannot have the same port.
+func hostsOverlap(a, b string) bool {
+	isWildcard := func(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+	return a == b || isWildcard(a) || isWildcard(b)
 }

@@ -110,7 +110,7 @@ test("events", async () => {
 });
 
 test("users' text stays text", async () => {
-  const keys = [markup, "..", ".", "a/../b//c/", "100% ?x=1&y#z+", "%41", "x:place", "é 日本語", "gpj.\u202Eexe"];
+  const keys = [markup, "..", ".", "a/../b//c/", "100% ?x=1&y#z+", "%41", "x:place", "é 日本語 👩\u200D💻", "gpj.\u202Eexe"];
   const placements = await place(server, "device", keys);
   for (const name of [markup, ".."]) await post(server, `locks%2F${encodeURIComponent(name)}:acquire`, { holder: markup, ttl: "5m" });
   await post(server, "blocks", { kind: "device", key: "blocked", reason: markup });

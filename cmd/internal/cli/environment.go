@@ -50,7 +50,7 @@ func (a *App) prepareFlags(c *cobra.Command, _ []string) error {
 	if err := applyConfigFile(c.Flags()); err != nil {
 		return err
 	}
-	if err := a.applyContext(c.Flags()); err != nil {
+	if err := a.applyContext(c.Flags(), applied); err != nil {
 		return err
 	}
 	if err := checkHTTPS(c); err != nil {

@@ -3,6 +3,7 @@ package cli
 import (
 	"encoding/csv"
 	"errors"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -88,6 +89,9 @@ func (v *lenientValue) Set(s string) error {
 	return v.Value.Set(s)
 }
 
+// leadingZeros matches the start of a number that pflag would read as octal.
+var leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*(\d)`)
+
 func (v *lenientValue) rewrite(s string) (string, error) {
 	switch kind := v.Type(); {
 	case kind == "duration":
@@ -96,7 +100,7 @@ func (v *lenientValue) rewrite(s string) (string, error) {
 	case kind == "bool":
 		return rewriteBool(s), nil
 	case strings.HasPrefix(kind, "int"), strings.HasPrefix(kind, "uint"):
-		return strings.TrimSpace(s), nil
+		return leadingZeros.ReplaceAllString(strings.TrimSpace(s), "$1$2"), nil
 	case kind == "stringSlice":
 		return v.rewriteList(s)
 	case kind == "stringToString":

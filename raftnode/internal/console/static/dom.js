@@ -4,9 +4,9 @@
 /** @typedef {Leaf | (Leaf | Leaf[])[]} Content */
 /** @typedef {Record<string, string | number | boolean | undefined>} Attributes */
 
-// Control and direction characters could make one name look like another. The command line
-// replaces the same ones.
-const unprintable = /[\p{C}\p{Zl}\p{Zp}]/gu;
+// Control and direction characters could make one name look like another. A joiner stays between
+// two characters outside ASCII, because emoji and several scripts need it.
+const unprintable = /(?!(?<=[^\p{ASCII}\p{C}])\p{Join_Control}[^\p{ASCII}\p{C}])[\p{C}\p{Zl}\p{Zp}]/gu;
 
 /**
  * @param {Content[]} content
