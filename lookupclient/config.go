@@ -90,7 +90,7 @@ type Config struct {
 	Logger *slog.Logger
 	// Dial replaces the TCP dialer. It is meant for tests.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// LookupHost replaces DNS for the names in Servers that have several IP addresses. It is meant
+	// LookupHost replaces DNS for the names of the servers, configured or discovered. It is meant
 	// for tests. If only Dial is set, the client resolves nothing and passes the names to Dial.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
 }

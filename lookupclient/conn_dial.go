@@ -93,12 +93,7 @@ func describeDialError(err error) string {
 // dial connects to a server, and records the result.
 func (c *Conn) dial(ctx context.Context, address string) (conn net.Conn, err error) {
 	name, target := dnsname.Split(address)
-	if c.config.Dial != nil {
-		conn, err = c.config.Dial(ctx, target)
-	} else {
-		var d net.Dialer
-		conn, err = d.DialContext(ctx, "tcp", target)
-	}
+	conn, err = c.endpoints.Dial(ctx, target, c.dialTCP)
 	if err == nil {
 		c.warnings.reloadFailed(c.keys.Reload())
 		conn, err = c.keys.Client(ctx, conn, name, "h2")
@@ -109,6 +104,14 @@ func (c *Conn) dial(ctx context.Context, address string) (conn net.Conn, err err
 	}
 	c.dials.record(address, err)
 	return conn, err
+}
+
+func (c *Conn) dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	if c.config.Dial != nil {
+		return c.config.Dial(ctx, address)
+	}
+	var d net.Dialer
+	return d.DialContext(ctx, "tcp", address)
 }
 
 // tlsAlertConn is a TLS connection that records the result of its first read. If the server rejects

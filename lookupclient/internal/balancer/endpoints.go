@@ -30,7 +30,7 @@ type EndpointConfig struct {
 	Servers []string
 	// ServersOnly disables discovery.
 	ServersOnly bool
-	// Lookup resolves the host names in Servers. If it is nil, they are left to the dialer.
+	// Lookup resolves the servers' host names. If it is nil, they are left to the dialer.
 	Lookup dnsname.Lookup
 	// Discover fetches the server list. ok is false if no server responded. The list may be nil
 	// even if ok is true.
@@ -65,8 +65,9 @@ type EndpointSet struct {
 	inCluster  map[string]bool // whether a configured address is still listed; absent if it never was
 	foreign    map[string]bool // discovered or replaced addresses where another cluster responded
 
-	configured []string            // config.Servers, with the names in pinned expanded
-	pinned     map[string][]string // the endpoints of each name that stands for several servers
+	configured []string              // config.Servers, with the names in pinned expanded
+	pinned     map[string][]string   // the endpoints of each name that stands for several servers
+	names      map[string]*knownName // by address; for when DNS fails
 	resolving  bool
 	resolved   chan struct{} // closed when the latest lookups have finished; nil before the first
 	resolvedAt time.Time     // when they started
@@ -76,6 +77,7 @@ type EndpointSet struct {
 func NewEndpointSet(c EndpointConfig) *EndpointSet {
 	e := &EndpointSet{
 		config: c, start: time.Now(), inCluster: map[string]bool{}, foreign: map[string]bool{}, configured: c.Servers, pinned: map[string][]string{},
+		names: map[string]*knownName{},
 	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	if !e.HasNames() {
@@ -188,8 +190,9 @@ func (e *EndpointSet) finishRefresh(ok, wasDue bool) (again bool) {
 }
 
 // Update applies a server list from the client's own cluster. It ignores a list that is nil, empty
-// or outdated.
+// or outdated. In any case it looks up the names whose IP addresses are old.
 func (e *EndpointSet) Update(s *apiv1.Servers) {
+	defer e.refreshNames()
 	e.mu.Lock()
 	if e.config.ServersOnly || s == nil || len(s.Addresses) == 0 || s.Index < e.index {
 		e.mu.Unlock()

@@ -65,9 +65,7 @@ func (e *EndpointSet) AwaitNames(ctx context.Context) {
 // a name has had several addresses, its endpoints remain pinned, so that a connection survives when
 // the other addresses disappear.
 func (e *EndpointSet) resolveName(address string) {
-	ctx, cancel := context.WithTimeout(e.ctx, resolveTimeout)
-	defer cancel()
-	endpoints, several := e.config.Lookup.Expand(ctx, address)
+	endpoints, several := e.expand(address)
 	e.mu.Lock()
 	before := e.pinned[address]
 	changed := len(endpoints) > 0 && (several || before != nil) && !slices.Equal(endpoints, before)
