@@ -21,6 +21,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/backlog"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
@@ -46,6 +47,8 @@ func (c *Call) Run(ctx context.Context) (any, error) {
 func (c *Call) Retry(ctx context.Context, try func(context.Context) (any, error)) (any, error) {
 	wait := backoff.NewExponentialBackOff()
 	wait.InitialInterval, wait.MaxInterval = 10*time.Millisecond, 100*time.Millisecond
+	ticket := c.queue().Ticket()
+	defer ticket.Done()
 	var last error
 	for {
 		resp, err := try(ctx)
@@ -61,13 +64,25 @@ func (c *Call) Retry(ctx context.Context, try func(context.Context) (any, error)
 		if !retryable {
 			return nil, c.finalError(last, err)
 		}
-		c.updateRetry(r, late)
-		select {
-		case <-time.After(wait.NextBackOff()):
-		case <-ctx.Done():
-			return nil, c.deadlineError(ctx, last)
+		if err := ticket.Wait(ctx, wait.NextBackOff(), c.mayReachLeader); err != nil {
+			return nil, c.waitError(ctx, last, err)
 		}
+		c.updateRetry(r, late)
 	}
+}
+
+// queue returns the queue in which the call waits between attempts.
+func (c *Call) queue() *backlog.Queue {
+	if c.Method == apiv1.Sessions_KeepSession_FullMethodName {
+		return &c.Server.Renewals
+	}
+	return &c.Server.Calls
+}
+
+// mayReachLeader returns false if this server's Raft group has no leader.
+func (c *Call) mayReachLeader() bool {
+	g := c.Server.Backend.Group()
+	return g == nil || g.HasLeader()
 }
 
 // finalError returns the error of a call whose last attempt failed permanently with err. If an
@@ -84,12 +99,16 @@ func (c *Call) finalError(last, err error) error {
 	return err
 }
 
-// deadlineError returns the error of a call that ran out of time. An unknown outcome stays unknown.
-func (c *Call) deadlineError(ctx context.Context, last error) error {
+// waitError returns the error of a call whose wait for the next attempt failed with err. An unknown
+// outcome stays unknown.
+func (c *Call) waitError(ctx context.Context, last, err error) error {
 	if r, _, _ := apiv1.ReasonOf(last); r != apiv1.ReasonNoLeader {
 		return last
 	}
-	if errors.Is(ctx.Err(), context.Canceled) {
+	if errors.Is(err, backlog.ErrFull) {
+		return apimsg.Errorf(apiv1.ReasonNoLeader, nil, "%v; nothing was changed", err)
+	}
+	if errors.Is(err, context.Canceled) {
 		return apimsg.AsStatus(context.Canceled)
 	}
 	return c.Server.NoLeader(ctx, errors.New(status.Convert(last).Message()))

@@ -251,6 +251,15 @@ func (g *Group) Leader() (server string, term uint64) {
 	return server, term
 }
 
+// HasLeader reports whether this server has a tenure or knows another server as the leader.
+func (g *Group) HasLeader() bool {
+	if g.Tenure() != nil {
+		return true
+	}
+	name, _ := g.Leader()
+	return name != "" && name != g.config.Server
+}
+
 // leaderCheckInterval is how often WhileLeads checks for a new leader.
 const leaderCheckInterval = 100 * time.Millisecond
 

@@ -69,7 +69,7 @@ type Pool struct {
 
 	mu      sync.Mutex
 	clients map[clientKey]*client
-	quorum  *quorumProbe // the probe in flight, or nil
+	quorum  *quorumProbe // the current probe, or nil
 	closed  bool
 }
 

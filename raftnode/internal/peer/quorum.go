@@ -4,9 +4,15 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/raftnode/internal/group"
 )
+
+// quorumResultAge is how long the result of a probe is reused. A probe of closed ports finishes
+// immediately, so each call that times out would otherwise start its own.
+const quorumResultAge = 100 * time.Millisecond
 
 // quorumProbe counts the voters that respond to a handshake.
 type quorumProbe struct {
@@ -37,8 +43,8 @@ func (p *Pool) HasQuorum(ctx context.Context, g *group.Group) bool {
 	return int(q.up.Load()) > q.voters/2
 }
 
-// startQuorumProbeLocked sends a handshake to every other voter. The probe clears p.quorum when it
-// has finished.
+// startQuorumProbeLocked sends a handshake to every other voter. The probe clears p.quorum when its
+// result is outdated.
 func (p *Pool) startQuorumProbeLocked(g *group.Group) *quorumProbe {
 	q := &quorumProbe{done: make(chan struct{})}
 	var handshakes sync.WaitGroup
@@ -65,10 +71,11 @@ func (p *Pool) startQuorumProbeLocked(g *group.Group) *quorumProbe {
 	p.tasks.Go(func() {
 		defer cancel()
 		handshakes.Wait()
+		close(q.done)
+		ctxtime.Wait(p.ctx, quorumResultAge)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.quorum = nil
-		close(q.done)
 	})
 	return q
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/raftnode/internal/backlog"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/peerv1"
 	"github.com/berth/berth/snapshot"
@@ -31,6 +32,7 @@ type IndexBatcher struct {
 	group  func() *group.Group
 	ctx    context.Context
 	tasks  *sync.WaitGroup
+	failed backlog.Queue // the reads whose round has failed
 
 	mu      sync.Mutex
 	next    *round // nil if no read is waiting for a round
@@ -58,8 +60,10 @@ func (b *IndexBatcher) Close() {
 }
 
 // View returns a view that includes every write acknowledged before the call. It retries until ctx
-// is done. The error then wraps the context's error and that of the last failed round.
+// is done or too many reads wait. The error then wraps that cause and the last failed round's error.
 func (b *IndexBatcher) View(ctx context.Context) (*snapshot.View, error) {
+	ticket := b.failed.Ticket()
+	defer ticket.Done()
 	lastErr := error(group.ErrNotLeader)
 	for {
 		index, err := b.awaitRound(ctx)
@@ -69,14 +73,22 @@ func (b *IndexBatcher) View(ctx context.Context) (*snapshot.View, error) {
 		if ctx.Err() == nil || !errors.Is(err, ctx.Err()) {
 			lastErr = err
 		}
-		select {
-		case <-time.After(roundBackoff):
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", ctx.Err(), lastErr)
-		case <-b.ctx.Done():
+		if err := ticket.Wait(ctx, roundBackoff, b.mayProceed); err != nil {
+			return nil, fmt.Errorf("%w: %w", err, lastErr)
+		}
+		if b.ctx.Err() != nil {
 			return nil, group.ErrClosed
 		}
 	}
+}
+
+// mayProceed reports whether there is a leader, or the server is closing.
+func (b *IndexBatcher) mayProceed() bool {
+	if b.ctx.Err() != nil {
+		return true
+	}
+	g := b.group()
+	return g != nil && g.HasLeader()
 }
 
 // awaitRound joins the next round and returns its read index.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/backlog"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/snapshot"
 )
@@ -19,6 +20,9 @@ type Base struct {
 	Tracer trace.Tracer
 	// Stopping is closed when the server stops. That ends member streams and watches.
 	Stopping <-chan struct{}
+	// Calls holds the calls that wait for a leader. Renewals holds the keepalives of sessions instead,
+	// whose leases could expire behind the other calls.
+	Calls, Renewals backlog.Queue
 }
 
 // Role returns the server's role in the Raft group.
