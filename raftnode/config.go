@@ -93,7 +93,7 @@ type Config struct {
 	// on all servers.
 	Timing string
 	// MemberTTL is the duration of a member's lease, from 1s to 1h. The default is
-	// [MemberTTLDefault].
+	// [MemberTTLDefault], or 10s if Timing is "wan". A shorter lease may expire during a failover.
 	MemberTTL time.Duration
 	// ActivationTimeout is how long a member may take to confirm an activation that it has started,
 	// from 100ms to 1h. The default is [ActivationTimeoutDefault].
@@ -220,7 +220,7 @@ func (c Config) withDefaults() Config {
 		c.Expect = 0
 	}
 	if c.MemberTTL == 0 {
-		c.MemberTTL = MemberTTLDefault
+		c.MemberTTL = c.timing().MemberTTL()
 	}
 	if c.ReadLease == 0 {
 		c.ReadLease = ReadLeaseDefault

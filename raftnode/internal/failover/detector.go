@@ -12,12 +12,20 @@ import (
 
 // Detector starts an election as soon as a majority of the voters suspects the leader. A follower
 // suspects a leader whose port refuses connections, or that has sent nothing for one election
-// timeout. The leader's next request ends the suspicion.
+// timeout. The leader's next request ends the suspicion, and so does a port that no longer refuses.
 type Detector struct {
 	config Config
 	// suspected is the leader's last request before the latest suspicion, or nil.
 	suspected atomic.Pointer[rafttransport.Contact]
 }
+
+// cause is the reason for a suspicion.
+type cause string
+
+const (
+	refusal cause = "its port refuses connections"
+	silence cause = "it has sent nothing for an election timeout"
+)
 
 // NewDetector returns a Detector that suspects no leader until [Detector.Run] is called.
 func NewDetector(c Config) *Detector { return &Detector{config: c} }
@@ -25,17 +33,20 @@ func NewDetector(c Config) *Detector { return &Detector{config: c} }
 // Run monitors each leader until ctx ends.
 func (d *Detector) Run(ctx context.Context) {
 	for {
-		c, cause := d.awaitFailure(ctx)
+		c, why := d.awaitFailure(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		d.suspected.Store(&c)
-		d.seekAgreement(ctx, c, cause)
+		d.seekAgreement(ctx, c, why)
 	}
 }
 
 // Opinion returns this server's opinion of the leader of term.
 func (d *Detector) Opinion(ctx context.Context, term uint64) (Opinion, error) {
+	if term != noTerm {
+		d.config.Transport.AbandonStalledSnapshot()
+	}
 	s, err := d.config.Transport.State(ctx)
 	if err != nil {
 		return Opinion{}, err
@@ -53,7 +64,7 @@ func (d *Detector) isLatest(c rafttransport.Contact) bool {
 
 // awaitFailure waits until the leader is suspect or ctx ends. It returns the leader's last request
 // and the cause.
-func (d *Detector) awaitFailure(ctx context.Context) (c rafttransport.Contact, cause string) {
+func (d *Detector) awaitFailure(ctx context.Context) (c rafttransport.Contact, why cause) {
 	t := d.config.Transport
 	heartbeatMax := d.config.Election / 5 // hashicorp/raft's longest interval
 	due := time.Now()
@@ -63,7 +74,7 @@ func (d *Detector) awaitFailure(ctx context.Context) (c rafttransport.Contact, c
 		select {
 		case <-t.Disconnects():
 			if c, current := t.Contact(); current && t.Refuses(c.Leader, d.config.callTimeout()) {
-				return c, "its port refuses connections"
+				return c, refusal
 			}
 		case <-timer.C:
 			// If the timer is late, this process was paused or starved, and heartbeats may be unread.
@@ -71,7 +82,7 @@ func (d *Detector) awaitFailure(ctx context.Context) (c rafttransport.Contact, c
 			if time.Since(due) <= heartbeatMax {
 				c, wait = d.untilSilent(ctx)
 				if wait <= 0 {
-					return c, "it has sent nothing for " + d.config.Election.String()
+					return c, silence
 				}
 			}
 			due = time.Now().Add(wait)
@@ -102,10 +113,16 @@ func (d *Detector) untilSilent(ctx context.Context) (rafttransport.Contact, time
 
 // seekAgreement polls the other voters for as long as the suspicion lasts, and starts an election if
 // this server is the candidate. The interval grows, because a partitioned server polls indefinitely.
-func (d *Detector) seekAgreement(ctx context.Context, c rafttransport.Contact, cause string) {
+func (d *Detector) seekAgreement(ctx context.Context, c rafttransport.Contact, why cause) {
 	for begin := time.Now(); d.isLatest(c); {
-		if d.isCandidate(ctx, c) && d.config.Transport.Campaign(ctx, c) {
-			d.config.Logger.Warn("starting an election: a majority has lost the leader", "leader", c.Leader, "term", c.Term, "cause", cause)
+		chosen := d.isCandidate(ctx, c)
+		// After a proxy between the servers has restarted, the poll succeeds before the next heartbeat.
+		if chosen && why == refusal && !d.config.Transport.Refuses(c.Leader, d.config.callTimeout()) {
+			d.suspected.Store(nil)
+			return
+		}
+		if chosen && d.config.Transport.Campaign(ctx, c) {
+			d.config.Logger.Warn("starting an election: a majority has lost the leader", "leader", c.Leader, "term", c.Term, "cause", why)
 			return
 		}
 		if !ctxtime.Wait(ctx, min(max(time.Since(begin)/8, d.config.Election/100), d.config.Election/2)) {

@@ -4,8 +4,10 @@
 //     of the voters agrees, it makes the one with the best log a candidate.
 //   - A [Handover] runs on the leader. If its disk is much slower than those of a majority, it makes
 //     one of those servers a candidate.
+//   - A [Watchdog] makes a leader step down if it commits nothing although its heartbeats arrive.
+//   - [KeepConnected] opens the connections for an election beforehand.
 //
-// Both only choose when an election starts. Raft decides the outcome, so a wrong choice costs
+// They only choose when an election starts. Raft decides the outcome, so a wrong choice costs
 // availability and never safety. Servers that do not support the calls of [Peers] take no part, and
 // if too few remain, Raft's timers start the election.
 package failover

@@ -19,7 +19,7 @@ type Peers interface {
 	ProbeDisk(ctx context.Context, server string) error
 }
 
-// Config configures a [Detector] or a [Handover]. All fields are required.
+// Config configures the parts of this package. All fields are required.
 type Config struct {
 	// Server is this server's name.
 	Server string

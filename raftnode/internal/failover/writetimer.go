@@ -65,6 +65,13 @@ func (w *WriteTimer) Latest(now time.Time) (took time.Duration, slow bool) {
 	return took, took >= w.slow
 }
 
+// IsWriting reports whether a write is in progress.
+func (w *WriteTimer) IsWriting() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !w.began.IsZero()
+}
+
 func (w *WriteTimer) runningLocked(now time.Time) time.Duration {
 	if w.began.IsZero() {
 		return 0

@@ -16,6 +16,8 @@ type Failover struct {
 	group    *Group
 	detector *failover.Detector
 	handover *failover.Handover
+	watchdog *failover.Watchdog
+	config   failover.Config
 }
 
 func newFailover(g *Group, writes *failover.WriteTimer) *Failover {
@@ -24,16 +26,19 @@ func newFailover(g *Group, writes *failover.WriteTimer) *Failover {
 		Server: g.config.Server, Election: g.config.Timing.Election, Voters: f.voters, Transport: g.trans, Peers: g.config.Peers, Logger: g.config.Logger,
 	}
 	f.detector, f.handover = failover.NewDetector(c), failover.NewHandover(c, writes, g.config.Stores.Probe)
+	f.watchdog, f.config = failover.NewWatchdog(c, writes), c
 	return f
 }
 
 // Failover returns the group's part in replacing a failed or slow leader.
 func (g *Group) Failover() *Failover { return g.failover }
 
-// start starts monitoring the leaders that this server follows.
+// start starts monitoring each leader, including this server.
 func (f *Failover) start() {
 	if g := f.group; g.config.Peers != nil {
 		g.tasks.Go(func() { f.detector.Run(g.ctx) })
+		g.tasks.Go(func() { f.watchdog.Run(g.ctx) })
+		g.tasks.Go(func() { failover.KeepConnected(g.ctx, f.config) })
 	}
 }
 
@@ -89,6 +94,10 @@ func (f *Failover) ProbeDisk(ctx context.Context) error {
 
 // Problem describes a slow disk because of which this server has resigned, or returns "".
 func (f *Failover) Problem() string { return f.handover.Problem() }
+
+// CouldNotReplicate reports whether this server has stepped down in the past ten minutes because its
+// entries did not reach the followers.
+func (f *Failover) CouldNotReplicate() bool { return f.watchdog.FiredWithin(10 * time.Minute) }
 
 // resign makes a follower a candidate and ends t. Unlike [Group.Transfer], it does not wait for the
 // entries in flight, whose outcome may therefore be unknown.

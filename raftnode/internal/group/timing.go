@@ -19,6 +19,15 @@ type Timing struct {
 	Stall time.Duration
 }
 
+// MemberTTL returns the shortest member lease that covers a failover. A member may have only three
+// quarters of its lease left. Detection and a split vote take up to three election timeouts, and the
+// member must then reconnect. Retransmissions do not get faster with a short timeout, hence the minimum.
+func (t Timing) MemberTTL() time.Duration { return max(5*t.Election, 5*time.Second) }
+
+// RoundTripMax returns the longest round trip between servers that the timeouts cover. The shortest
+// timeout allows for two of them, and a new connection takes less than half an election timeout.
+func (t Timing) RoundTripMax() time.Duration { return t.Election / 10 }
+
 // The timing profiles.
 var (
 	// LAN is for servers in one data center.

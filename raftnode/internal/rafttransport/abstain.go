@@ -33,10 +33,14 @@ func (b abstainingVoteStore) SetUint64(key []byte, value uint64) error {
 }
 
 // denyPreVote denies a pre-vote request while this server abstains, and reports whether it did.
-// Otherwise the candidate would repeatedly start elections that it cannot win.
+// Otherwise the candidate would repeatedly start elections that it cannot win. It also denies one
+// just after its own campaign: see candidacyGuard.
 func (t *Transport) denyPreVote(rpc raft.RPC) (denied bool) {
 	req, ok := rpc.Command.(*raft.RequestPreVoteRequest)
-	if !ok || !t.config.Abstains() {
+	if !ok {
+		return false
+	}
+	if !t.config.Abstains() && !t.isRecent(t.candidacy.campaigned.Load()) {
 		return false
 	}
 	rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term}, nil)

@@ -23,6 +23,7 @@
 //     heartbeats. Appends are held while the peer's heartbeats fail.
 //   - A lagging peer gets 64 entries per message, which can time out forever on a slow link. The
 //     count halves after a failure and grows by one after a success.
+//   - A leader whose heartbeats arrive stays, even if its entries do not. See [Transport.StepDown].
 //   - An idle leader repeats its commit index every 10 ms. An identical empty append is suppressed
 //     for a fifth of the election timeout.
 //
@@ -36,8 +37,10 @@
 // # Defects in snapshot transfer
 //
 //   - A follower reads a snapshot on Raft's main goroutine without a deadline, and cannot vote if the
-//     sender vanishes. The receiver disconnects after an idle election timeout, and the sender aborts
-//     when failed heartbeats recover.
+//     sender vanishes. The receiver disconnects if the transfer stalls, after one election timeout if
+//     its vote is needed. The sender aborts when failed heartbeats recover.
+//   - That follower responds to no heartbeat, so a leader that needs it for a majority steps down.
+//     The transport responds instead.
 //   - A candidate that accepts a snapshot records the sender as leader but stays a candidate, and
 //     then denies all votes. A heartbeat is delivered before each snapshot.
 //   - A transfer gets 3 s per 256 KiB, so it restarts forever on a slow link. The timeout is 32 times
@@ -49,7 +52,7 @@
 //
 // # Goroutines
 //
-// One goroutine delivers incoming requests to Raft. There is one more for each AppendEntries or
-// TimeoutNow request in flight, and one at each end of a snapshot transfer. [Transport.Wait] waits
-// for all of them.
+// One goroutine delivers incoming requests to Raft. There is one more for each AppendEntries,
+// pre-vote or TimeoutNow request in flight, and up to two at each end of a snapshot transfer.
+// [Transport.Wait] waits for all of them.
 package rafttransport

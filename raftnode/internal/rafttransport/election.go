@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -30,9 +31,52 @@ func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *ra
 
 // RequestPreVote implements [raft.WithPreVote].
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if t.yieldsElection() {
+		return errSteppedDown
+	}
 	return t.call(id, PreVote, func() error {
 		return t.retryPooled(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
 	})
+}
+
+// candidacyGuard keeps a server from both calling [Transport.Campaign] and granting a pre-vote at
+// about the same time. Two servers would become candidates in one term, and split the vote.
+type candidacyGuard struct {
+	campaigned, granted atomic.Pointer[time.Time] // the last time of each, or nil
+}
+
+// isRecent reports whether the vote requests that follow an event may still be in flight.
+func (t *Transport) isRecent(at *time.Time) bool {
+	return at != nil && time.Since(*at) < t.config.ElectionTimeout/5
+}
+
+// watchPreVote records when Raft grants a pre-vote request.
+func (t *Transport) watchPreVote(rpc raft.RPC) raft.RPC {
+	if _, ok := rpc.Command.(*raft.RequestPreVoteRequest); !ok {
+		return rpc
+	}
+	return t.interceptResponse(rpc, func(a *raft.RPCResponse) {
+		if resp, ok := a.Response.(*raft.RequestPreVoteResponse); ok && resp.Granted {
+			t.candidacy.granted.Store(new(time.Now()))
+		}
+	})
+}
+
+// Connect opens or tests the connections on which this server would send another one its vote request
+// and its heartbeats. The other server must have a term, so that it rejects the requests without effect.
+func (t *Transport) Connect(server string) {
+	if t.raft.Load().State() == raft.Leader {
+		return // its connections are in use
+	}
+	req := &raft.AppendEntriesRequest{RPCHeader: headerOf(t.config.Server)}
+	for _, pool := range []*raft.NetworkTransport{t.NetworkTransport, t.heartbeats} {
+		_ = t.retryPooled(func() error {
+			if pool.IsShutdown() {
+				return nil
+			}
+			return pool.AppendEntries(raft.ServerID(server), raft.ServerAddress(server), req, &raft.AppendEntriesResponse{})
+		})
+	}
 }
 
 // TimeoutNow implements [raft.Transport]. It is the last step of Raft's leadership transfer.

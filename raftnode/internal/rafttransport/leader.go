@@ -45,7 +45,7 @@ func (k *contactTracker) record(command any) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	c := &k.latest
-	if term < c.Term {
+	if term < c.Term || term == 0 {
 		return
 	}
 	if c.Leader != string(leader) { // the comparison does not allocate
@@ -116,7 +116,7 @@ func (t *Transport) State(ctx context.Context) (FollowerState, error) {
 
 // Campaign makes this server a candidate without a pre-vote, and reports whether it did. The others
 // then vote although they still have a leader. Campaign does nothing if the leader has been heard
-// from after c, or if its term has ended.
+// from after c, if its term has ended, or if this server has just granted a pre-vote.
 func (t *Transport) Campaign(ctx context.Context, c Contact) bool {
 	started := make(chan bool, 1)
 	select {
@@ -133,6 +133,9 @@ func (t *Transport) campaign(ctx context.Context, c Contact) bool {
 	if latest, current := t.Contact(); latest != c || !current {
 		return false
 	}
+	if t.isRecent(t.candidacy.granted.Load()) {
+		return false
+	}
 	// TimeoutNow has no effect on a server whose own timer has already started a pre-vote. A copy of
 	// the leader's heartbeat makes it a follower again, and fails if the term has ended.
 	resp, err := t.callLocal(ctx, &raft.AppendEntriesRequest{RPCHeader: headerOf(c.Leader), Term: c.Term})
@@ -142,6 +145,7 @@ func (t *Transport) campaign(ctx context.Context, c Contact) bool {
 	t.contacts.mu.Lock()
 	t.contacts.latest.Leader = ""
 	t.contacts.mu.Unlock()
+	t.candidacy.campaigned.Store(new(time.Now()))
 	_, err = t.callLocal(ctx, &raft.TimeoutNowRequest{RPCHeader: headerOf(t.config.Server)})
 	return err == nil
 }

@@ -15,7 +15,7 @@ func (t *Transport) consume() {
 			return
 		}
 		t.contacts.record(rpc.Command)
-		if t.denyPreVote(rpc) {
+		if t.denyPreVote(rpc) || t.respondDuringSnapshot(rpc) {
 			continue
 		}
 		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && !isHeartbeat(req) && t.config.OnAppend != nil {
@@ -25,13 +25,13 @@ func (t *Transport) consume() {
 			rpc.Respond(&raft.TimeoutNowResponse{}, errAbandoned)
 			continue
 		}
-		if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok && !t.deliver(heartbeatBefore(req)) {
-			return
+		if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
+			if !t.deliver(heartbeatBefore(req)) {
+				return
+			}
+			rpc = t.watchSnapshot(rpc, req)
 		}
-		if rpc.Reader != nil {
-			rpc = t.watchSnapshot(rpc)
-		}
-		if !t.deliver(t.withholdAck(rpc)) {
+		if !t.deliver(t.withholdAck(t.watchPreVote(rpc))) {
 			return
 		}
 	}

@@ -15,8 +15,9 @@ import (
 // later traffic. In hashicorp/raft, the receiver's main goroutine reads the snapshot without a
 // deadline, and meanwhile responds to no heartbeat and no candidate. The sender waits until TCP
 // gives up, and sends that peer nothing else. Therefore:
-//   - The receiver closes the connection if no snapshot data arrives for a while
-//     (trackingListener).
+//   - The receiver closes the connection if no snapshot data arrives for a while. It waits much
+//     longer if nothing else needs its main goroutine (inboundSnapshot.isLost).
+//   - Meanwhile its transport responds to heartbeats, with errReceiving.
 //   - The sender abandons the transfer if a heartbeat succeeds after one has failed (sendSnapshot).
 //     The peer's main goroutine does one thing at a time, so it is no longer reading the snapshot.
 //     The sender also abandons it if it stalls while heartbeats succeed, if the sender is no longer
@@ -106,18 +107,20 @@ func (l *trackingListener) closeStalled(begin, end time.Time) {
 // inboundSnapshot reads a snapshot that this server is receiving.
 type inboundSnapshot struct {
 	io.Reader
-	listener  *trackingListener
-	timeout   time.Duration
+	term      uint64 // the sender's
 	begin     time.Time
 	redundant func() bool // reports whether this server has all of it; nil after the first Read
+
+	readingSince atomic.Pointer[time.Time] // nil between two calls of Read
+	blocksOthers atomic.Bool               // an election or another request waits for Raft's main goroutine
 }
 
 // errRedundant aborts the installation of a snapshot that contains nothing new.
 var errRedundant = errors.New("this server already has every entry of the snapshot")
 
-// Read reads the snapshot, and closes the connection if no data arrives for s.timeout. The first
-// call returns errRedundant if the server already has everything. That call runs on Raft's main
-// goroutine before any state is changed, and Raft then discards the rest of the snapshot.
+// Read reads the snapshot. The first call returns errRedundant if the server already has
+// everything. That call runs on Raft's main goroutine before any state is changed, and Raft then
+// discards the rest of the snapshot.
 func (s *inboundSnapshot) Read(b []byte) (int, error) {
 	if redundant := s.redundant; redundant != nil {
 		s.redundant = nil
@@ -125,12 +128,65 @@ func (s *inboundSnapshot) Read(b []byte) (int, error) {
 			return 0, errRedundant
 		}
 	}
-	stalled := time.AfterFunc(s.timeout, func() {
-		now := time.Now()
-		s.listener.closeStalled(s.begin.Add(-s.timeout), now.Add(-s.timeout/2))
-	})
-	defer stalled.Stop()
+	s.readingSince.Store(new(time.Now()))
+	defer s.readingSince.Store(nil)
 	return s.Reader.Read(b)
+}
+
+// isLost reports whether the transfer has stalled for too long. The next one would start from the
+// first byte, so the limit is the time that this one has taken, within one to ten RPC timeouts.
+func (s *inboundSnapshot) isLost(c *Config) bool {
+	since := s.readingSince.Load()
+	if since == nil {
+		return false
+	}
+	limit := min(max(since.Sub(s.begin), c.Timeout), 10*c.Timeout)
+	if s.blocksOthers.Load() {
+		limit = c.ElectionTimeout
+	}
+	return time.Since(*since) >= limit
+}
+
+// AbandonStalledSnapshot limits the stalls of the incoming snapshot, if there is one, to an election
+// timeout. Raft cannot take part in an election while it waits for the data.
+func (t *Transport) AbandonStalledSnapshot() {
+	if s := t.inbound.Load(); s != nil {
+		s.blocksOthers.Store(true)
+	}
+}
+
+// errReceiving is the response to a heartbeat during a snapshot transfer. The sender recognizes it by
+// its text. To a sender of version 0.3.0 or older it is a failed heartbeat, which that expects.
+var errReceiving = errors.New("this server is receiving a snapshot")
+
+// respondDuringSnapshot responds to a heartbeat while Raft is receiving a snapshot, and reports
+// whether it did. Any other request, and a later leader's heartbeat, must wait for Raft.
+func (t *Transport) respondDuringSnapshot(rpc raft.RPC) bool {
+	s := t.inbound.Load()
+	if s == nil {
+		return false
+	}
+	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || !isHeartbeat(req) || req.Term > s.term {
+		s.blocksOthers.Store(true)
+		return false
+	}
+	rpc.Respond(&raft.AppendEntriesResponse{Term: s.term}, errReceiving)
+	return true
+}
+
+// closeIfLost closes the connection of an incoming snapshot that is lost. It returns when Raft has
+// finished with s.
+func (t *Transport) closeIfLost(s *inboundSnapshot) {
+	for t.inbound.Load() == s {
+		if election := t.config.ElectionTimeout; s.isLost(&t.config) {
+			t.listener.closeStalled(s.begin.Add(-election), time.Now().Add(-election/2))
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-t.quit:
+			return
+		}
+	}
 }
 
 // heartbeatBefore returns a synthetic heartbeat from the sender of a snapshot. It claims nothing
@@ -148,13 +204,16 @@ func heartbeatBefore(req *raft.InstallSnapshotRequest) raft.RPC {
 // watchSnapshot wraps the reader of an incoming snapshot in an inboundSnapshot. A redundant
 // snapshot is reported as installed, so a leader that still waits for it continues with the entries
 // after it.
-func (t *Transport) watchSnapshot(rpc raft.RPC) raft.RPC {
-	redundant := func() bool { return false }
-	if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
-		redundant = func() bool { return t.hasEntry(req.LastLogIndex, req.LastLogTerm) }
-	}
-	rpc.Reader = &inboundSnapshot{rpc.Reader, t.listener, t.config.ElectionTimeout, time.Now(), redundant}
+func (t *Transport) watchSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) raft.RPC {
+	s := &inboundSnapshot{Reader: rpc.Reader, term: req.Term, begin: time.Now()}
+	s.redundant = func() bool { return t.hasEntry(req.LastLogIndex, req.LastLogTerm) }
+	// Raft reads a redundant snapshot only to discard it, and the leader's entries wait for that.
+	s.blocksOthers.Store(s.redundant())
+	rpc.Reader = s
+	t.inbound.Store(s)
+	t.tasks.Go(func() { t.closeIfLost(s) })
 	return t.interceptResponse(rpc, func(a *raft.RPCResponse) {
+		t.inbound.CompareAndSwap(s, nil)
 		if resp, ok := a.Response.(*raft.InstallSnapshotResponse); ok && errors.Is(a.Error, errRedundant) {
 			resp.Success, a.Error = true, nil
 		}

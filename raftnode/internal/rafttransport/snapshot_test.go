@@ -325,3 +325,36 @@ func TestSnapshot_ConflictAtNextIndex(t *testing.T) {
 		}
 	}, grouptest.WithConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 }
+
+func TestSnapshot_SurvivesStalls(t *testing.T) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		c.Leader(nil).Fill(20_000)
+		l, victim := startSnapshotTransfer(t, c)
+		before := c.Rules.Snapshots.Load()
+		if victim.Group.View().Index == l.Group.View().Index {
+			t.Fatal("setup: the transfer has finished")
+		}
+		for range 3 {
+			c.Isolate(victim, true)
+			time.Sleep(700 * time.Millisecond)
+			c.Isolate(victim, false)
+			time.Sleep(900 * time.Millisecond)
+		}
+		c.Agree()
+		if n := c.Rules.Snapshots.Load() - before; n != 0 {
+			t.Errorf("the snapshot was resent %d times, want 0", n)
+		}
+	}, shortLogs)
+}
+
+// If the receiver did not count as reachable, the leader would step down and abort every transfer.
+func TestSnapshot_ReceiverCompletesMajority(t *testing.T) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		c.Leader(nil).Fill(40_000)
+		l, victim := startSnapshotTransfer(t, c)
+		c.Others(l, victim)[0].Kill()
+		if _, err := l.Propose(grouptest.Join("m")); err != nil {
+			t.Errorf("Propose: %v", err)
+		}
+	}, shortLogs)
+}

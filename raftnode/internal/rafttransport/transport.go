@@ -85,8 +85,11 @@ type Transport struct {
 	emptyAppends emptyAppendCache
 	retention    *logRetention
 	timeoutNows  atomic.Uint64
-	senders      *worker.Pool   // runs the AppendEntries RPCs, including abandoned ones
-	tasks        sync.WaitGroup // all other goroutines
+	candidacy    candidacyGuard
+	steppedDown  atomic.Pointer[stepDown]        // the latest, or nil
+	inbound      atomic.Pointer[inboundSnapshot] // nil unless Raft is receiving a snapshot
+	senders      *worker.Pool                    // runs the AppendEntries RPCs, including abandoned ones
+	tasks        sync.WaitGroup                  // all other goroutines
 
 	mu sync.Mutex
 	// present while the peer's heartbeats fail; closed by the next success
@@ -189,9 +192,7 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 // AppendEntries sends entries or a heartbeat.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if isHeartbeat(req) {
-		err := t.call(id, Heartbeat, func() error { return t.heartbeats.AppendEntries(id, to, req, resp) })
-		t.recordHeartbeat(id, err == nil)
-		return err
+		return t.sendHeartbeat(id, to, req, resp)
 	}
 	// hashicorp/raft keeps replicating briefly after it steps down, and may read entries that the
 	// new leader wrote.
@@ -217,6 +218,20 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	t.window.record(id, len(req.Entries), err)
 	if err == nil {
 		t.emptyAppends.record(id, begin, req, resp)
+	}
+	return err
+}
+
+// sendHeartbeat sends a heartbeat. Raft must count a peer that is receiving a snapshot as reachable.
+// If the majority depends on that peer, the leader would otherwise step down during every transfer.
+func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if t.hasSteppedDown(req.Term) {
+		return errSteppedDown
+	}
+	err := t.call(id, Heartbeat, func() error { return t.heartbeats.AppendEntries(id, to, req, resp) })
+	t.recordHeartbeat(id, err == nil)
+	if err != nil && err.Error() == errReceiving.Error() && resp.Term == req.Term {
+		return nil
 	}
 	return err
 }
@@ -313,7 +328,7 @@ const pollInterval = 50 * time.Millisecond
 // isLeader reports whether this server is the leader of term.
 func (t *Transport) isLeader(term uint64) bool {
 	r := t.raft.Load()
-	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
+	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term && !t.hasSteppedDown(term)
 }
 
 // deposed reports whether this server is no longer the leader of term, or the peer was removed.
