@@ -57,7 +57,9 @@ func (c *activateCall) Run(overflow bool) {
 		m.post(func() { a.kind.table.reportOverflow(a) })
 	}
 	c.ran, c.err = true, errNoReturn
-	if c.err = a.callActivate(contextWithSpan(c, c.span)); c.err != nil && c.Err() == nil && !isPanic(c.err) {
+	c.err = a.callActivate(contextWithSpan(c, c.span))
+	failed := c.err != nil && !errors.Is(c.err, ErrNoSuchIdentity)
+	if failed && c.Err() == nil && !isPanic(c.err) {
 		m.client.conn.warnings.activationFailed(a.Identity, c.err)
 	}
 }

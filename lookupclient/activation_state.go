@@ -3,6 +3,7 @@ package lookupclient
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/berth/berth/lookupclient/internal/reports"
@@ -73,6 +74,9 @@ func (t *activationTable) onStartFailed(a *Activation, err error) {
 		t.reports.Add(keyOf(a), reports.Released, "")
 	case errors.Is(cause, ErrLeaving): // Activate was interrupted, so its error is not a failure
 		t.reject(keyOf(a), ErrLeaving)
+	case errors.Is(err, ErrNoSuchIdentity):
+		t.notifyWaiters(a.Identity, activationResult{err: fmt.Errorf("%v: %w", a.Identity, ErrNoSuchIdentity)})
+		t.reports.Add(keyOf(a), reports.Unknown, noSuchIdentity)
 	default:
 		t.notifyWaiters(a.Identity, activationResult{err: err})
 		a.kind.metrics.failed()

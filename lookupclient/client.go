@@ -268,6 +268,7 @@ func identities(ids []placement.Identity) []*apiv1.Identity {
 //
 // Besides [ErrNoMember], [ErrLimit], [ErrUnavailable], [ErrOverloaded] and [ErrInvalid], it
 // returns:
+//   - [ErrNoSuchIdentity] if the chosen member does not know id.
 //   - [ErrUnsettled] if the owner did not confirm in time, or died while it activated id.
 //   - [ErrFenced] if id was placed, but was removed or its activation finished before Place
 //     returned. A new call places it again.

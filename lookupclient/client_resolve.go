@@ -151,7 +151,8 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 		return p, err
 	}
 	c.metrics.resolved(ctx, begin, p.Cached, created, err)
-	wasAbsent := created || errors.Is(err, ErrNoMember) || errors.Is(err, ErrBlocked) || errors.Is(err, ErrLimit)
+	wasAbsent := created || errors.Is(err, ErrNoMember) || errors.Is(err, ErrBlocked) || errors.Is(err, ErrLimit) ||
+		errors.Is(err, ErrNoSuchIdentity)
 	if hooks.Lookup != nil && wasAbsent {
 		hooks.Lookup(Placement{}, &Error{Reason: apiv1.ReasonNotPlaced, Message: id.String() + " is not placed"}, time.Since(begin))
 	} else if hooks.Lookup != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -72,8 +73,13 @@ var (
 )
 
 // ErrNoSuchIdentity indicates that the application does not know the identity. [Kind.Activate]
-// returns or wraps it, for example if the database has no such row. It never matches [ErrGone].
-var ErrNoSuchIdentity = errors.New("no such identity")
+// returns or wraps it, for example if the database has no such row. The cluster then ends the
+// placement without trying another member or counting a crash, and the waiting calls of
+// [Client.Place], [Client.Reach] and [Member.Do] return it. The next request calls Activate again.
+var ErrNoSuchIdentity = errors.New(noSuchIdentity)
+
+// noSuchIdentity is also the reason in a member's report. Clients match it, so it must not change.
+const noSuchIdentity = "no such identity"
 
 // errClientClosed is returned by calls on a closed client.
 var errClientClosed = fmt.Errorf("client: %w", ErrClosed)
@@ -120,7 +126,24 @@ func (e *Error) Unwrap() error { return e.err }
 // Is reports whether e matches one of this package's sentinel errors, or the error of the call's
 // context.
 func (e *Error) Is(target error) bool {
-	return target != nil && (target == e.ctxErr || target == sentinels[e.Reason] || target == ErrNoMember && e.Reason == apiv1.ReasonTooFewMembers)
+	if target == ErrNoMember && e.Reason == apiv1.ReasonTooFewMembers {
+		return true
+	}
+	return target != nil && (target == e.ctxErr || target == e.sentinel())
+}
+
+// sentinel returns the error that e matches, or nil. A leader that predates NO_SUCH_IDENTITY lists
+// that report among the refusals of the candidates.
+func (e *Error) sentinel() error {
+	if e.Reason == apiv1.ReasonNoEligibleMember {
+		refusal := placement.Failure{Code: placement.FailureRefused, Text: noSuchIdentity}.String()
+		for key, why := range e.Metadata {
+			if strings.HasPrefix(key, "member.") && why == refusal {
+				return ErrNoSuchIdentity
+			}
+		}
+	}
+	return sentinels[e.Reason]
 }
 
 // sentinels maps a reason to the error that it matches.
@@ -130,6 +153,7 @@ var sentinels = map[apiv1.Reason]error{
 	apiv1.ReasonNoEligibleMember: ErrNoMember,
 	apiv1.ReasonTooFewMembers:    ErrTooFewMembers,
 	apiv1.ReasonIdentityBlocked:  ErrBlocked,
+	apiv1.ReasonNoSuchIdentity:   ErrNoSuchIdentity,
 	apiv1.ReasonMemberBlocked:    ErrMemberBlocked,
 	apiv1.ReasonMemberUnknown:    ErrMemberUnknown,
 	apiv1.ReasonEpochMismatch:    ErrFenced,

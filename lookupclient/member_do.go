@@ -45,6 +45,8 @@ func (e *PanicError) Error() string { return safetext.Line(fmt.Sprintf("panic: %
 //     activation is stopping. Pass that on, so that the requester looks up the owner again.
 //   - An error that wraps [ErrBusy] if the kind is [Kind.Serial] and the request could not wait
 //     for its turn. A handler that calls its own identity with its ctx gets this immediately.
+//   - An error that wraps [ErrNoSuchIdentity] if the request waited for [Kind.Activate], and that
+//     returned it.
 //   - A [*PanicError] if the handler panics. The activation then stops, as a crash.
 //
 // The error matches ErrGone or ErrBusy only if the handler was not started, so a retry is safe. If
@@ -176,7 +178,7 @@ func (e handlerError) Is(target error) bool {
 const ownerLookupTimeout = time.Second
 
 // activationFor returns the confirmed activation that a request is for, and starts it if necessary.
-// Every error wraps ErrGone.
+// Every error wraps ErrGone or ErrNoSuchIdentity.
 func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
 	a := m.current(id)
 	if a != nil && a.state() != stateStarting && epoch <= a.Epoch {
@@ -192,7 +194,11 @@ func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch
 	if epoch != 0 && p.Epoch != epoch {
 		return nil, m.wrongEpoch(id, p.Epoch, epoch)
 	}
-	if a, err = m.activatePlacement(ctx, p); err != nil {
+	a, err = m.activatePlacement(ctx, p)
+	if errors.Is(err, ErrNoSuchIdentity) {
+		return nil, err
+	}
+	if err != nil {
 		return nil, m.gone(id, err)
 	}
 	return m.awaitConfirmation(ctx, a, epoch)

@@ -25,6 +25,8 @@ type Kind struct {
 	// the error text as the reason. ctx is canceled when the result is no longer needed. It may
 	// reach other identities, and should pass ctx to those calls. Calls may reuse a goroutine, so
 	// undo a runtime.LockOSThread before you return.
+	//
+	// If the identity does not exist, return [ErrNoSuchIdentity], which is no failure.
 	Activate func(ctx context.Context, a *Activation) error
 	// Run is called on its own goroutine once the cluster has confirmed that this member owns the
 	// identity. It must return when a.Context() is done. If it returns earlier, the activation

@@ -7780,9 +7780,12 @@ type Failure struct {
 	// The member did not attempt the activation, because it is leaving or does not host the kind.
 	Refused bool `protobuf:"varint,3,opt,name=refused,proto3" json:"refused,omitempty"`
 	// The activation did useful work before it crashed, so its count of crashes starts again.
-	Worked        bool `protobuf:"varint,4,opt,name=worked,proto3" json:"worked,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Worked bool `protobuf:"varint,4,opt,name=worked,proto3" json:"worked,omitempty"`
+	// The application does not know the identity. The leader ends the placement without trying another
+	// member or counting a crash. Also set refused, for leaders that do not know this field.
+	NoSuchIdentity bool `protobuf:"varint,5,opt,name=no_such_identity,json=noSuchIdentity,proto3" json:"no_such_identity,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Failure) Reset() {
@@ -7839,6 +7842,13 @@ func (x *Failure) GetRefused() bool {
 func (x *Failure) GetWorked() bool {
 	if x != nil {
 		return x.Worked
+	}
+	return false
+}
+
+func (x *Failure) GetNoSuchIdentity() bool {
+	if x != nil {
+		return x.NoSuchIdentity
 	}
 	return false
 }
@@ -14898,12 +14908,13 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\x12%\n" +
 	"\x0enonces_suffice\x18\x02 \x01(\bR\rnoncesSuffice\"7\n" +
 	"\x06Failed\x12-\n" +
-	"\bfailures\x18\x01 \x03(\v2\x11.berth.v1.FailureR\bfailures\"w\n" +
+	"\bfailures\x18\x01 \x03(\v2\x11.berth.v1.FailureR\bfailures\"\xa1\x01\n" +
 	"\aFailure\x12\"\n" +
 	"\x04held\x18\x01 \x01(\v2\x0e.berth.v1.HeldR\x04held\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x12\x16\n" +
-	"\x06worked\x18\x04 \x01(\bR\x06worked\"[\n" +
+	"\x06worked\x18\x04 \x01(\bR\x06worked\x12(\n" +
+	"\x10no_such_identity\x18\x05 \x01(\bR\x0enoSuchIdentity\"[\n" +
 	"\bReleased\x12\"\n" +
 	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\x12+\n" +
 	"\acrashed\x18\x02 \x03(\v2\x11.berth.v1.FailureR\acrashed\"\x1b\n" +

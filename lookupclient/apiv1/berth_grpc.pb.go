@@ -69,7 +69,7 @@ type PlacementsClient interface {
 	// Place assigns an owner to an identity, or returns its current owner, and waits until the
 	// placement is settled.
 	//
-	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, TOO_FEW_MEMBERS, IDENTITY_BLOCKED, EPOCH_MISMATCH,
+	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, TOO_FEW_MEMBERS, IDENTITY_BLOCKED, NO_SUCH_IDENTITY, EPOCH_MISMATCH,
 	// LIMIT_REACHED, UNSUPPORTED_VERSION, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED. EPOCH_MISMATCH means
 	// that the placement made by this request was settled and has since ended; retrying the request
 	// does not recreate it.
@@ -264,7 +264,7 @@ type PlacementsServer interface {
 	// Place assigns an owner to an identity, or returns its current owner, and waits until the
 	// placement is settled.
 	//
-	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, TOO_FEW_MEMBERS, IDENTITY_BLOCKED, EPOCH_MISMATCH,
+	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, TOO_FEW_MEMBERS, IDENTITY_BLOCKED, NO_SUCH_IDENTITY, EPOCH_MISMATCH,
 	// LIMIT_REACHED, UNSUPPORTED_VERSION, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED. EPOCH_MISMATCH means
 	// that the placement made by this request was settled and has since ended; retrying the request
 	// does not recreate it.

@@ -1,6 +1,8 @@
 package apiv1
 
-import "google.golang.org/grpc/codes"
+import (
+	"google.golang.org/grpc/codes"
+)
 
 // ErrorDomain is the domain of the google.rpc.ErrorInfo in every error of the API.
 const ErrorDomain = "berth"
@@ -25,6 +27,7 @@ const (
 	ReasonNoEligibleMember   Reason = "NO_ELIGIBLE_MEMBER"
 	ReasonTooFewMembers      Reason = "TOO_FEW_MEMBERS"
 	ReasonIdentityBlocked    Reason = "IDENTITY_BLOCKED"
+	ReasonNoSuchIdentity     Reason = "NO_SUCH_IDENTITY"
 	ReasonMemberExpired      Reason = "MEMBER_EXPIRED"
 	ReasonMemberUnknown      Reason = "MEMBER_UNKNOWN"
 	ReasonMemberBlocked      Reason = "MEMBER_BLOCKED"
@@ -112,6 +115,10 @@ var reasons = []ReasonInfo{
 		"The identity is on the block list, so it is not placed. Either an operator blocked it, or berth blocked it temporarily after repeated crashes. Nothing was changed.",
 		"The error has the block's reason, author (berth, for a crash loop) and expiry. See berth block list and berth lookup KIND/KEY --history.",
 		"berth unblock KIND/KEY takes it off the block list and resets its crash count."},
+	{ReasonNoSuchIdentity, codes.NotFound, false,
+		"The chosen member's application reported that the identity does not exist. No other member was tried, and no crash was counted.",
+		"Check the spelling of the key, and whether the application's database has it.",
+		"Create the identity in the application, and place it again."},
 	{ReasonMemberExpired, codes.FailedPrecondition, false,
 		"The member's incarnation has ended. Its lease expired, it left, or it was blocked. It no longer owns its placements.",
 		"Run berth member list.", "Stop every activation of that incarnation and join again."},

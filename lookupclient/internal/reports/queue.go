@@ -54,6 +54,7 @@ const (
 	CrashedAfterWork             // the same, and it had done useful work
 	Failed                       // Kind.Activate failed
 	Refused                      // not attempted
+	Unknown                      // the identity does not exist
 )
 
 // Add queues a report, replacing any open report for the same key. The reason comes from the
@@ -189,6 +190,8 @@ func (r *Queue) Flush(send func(*apiv1.FromMember), clock func() time.Duration) 
 			crashes = append(crashes, &apiv1.Failure{Held: h, Reason: x.reason, Worked: x.kind == CrashedAfterWork})
 		case Failed, Refused:
 			failures = append(failures, &apiv1.Failure{Held: h, Reason: x.reason, Refused: x.kind == Refused})
+		case Unknown:
+			failures = append(failures, &apiv1.Failure{Held: h, Reason: x.reason, Refused: true, NoSuchIdentity: true})
 		}
 	}
 	for part := range slices.Chunk(confirms, MessageMax) {

@@ -81,6 +81,7 @@ const (
 	stepWait                     // until the identity changes
 	stepPropose                  // another Place command
 	stepFenced                   // fail: the placement was settled and has been removed
+	stepUnknown                  // fail: the chosen member does not know the identity
 )
 
 // placeOp is one attempt to give an identity a settled owner.
@@ -233,7 +234,12 @@ type observation struct {
 
 func (p *placeOp) observe(v *snapshot.View) observation {
 	e, owner := v.Lookup(p.id)
-	return observation{v, e, owner, p.next(e, v.Index, p.Group.Events())}
+	step := p.next(e, v.Index, p.Group.Events())
+	ended := e.Epoch != p.epoch && e.Phase != placement.Settled
+	if ended && p.Driver.Unknown.Since(p.id, p.epoch) {
+		step = stepUnknown
+	}
+	return observation{v, e, owner, step}
 }
 
 // settle takes steps until the identity is settled.
@@ -248,6 +254,8 @@ func (p *placeOp) settle(ctx context.Context) (observation, error) {
 			err = p.awaitChange(ctx, &o)
 		case stepPropose:
 			err = p.proposeAgain(ctx, &o)
+		case stepUnknown:
+			err = apimsg.Errorf(apiv1.ReasonNoSuchIdentity, apimsg.IdentityData(p.id), "the application does not know %v", p.id)
 		case stepFenced:
 			err = apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(p.id), "the request placed %v under epoch %d, and that placement has ended since", p.id, p.epoch)
 		}

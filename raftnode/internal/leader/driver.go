@@ -58,6 +58,8 @@ type Driver struct {
 	Offers *offer.Book
 	// Watches wakes the calls that wait for identities.
 	Watches *Watches
+	// Unknown tells those calls that an identity does not exist.
+	Unknown UnknownIdentities
 	// Rebalancer moves identities from members that have more than their share.
 	Rebalancer *Rebalancer
 

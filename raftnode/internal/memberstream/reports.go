@@ -239,7 +239,7 @@ func (m *memberStream) handleProposalError(err error) {
 // candidates. If a placement is already settled, because its kind settles on placing, it proposes a
 // release instead: only the owner may end a settled placement, and the owner has just reported that
 // nothing runs. It also proposes a release for a placement that the member does not own, which the
-// state machine rejects.
+// state machine rejects, and for an identity that does not exist, which is no failure.
 func (m *memberStream) handleFailures(list []*apiv1.Failure) error {
 	if len(list) > apimsg.HeldMax {
 		return apimsg.Invalid("%d failures in one message, at most %d are allowed", len(list), apimsg.HeldMax)
@@ -250,6 +250,10 @@ func (m *memberStream) handleFailures(list []*apiv1.Failure) error {
 	}
 	return m.enqueueReport(memberReport{held: of}, func(i int, id placement.Identity, epoch placement.Epoch) fsm.Body {
 		why, phase := failureOf(list[i]), m.phaseOf(id, epoch)
+		if phase != placement.Absent && list[i].NoSuchIdentity {
+			m.Driver.Unknown.Add(id, epoch)
+			return &fsm.Release{Identity: id, Incarnation: m.session.Incarnation, Epoch: epoch}
+		}
 		if phase != placement.Absent {
 			m.Driver.Failed(id, m.session.Incarnation, why)
 		}
