@@ -482,8 +482,10 @@ func TestPlaceAll_DuringLeadershipTransfer(t *testing.T) {
 		}
 		c, operator := w.client("client"), w.client("operator")
 		for round := range 3 {
+			before, transferred := w.c.Leader(nil), make(chan error, 1)
 			time.AfterFunc(100*time.Millisecond, func() {
-				_, _ = apiv1.NewClusterClient(operator.Conn()).TransferLeadership(t.Context(), &apiv1.TransferLeadershipRequest{})
+				_, err := apiv1.NewClusterClient(operator.Conn()).TransferLeadership(t.Context(), &apiv1.TransferLeadershipRequest{})
+				transferred <- err
 			})
 			for begin, n := time.Now(), 0; time.Since(begin) < 500*time.Millisecond; n++ {
 				ids := make([]placement.Identity, 50)
@@ -499,6 +501,9 @@ func TestPlaceAll_DuringLeadershipTransfer(t *testing.T) {
 						t.Fatalf("round %d, batch %d, %v: created %t, %v; want it created", round, n, ids[i], r.Created, r.Err)
 					}
 				}
+			}
+			if err := <-transferred; err != nil || w.c.Leader(nil) == before {
+				t.Fatalf("round %d: transfer from %s: %v; want another leader", round, before.Host, err)
 			}
 		}
 	})
