@@ -165,7 +165,7 @@ func (t *activationTable) releaseUnused(k *hostedKind) {
 		u.queue[0], u.queue = unusedPlacement{}, u.queue[1:]
 		delete(u.queued, p.key)
 		if p.incarnation == t.incarnation && !t.inUse(p.key.Identity) && !t.reports.Has(p.key) {
-			t.reports.Add(p.key, reports.Released, "")
+			t.endEpoch(p.key, reports.Released, "")
 		}
 	}
 }

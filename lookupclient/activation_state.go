@@ -71,16 +71,16 @@ func (t *activationTable) onStartFailed(a *Activation, err error) {
 	switch {
 	case t.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
 	case errors.Is(cause, ErrStopRequested) && !errors.Is(cause, ErrStopped):
-		t.reports.Add(keyOf(a), reports.Released, "")
+		t.endEpoch(keyOf(a), reports.Released, "")
 	case errors.Is(cause, ErrLeaving): // Activate was interrupted, so its error is not a failure
 		t.reject(keyOf(a), ErrLeaving)
 	case errors.Is(err, ErrNoSuchIdentity):
 		t.notifyWaiters(a.Identity, activationResult{err: fmt.Errorf("%v: %w", a.Identity, ErrNoSuchIdentity)})
-		t.reports.Add(keyOf(a), reports.Unknown, noSuchIdentity)
+		t.endEpoch(keyOf(a), reports.Unknown, noSuchIdentity)
 	default:
 		t.notifyWaiters(a.Identity, activationResult{err: err})
 		a.kind.metrics.failed()
-		t.reports.Add(keyOf(a), reports.Failed, err.Error())
+		t.endEpoch(keyOf(a), reports.Failed, err.Error())
 	}
 	t.discard(a, ErrNotOwner)
 }
@@ -229,11 +229,11 @@ func (t *activationTable) onStopped(a *Activation) {
 	switch failure := a.failure.Load(); {
 	case t.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
 	case failure != nil && (a.served.Load() || ranLong):
-		t.reports.Add(keyOf(a), reports.CrashedAfterWork, *failure)
+		t.endEpoch(keyOf(a), reports.CrashedAfterWork, *failure)
 	case failure != nil:
-		t.reports.Add(keyOf(a), reports.Crashed, *failure)
+		t.endEpoch(keyOf(a), reports.Crashed, *failure)
 	default:
-		t.reports.Add(keyOf(a), reports.Released, "")
+		t.endEpoch(keyOf(a), reports.Released, "")
 	}
 	t.drop(a)
 }

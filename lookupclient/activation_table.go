@@ -32,12 +32,12 @@ type activationTable struct {
 
 	finished activationList // calls of Kind.Activate that have a result; workers add to it
 
-	deferred    map[placement.Identity]*apiv1.Held               // orders that wait for a callback to return
-	waiters     map[placement.Identity][]chan<- activationResult // callers that wait for an activation
-	stopWaits   map[*Activation]*stopWait                        // the stops that Kind.StopTimeout limits
-	reports     reports.Queue                                    // of incarnation; the loop sends them
-	held        int                                              // activations that are confirmed and have not stopped
-	abandonedAt time.Time                                        // when the table last gave up on a callback of an orphan
+	deferred    map[placement.Identity]*apiv1.Held // orders that wait for a callback to return
+	waiters     map[placement.Identity][]waiter    // callers that wait for an activation
+	stopWaits   map[*Activation]*stopWait          // the stops that Kind.StopTimeout limits
+	reports     reports.Queue                      // of incarnation; the loop sends them
+	held        int                                // activations that are confirmed and have not stopped
+	abandonedAt time.Time                          // when the table last gave up on a callback of an orphan
 }
 
 func newActivationTable(m *Member, send func(*apiv1.FromMember)) *activationTable {
@@ -48,7 +48,7 @@ func newActivationTable(m *Member, send func(*apiv1.FromMember)) *activationTabl
 		activations: map[placement.Identity]*Activation{},
 		orphans:     map[placement.Identity]*Activation{},
 		deferred:    map[placement.Identity]*apiv1.Held{},
-		waiters:     map[placement.Identity][]chan<- activationResult{},
+		waiters:     map[placement.Identity][]waiter{},
 		stopWaits:   map[*Activation]*stopWait{},
 	}
 	for name, kind := range m.config.Kinds {
@@ -288,7 +288,7 @@ func (t *activationTable) handleStop(h *apiv1.Held) (first bool) {
 			delete(t.deferred, p.Identity)
 		}
 		if !t.reports.Has(p) {
-			t.reports.Add(p, reports.Released, "")
+			t.endEpoch(p, reports.Released, "")
 		}
 		return false
 	}
@@ -303,10 +303,18 @@ func (t *activationTable) handleStop(h *apiv1.Held) (first bool) {
 // reject reports that an activation was not attempted, or was interrupted.
 func (t *activationTable) reject(p reports.Key, why error) {
 	t.notifyWaiters(p.Identity, activationResult{err: why})
-	t.reports.Add(p, reports.Refused, why.Error())
+	t.endEpoch(p, reports.Refused, why.Error())
 }
 
-// activationResult is the result that a caller of [Member.Activate] waits for.
+// waiter is a call that waits for an activation.
+type waiter struct {
+	result chan<- activationResult
+	// requestEpoch is the epoch that a request is for. It is zero for Member.Activate, which places
+	// the identity again, and so must wait until the cluster has applied a release.
+	requestEpoch placement.Epoch
+}
+
+// activationResult is what a waiter gets.
 type activationResult struct {
 	activation *Activation
 	err        error
@@ -317,22 +325,48 @@ type activationResult struct {
 //
 // Invariant: every waiter is notified. While an identity has waiters, it also has an activation, a
 // deferred order or an unacknowledged release. Whichever of these finishes last notifies them.
-func (t *activationTable) activateOnDemand(p Placement, w chan<- activationResult) {
+func (t *activationTable) activateOnDemand(p Placement, w waiter) {
 	if a := t.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state() == stateActive && a.stopCause() == nil {
 		a.kind.recent.touch(a)
-		w <- activationResult{activation: a}
+		w.result <- activationResult{activation: a}
 		return
 	}
 	if t.m.ctx.Err() != nil {
-		w <- activationResult{err: ErrClosed}
+		w.result <- activationResult{err: ErrClosed}
 		return
 	}
 	if t.incarnation == nil {
-		w <- activationResult{err: ErrLeaseLost}
+		w.result <- activationResult{err: ErrLeaseLost}
 		return
 	}
 	t.waiters[p.Identity] = append(t.waiters[p.Identity], w)
 	t.activate(&apiv1.Held{Kind: p.Identity.Kind, Key: p.Identity.Key, Epoch: uint64(p.Epoch)})
+	if key := (reports.Key{Identity: p.Identity, Epoch: p.Epoch}); t.reports.Ends(key) {
+		t.rejectRequests(key)
+	}
+}
+
+// endEpoch queues the report with which the member gives up a placement.
+func (t *activationTable) endEpoch(p reports.Key, kind reports.Kind, reason string) {
+	t.reports.Add(p, kind, reason)
+	t.rejectRequests(p)
+}
+
+// rejectRequests notifies the requests that wait for an epoch which the member has given up. The
+// leader's response can take a read lease, and by then a router takes this member for frozen.
+func (t *activationTable) rejectRequests(p reports.Key) {
+	rest := slices.DeleteFunc(t.waiters[p.Identity], func(w waiter) bool {
+		if w.requestEpoch != p.Epoch {
+			return false
+		}
+		w.result <- activationResult{err: errPlacementEnded}
+		return true
+	})
+	if len(rest) == 0 {
+		delete(t.waiters, p.Identity)
+	} else {
+		t.waiters[p.Identity] = rest
+	}
 }
 
 // dropWaiters discards the waiters of a closed member, which see for themselves that it has stopped.
@@ -341,7 +375,7 @@ func (t *activationTable) dropWaiters() { clear(t.waiters) }
 // notifyWaiters sends x to all callers that wait for the activation of id.
 func (t *activationTable) notifyWaiters(id placement.Identity, x activationResult) {
 	for _, w := range t.waiters[id] {
-		w <- x
+		w.result <- x
 	}
 	delete(t.waiters, id)
 }

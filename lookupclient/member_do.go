@@ -174,8 +174,9 @@ func (e handlerError) Is(target error) bool {
 }
 
 // ownerLookupTimeout limits the lookup for a request that finds no activation. The requester
-// retries after ErrGone, so it need not cover an election.
-const ownerLookupTimeout = time.Second
+// retries after ErrGone, so it need not cover an election. It must be well below the second after
+// which a router may abort a request whose placement has ended.
+const ownerLookupTimeout = 750 * time.Millisecond
 
 // activationFor returns the confirmed activation that a request is for, and starts it if necessary.
 // Every error wraps ErrGone or ErrNoSuchIdentity.
@@ -194,7 +195,7 @@ func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch
 	if epoch != 0 && p.Epoch != epoch {
 		return nil, m.wrongEpoch(id, p.Epoch, epoch)
 	}
-	a, err = m.activatePlacement(ctx, p)
+	a, err = m.activatePlacement(ctx, p, p.Epoch)
 	if errors.Is(err, ErrNoSuchIdentity) {
 		return nil, err
 	}
@@ -321,7 +322,7 @@ func (m *Member) Activate(ctx context.Context, id placement.Identity) (*Activati
 		if p.Member != m.config.Name {
 			return nil, ErrOwnedElsewhere
 		}
-		if a, err := m.activatePlacement(ctx, p); !errors.Is(err, errPlacementEnded) {
+		if a, err := m.activatePlacement(ctx, p, 0); !errors.Is(err, errPlacementEnded) {
 			return a, err
 		}
 	}
@@ -333,10 +334,10 @@ func (m *Member) Activate(ctx context.Context, id placement.Identity) (*Activati
 var errPlacementEnded = errors.New("the placement has ended")
 
 // activatePlacement returns the activation for a placement that names this member, and starts it if
-// necessary.
-func (m *Member) activatePlacement(ctx context.Context, p Placement) (*Activation, error) {
+// necessary. See waiter for requestEpoch.
+func (m *Member) activatePlacement(ctx context.Context, p Placement, requestEpoch placement.Epoch) (*Activation, error) {
 	w := make(chan activationResult, 1)
-	m.post(func() { m.table.activateOnDemand(p, w) })
+	m.post(func() { m.table.activateOnDemand(p, waiter{w, requestEpoch}) })
 	select {
 	case x := <-w:
 		return x.activation, x.err

@@ -618,3 +618,24 @@ func TestJoin_RetriesAtMemberLimit(t *testing.T) {
 		joined()
 	})
 }
+
+// The leader withholds the outcome of a release while a dead server may have a read lease.
+func TestDo_DoesNotWaitForOutcomeOfRelease(t *testing.T) {
+	kind := lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}}
+	withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, joined func() *lookupclient.Member) {
+		s, held := l.accept(1), &apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}
+		s.send(activate(held))
+		synctest.Wait()
+		time.AfterFunc(time.Millisecond, func() {
+			s.send(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: []*apiv1.Held{held}}}})
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		if err := joined().Do(ctx, cart(1), 7, nil); !errors.Is(err, lookupclient.ErrGone) || ctx.Err() != nil {
+			t.Errorf("got %v, want ErrGone before the deadline", err)
+		}
+	})
+}
