@@ -55,6 +55,7 @@ type MemberConfig struct {
 	// OnLeaseLost, if not nil, is called each time the member loses its lease, or the cluster ends
 	// its incarnation. By then no activation may act, but their callbacks may still be running. It
 	// runs on its own goroutine, for which Close does not wait, and may call the member's methods.
+	// Once it and those callbacks have returned, the member lets the cluster free the identities.
 	OnLeaseLost func()
 	// NoRejoin makes the member stop in those cases instead of joining again. [Member.Done] then
 	// closes, and [Member.Err] returns [ErrLeaseLost].

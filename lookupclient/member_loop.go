@@ -45,7 +45,7 @@ type memberLoop struct {
 	load         loadProbe             // supplies the figure in each keepalive
 	lost         int                   // leases that were lost
 	previous     placement.Incarnation // the last incarnation that lost its lease
-	declarations []*declaration        // calls of DeclareStopped that wait for the leader
+	declarations []*declaration        // those that wait for the leader
 
 	leave  *leaveOp // set from memberLingering on
 	linger *linger  // set in memberLingering

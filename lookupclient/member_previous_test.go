@@ -111,7 +111,7 @@ func TestDeclareStopped_WaitsForCallbacks(t *testing.T) {
 }
 
 // A new leader assumes a full lease for an incarnation that has in fact expired during the outage.
-// With the declaration, it waits only for the read leases that its predecessor may have granted.
+// With the member's own declaration, it waits only for the read leases of its predecessor.
 func TestDeclareStopped_AfterOutage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -120,8 +120,8 @@ func TestDeclareStopped_AfterOutage(t *testing.T) {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			var m atomic.Pointer[lookupclient.Member]
 			m.Store(w.member("a", func(c *lookupclient.MemberConfig) {
-				if declare {
-					c.OnLeaseLost = func() { _ = m.Load().DeclareStopped(t.Context(), m.Load().State().Previous) }
+				if !declare {
+					c.OnLeaseLost = func() { <-t.Context().Done() } // the declaration waits for it
 				}
 			}))
 			c := w.client("client")
@@ -148,4 +148,18 @@ func TestDeclareStopped_AfterOutage(t *testing.T) {
 	if with > without-1500*time.Millisecond {
 		t.Errorf("the identity was free %v after the member rejoined, and %v without the declaration; want a gain of at least 1.5s", with, without)
 	}
+}
+
+// A leader of 0.2.0 never responds to the member's own declaration.
+func TestDeclareStopped_GivesUp(t *testing.T) {
+	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, _ func() *lookupclient.Member) {
+		l.accept(1).grantNoTime.Store(true)
+		s := l.accept(2)
+		time.Sleep(3 * fakeTTL)
+		n := len(s.inbox)
+		time.Sleep(fakeTTL)
+		if n == 0 || len(s.inbox) != n || s.next().GetDeclareStopped().GetIncarnation() != 1 {
+			t.Errorf("%d messages, and later %d; want declarations that stop", n, len(s.inbox))
+		}
+	})
 }

@@ -2,6 +2,7 @@ package lookupclient
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -35,6 +36,7 @@ import (
 //     loop follows in onLeaseExpired. If the leader reports the end first, handleGone does it.
 //  2. endIncarnation makes all activations orphans, which stop without saving or releasing.
 //  3. onLeaseLost notifies the application, and the member joins again.
+//  4. After an expiry, sendDeclarations frees the identities as soon as the orphans have stopped.
 type memberPhase uint8
 
 const (
@@ -75,7 +77,7 @@ func (l *memberLoop) onLeaseExpired() {
 	}
 	id, held := l.incarnation.Incarnation(), l.table.counts().held
 	l.endIncarnation(ErrLeaseLost)
-	l.onLeaseLost(id)
+	l.onLeaseLost(id, true)
 	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
 	l.closeStream()
 	l.connect()
@@ -89,7 +91,7 @@ func (l *memberLoop) handleGone() {
 	id, expected := l.incarnation.Incarnation(), l.state.isStopping()
 	l.endIncarnation(ErrLeaseLost)
 	if !expected {
-		l.onLeaseLost(id)
+		l.onLeaseLost(id, false)
 	}
 }
 
@@ -109,16 +111,24 @@ func (l *memberLoop) endIncarnation(cause error) {
 }
 
 // onLeaseLost notifies the application that inc has ended without a Leave, and stops the member
-// if it must not rejoin.
-func (l *memberLoop) onLeaseLost(inc placement.Incarnation) {
+// if it must not rejoin. If the lease has expired locally, the cluster may not know that yet, so the
+// member declares inc stopped once the application has reacted.
+func (l *memberLoop) onLeaseLost(inc placement.Incarnation, expired bool) {
 	l.lost, l.previous = l.lost+1, inc
 	l.publish()
 	if l.m.config.NoRejoin && !l.state.isStopping() {
 		l.m.cancel(ErrLeaseLost)
 	}
-	if notify := l.m.config.OnLeaseLost; notify != nil {
-		go notify() // not one of the member's tasks, so that it may call Close
-	}
+	// A leader that is too old to respond expires inc within two leases anyway.
+	d := newDeclaration(l.m.ctx, inc, int(2*l.ttl/declareInterval))
+	go func() { // not one of the member's tasks, so that the application may call Close
+		if notify := l.m.config.OnLeaseLost; notify != nil {
+			notify()
+		}
+		if expired {
+			l.m.declare(d)
+		}
+	}()
 }
 
 // endIncarnation discards the state of the incarnation. Activations with a running callback become
@@ -205,7 +215,8 @@ func (l *memberLoop) awaitOrphans(tick <-chan time.Time) {
 // DeclareStopped tells the cluster that nothing acts any longer for an earlier incarnation with
 // this member's name, and waits until that incarnation has ended. Its identities are then free,
 // without a wait for its lease. That saves the most after a crash of the process, and after an
-// outage of the servers, when a new leader has to assume a full lease.
+// outage of the servers, when a new leader has to assume a full lease. A member that rejoins after
+// its lease has expired makes this call by itself, once [MemberConfig.OnLeaseLost] has returned.
 //
 // It is always safe to pass [MemberState.Previous]: the member first waits for the callbacks of that
 // incarnation. For an incarnation of another process, the caller must know that the process has
@@ -222,11 +233,8 @@ func (m *Member) DeclareStopped(ctx context.Context, previous placement.Incarnat
 	if previous == 0 {
 		return nil
 	}
-	d := &declaration{ctx: ctx, incarnation: previous, result: make(chan error, 1)}
-	m.post(func() {
-		m.loop.declarations = append(m.loop.declarations, d)
-		m.loop.sendDeclarations()
-	})
+	d := newDeclaration(ctx, previous, math.MaxInt)
+	m.declare(d)
 	select {
 	case err := <-d.result:
 		return err
@@ -237,12 +245,25 @@ func (m *Member) DeclareStopped(ctx context.Context, previous placement.Incarnat
 	}
 }
 
-// declaration is a call of Member.DeclareStopped that waits for the leader.
+// declaration is a DeclareStopped message that waits for the leader.
 type declaration struct {
 	ctx         context.Context
 	incarnation placement.Incarnation
 	result      chan error
 	nextSend    time.Time
+	sendsLeft   int
+}
+
+func newDeclaration(ctx context.Context, inc placement.Incarnation, sends int) *declaration {
+	return &declaration{ctx: ctx, incarnation: inc, result: make(chan error, 1), sendsLeft: sends}
+}
+
+// declare passes d to the loop.
+func (m *Member) declare(d *declaration) {
+	m.post(func() {
+		m.loop.declarations = append(m.loop.declarations, d)
+		m.loop.sendDeclarations()
+	})
 }
 
 // declareInterval is how often a declaration is repeated. It is shorter than leaderdial.ResendInterval,
@@ -251,9 +272,10 @@ const declareInterval = 250 * time.Millisecond
 
 // sendDeclarations sends the declarations that are due.
 func (l *memberLoop) sendDeclarations() {
-	l.declarations = slices.DeleteFunc(l.declarations, func(d *declaration) bool { return d.ctx.Err() != nil })
+	l.declarations = slices.DeleteFunc(l.declarations, func(d *declaration) bool { return d.ctx.Err() != nil || d.sendsLeft == 0 })
 	for _, d := range l.declarations {
 		if now := time.Now(); l.stream != nil && !now.Before(d.nextSend) && !l.table.mayStillRun(d.incarnation, l.ttl) {
+			d.sendsLeft--
 			d.nextSend = now.Add(declareInterval)
 			l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_DeclareStopped{DeclareStopped: &apiv1.DeclareStopped{Incarnation: uint64(d.incarnation)}}})
 		}
