@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
 
@@ -34,6 +36,8 @@ type MoveRequest struct {
 // [ErrFenced], and the identity has no owner until the next Place. If ctx is done after the move
 // has started, the error wraps the context's cause, and the move continues in the cluster: the next
 // Place finds the identity on the target.
+//
+// A move waits for the handlers of the identity, so they must not wait for Move.
 //
 // Move also returns [ErrNotPlaced], [ErrMemberUnknown], [ErrNoMember], [ErrBlocked],
 // [ErrUnavailable], [ErrOutcomeUnknown] or [ErrInvalid].
@@ -117,6 +121,9 @@ func markOutcomeUnknown(err error, what, waitsFor string) error {
 // Unless it returns ErrFenced, Remove also stops the cluster from keeping id (see
 // [PlaceOptions.Keep]), even if id has no owner at the moment.
 //
+// If ctx comes from a running handler of id, the removal has to wait for that handler. Remove then
+// returns as soon as the removal has started.
+//
 // If the owner does not stop, Remove waits until ctx is done, so give ctx a deadline. If ctx is
 // done after the removal has started, the error wraps the context's cause, and the removal
 // continues in the cluster.
@@ -126,9 +133,14 @@ func markOutcomeUnknown(err error, what, waitsFor string) error {
 func (c *Client) Remove(ctx context.Context, id placement.Identity, epoch placement.Epoch, waiting func(what string)) error {
 	defer c.Forget(id, 0) // the invalidation from the watch may arrive later
 	waitsFor := ""
+	handlers := routing.Chain(ctx)
 	for first := true; ; first = false {
+		wait := pollWait(ctx)
+		if first && len(handlers) > 0 {
+			wait = 0 // the removal may wait for the caller
+		}
 		call, cancel := c.pollContext(ctx)
-		resp, err := c.api.Remove(call, &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: uint64(epoch), Wait: durationpb.New(pollWait(ctx))})
+		resp, err := c.api.Remove(call, &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: uint64(epoch), Wait: durationpb.New(wait)})
 		cancel()
 		if err != nil {
 			if e, ok := err.(*Error); ok && !first && (e.Is(ErrNotPlaced) || e.Is(ErrFenced)) {
@@ -139,7 +151,7 @@ func (c *Client) Remove(ctx context.Context, id placement.Identity, epoch placem
 			}
 			return markOutcomeUnknown(err, fmt.Sprintf("removal of %v", id), waitsFor)
 		}
-		if resp.Done {
+		if resp.Done || slices.Contains(handlers, placement.Epoch(resp.Placement.GetEpoch())) {
 			return nil
 		}
 		// Pin the epoch, so that the next call does not remove a newer placement. A released

@@ -175,3 +175,39 @@ func TestKind_BadLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestDeactivateTimeout(t *testing.T) {
+	var took atomic.Int64
+	save := func(_ *lookupclient.Activation, d lookupclient.Deactivation) {
+		begin := time.Now()
+		<-d.Context().Done()
+		took.Store(int64(time.Since(begin).Round(time.Second)))
+	}
+	hostCarts(t, lookupclient.Kind{StopTimeout: time.Second, DeactivateTimeout: 3 * time.Second, Deactivate: save}, func(t *testing.T, h *cartHost) {
+		err := h.client.Remove(t.Context(), cart(1), h.place(1), nil)
+		if got := time.Duration(took.Load()); err != nil || got != 3*time.Second {
+			t.Errorf("Deactivate had %v, want 3s; Remove: %v", got, err)
+		}
+	})
+}
+
+func TestRemove_InOwnHandler(t *testing.T) {
+	hostCarts(t, lookupclient.Kind{Serial: true}, func(t *testing.T, h *cartHost) {
+		h.w.keep(h.client, cart(1))
+		h.place(2)
+		begin := time.Now()
+		err := h.Do(t.Context(), cart(1), 0, func(ctx context.Context, a *lookupclient.Activation) error {
+			if err := h.client.Remove(ctx, cart(2), 0, nil); err != nil || h.placed(2) || !a.Kept() {
+				t.Errorf("another identity: %v, want it removed; Kept is %t", err, a.Kept())
+			}
+			return h.client.Remove(ctx, a.Identity, 0, nil)
+		})
+		if took := time.Since(begin); err != nil || took > 500*time.Millisecond {
+			t.Errorf("got %v after %v, want nil without a wait", err, took)
+		}
+		time.Sleep(2 * time.Second)
+		if h.placed(1) || len(h.w.listKept(h.client)) != 0 {
+			t.Error("the identity is still placed or kept")
+		}
+	})
+}
