@@ -63,15 +63,7 @@ func (a *Activation) admit(r *request) error {
 	if o, ok := r.Parent.(routing.Observer); ok {
 		o.Queued()
 	}
-	timeout := time.NewTimer(a.kind.QueueTimeout)
-	defer timeout.Stop()
-	select {
-	case <-turn:
-	case <-r.Done():
-		err = fmt.Errorf("%w: %v: %w", ErrBusy, a.Identity, context.Cause(r))
-	case <-timeout.C:
-		err = fmt.Errorf("%w: %v: the request waited for %v", ErrBusy, a.Identity, a.kind.QueueTimeout)
-	}
+	err = a.awaitTurn(r, turn)
 	if cause := a.stopCause(); cause != nil {
 		err = a.kind.table.m.gone(a.Identity, cause)
 	}
@@ -79,6 +71,36 @@ func (a *Activation) admit(r *request) error {
 		a.finish(r)
 	}
 	return err
+}
+
+// awaitTurn waits until turn is closed, or returns ErrBusy.
+func (a *Activation) awaitTurn(r *request, turn <-chan struct{}) error {
+	timeout := time.NewTimer(a.kind.QueueTimeout)
+	defer timeout.Stop()
+	canceled := r.Done()
+	for {
+		select {
+		case <-turn:
+			return nil
+		case <-canceled:
+			if !r.isCleanup() {
+				return fmt.Errorf("%w: %v: %w", ErrBusy, a.Identity, context.Cause(r))
+			}
+			canceled = nil
+		case <-timeout.C:
+			return fmt.Errorf("%w: %v: the request waited for %v", ErrBusy, a.Identity, a.kind.QueueTimeout)
+		}
+	}
+}
+
+// isCleanup reports whether r comes from a subscriber that is still running after its stream has
+// ended. Whether such a request runs must not depend on the load.
+func (r *request) isCleanup() bool {
+	if r.mode != modeInternal {
+		return false
+	}
+	subscriber, ok := r.Parent.Value(subscriberKey{r.activation}).(*request)
+	return ok && !subscriber.IsClosed() && subscriber.Err() != nil
 }
 
 // enqueue adds r to the activation's requests. If r has to wait, it returns the channel to wait on.
@@ -89,6 +111,7 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 		outer, _ = r.Parent.Value(requestKey{a}).(*request)
 	}
 	// Contexts are read without the mutex, because they may belong to the application.
+	cleanup := takesTurn && r.isCleanup()
 	callback := a.closed.Load() != nil && slices.Contains(routing.Chain(r.Parent), a.Epoch)
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -103,7 +126,7 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 	case !takesTurn || a.gate.calls.first == nil:
 	case a.gate.calls.first == outer:
 		return nil, fmt.Errorf("%w: %v: a handler of a serial kind called its own identity", ErrBusy, a.Identity)
-	case int(a.gate.count) > a.kind.MaxQueued:
+	case int(a.gate.count) > a.kind.MaxQueued && !cleanup:
 		return nil, fmt.Errorf("%w: %v: %d requests are waiting", ErrBusy, a.Identity, a.kind.MaxQueued)
 	default:
 		r.turn = make(chan struct{})

@@ -3,6 +3,7 @@ package lookupclient_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,4 +69,28 @@ func TestActivationDo_SubscriberContext(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestActivationDo_CleanupOfSubscribers(t *testing.T) {
+	hostCarts(t, lookupclient.Kind{Serial: true, MaxQueued: 1}, func(t *testing.T, h *cartHost) {
+		h.place(1)
+		busy, cleaned := h.hold(1), 0
+		stream, disconnect := context.WithTimeout(t.Context(), time.Millisecond)
+		defer disconnect()
+		var subscribers sync.WaitGroup
+		for range 3 {
+			subscribers.Go(func() {
+				_ = h.Subscribe(stream, cart(1), 0, func(ctx context.Context, a *lookupclient.Activation) error {
+					<-ctx.Done()
+					return a.Do(ctx, func(context.Context, *lookupclient.Activation) error { cleaned++; return nil })
+				})
+			})
+		}
+		time.Sleep(time.Second)
+		_ = busy.finish()
+		subscribers.Wait()
+		if cleaned != 3 {
+			t.Errorf("%d of 3 subscribers cleaned up", cleaned)
+		}
+	})
 }

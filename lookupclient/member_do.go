@@ -83,6 +83,9 @@ func (m *Member) Subscribe(ctx context.Context, id placement.Identity, epoch pla
 // Do waits until the cluster has confirmed the activation, so [Kind.Activate] must not wait for it.
 // Once the activation has begun to stop, the error wraps [ErrGone]. A graceful stop cancels a
 // subscriber's context, but not that of a handler which the subscriber has already started with it.
+//
+// A subscriber whose client has gone may pass its canceled context to clean up. That call still
+// waits for its turn, for up to [Kind.QueueTimeout], even if the queue is full.
 func (a *Activation) Do(ctx context.Context, handler func(ctx context.Context, a *Activation) error) error {
 	if _, err := a.kind.table.m.awaitConfirmation(ctx, a, 0); err != nil {
 		return err
