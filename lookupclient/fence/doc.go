@@ -18,9 +18,10 @@
 //	in memory   Store.Claim         Store.Write
 //	any in Go   read in Guard.Do    write in Guard.Do
 //	SQL         ClaimSQL            WriteSQL
+//	native pgx  ClaimPgx            WritePgx
 //	Redis       ClaimRedis          WriteRedis
 //
-// Claim in Kind.Activate, and write in the handler that you pass to Member.Do. A claim is safe
+// Call them in the Claim and Write functions of a lookupclient.State. A claim is safe
 // although the cluster has not confirmed the activation yet: every later owner has a larger epoch.
 //
 // # Retries

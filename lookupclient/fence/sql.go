@@ -43,17 +43,24 @@ const TokenMaxSQL = placement.Epoch(math.MaxInt64)
 // paused. Configure the database to abort such transactions (in PostgreSQL,
 // idle_in_transaction_session_timeout).
 func SQL(ctx context.Context, tx Execer, resource string, token placement.Epoch) error {
+	return checkToken(resource, token, func() (int64, error) {
+		result, err := tx.ExecContext(ctx, FenceSQL, resource, int64(token))
+		if err != nil {
+			return 0, err
+		}
+		return result.RowsAffected()
+	})
+}
+
+// checkToken returns the errors of [SQL]. exec runs FenceSQL, and returns the affected rows.
+func checkToken(resource string, token placement.Epoch, exec func() (int64, error)) error {
 	if token == 0 {
 		return ErrNoToken
 	}
 	if token > TokenMaxSQL {
 		return fmt.Errorf("fence %.80q: token %d is larger than a BIGINT", resource, token)
 	}
-	result, err := tx.ExecContext(ctx, FenceSQL, resource, int64(token))
-	if err != nil {
-		return fmt.Errorf("fence %.80q: %w", resource, err)
-	}
-	n, err := result.RowsAffected()
+	n, err := exec()
 	if err != nil {
 		return fmt.Errorf("fence %.80q: %w", resource, err)
 	}
