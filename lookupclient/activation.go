@@ -48,10 +48,11 @@ type Activation struct {
 	// resource that the activation changes. The resource must reject smaller epochs.
 	Identity placement.Identity
 	Epoch    placement.Epoch
-	// Value is for the application, for example to hold the state that [Kind.Activate] loaded. Set
-	// it in Kind.Activate. After that, handlers and the other callbacks may read it.
+	// Value is for the application, for example for a list of subscribers. For stored state, use
+	// [State]. Set Value in [Kind.Activate]. After that, handlers and callbacks may read it.
 	Value any
 
+	cell    any // the *stateCell of the kind's State, if any
 	scope   leaseclock.Scope
 	mu      sync.Mutex // guards confirmed and gate
 	kind    *hostedKind

@@ -5,22 +5,21 @@
 //   - [Member.Do] serves a request on the owner. The identity does not move until it has returned.
 //   - [Client.Reach] calls the owner of an identity from any process, and places it if it has none.
 //
-// Together, with a [Client] from [Open]:
+// Together, with a [Client] from [Open] and a [State] for what is stored:
 //
+//	carts := &lookupclient.State[[]string]{Claim: claimCart, Write: writeCart} // see package fence
 //	m, err := c.Join(ctx, lookupclient.MemberConfig{
 //		Name: "host-1", Address: "host-1:9000",
-//		Kinds: map[string]lookupclient.Kind{"cart": {
-//			Serial: true, // one request at a time
-//			Activate: func(ctx context.Context, a *lookupclient.Activation) (err error) {
-//				a.Value, err = claimAndLoad(ctx, a.Identity, a.Epoch) // see package fence
-//				return err
-//			},
-//		}},
+//		Kinds: map[string]lookupclient.Kind{"cart": carts.Kind(lookupclient.Kind{})},
 //	})
 //
 //	// On the owner, for each request. It returns ErrGone if m is not the owner.
 //	err = m.Do(ctx, id, epoch, func(ctx context.Context, a *lookupclient.Activation) error {
-//		return a.Value.(*Cart).Add(ctx, a.Epoch, item)
+//		items, err := carts.Get(a)
+//		if err != nil {
+//			return err
+//		}
+//		return carts.Set(ctx, a, append(items, item))
 //	})
 //
 //	// In any process. It retries while the function returns ErrGone.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -29,41 +28,37 @@ func Example() {
 	defer client.Close()
 	ctx := context.Background()
 
-	// Host carts. Activate claims a cart as it loads it, so no earlier owner can write afterwards.
-	store := fence.NewStore[[]string](1000) // in production, fence.ClaimSQL or fence.ClaimRedis
+	// A new owner claims a cart as it loads it, so no earlier owner can write afterwards.
+	store := fence.NewStore[[]string](1000) // in production, SQL or Redis through package fence
+	carts := &lookupclient.State[[]string]{
+		Claim: func(_ context.Context, id placement.Identity, epoch placement.Epoch) ([]string, error) {
+			return store.Claim(id.Key, epoch)
+		},
+		Write: func(_ context.Context, id placement.Identity, epoch placement.Epoch, items []string) error {
+			return store.Write(id.Key, epoch, items)
+		},
+	}
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
 		Name: "shop-1", Address: "10.0.0.7:8080",
-		Kinds: map[string]lookupclient.Kind{"cart": {
-			Serial: true, // one request at a time for each cart
-			Activate: func(_ context.Context, a *lookupclient.Activation) error {
-				items, err := store.Claim(a.Identity.String(), a.Epoch)
-				a.Value = &items
-				return err
-			},
-		}},
+		Kinds: map[string]lookupclient.Kind{"cart": carts.Kind(lookupclient.Kind{})},
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
 
-	// The owner's request handler. Do checks the epoch, and a move waits until it has returned.
-	add := func(ctx context.Context, id placement.Identity, epoch placement.Epoch, item string) error {
-		return member.Do(ctx, id, epoch, func(_ context.Context, a *lookupclient.Activation) error {
-			items := a.Value.(*[]string)
-			*items = append(slices.Clip(*items), item)
-			if err := store.Write(id.String(), a.Epoch, *items); err != nil {
-				a.Stop() // the next request loads the cart again
-				return err
-			}
-			fmt.Println(id, "has", *items)
-			return nil
-		})
+	// The owner runs one handler at a time for each cart, and a move waits for it.
+	addApples := func(ctx context.Context, a *lookupclient.Activation) error {
+		items, err := carts.Get(a)
+		if err != nil {
+			return err
+		}
+		return carts.Set(ctx, a, append(items, "apples"))
 	}
 
 	// Any process can call a cart's owner. Reach places the cart if it has none.
 	id := placement.Identity{Kind: "cart", Key: "42"}
 	err = client.Reach(ctx, id, func(ctx context.Context, p lookupclient.Placement) error {
-		return add(ctx, p.Identity, p.Epoch, "apples") // over a network, use httproute or grpcroute
+		return member.Do(ctx, id, p.Epoch, addApples) // over a network, use httproute or grpcroute
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -74,6 +69,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	fmt.Println(found.Member, "at", found.Address, "owns", id)
+	fmt.Println(store.Claim(id.Key, found.Epoch))
 
 	if err := member.Leave(ctx); err != nil { // releases its carts without waiting for the lease
 		log.Fatal(err)
@@ -81,8 +77,8 @@ func Example() {
 	_, err = client.Lookup(ctx, id)
 	fmt.Println("free again:", errors.Is(err, lookupclient.ErrNotPlaced))
 	// Output:
-	// cart/42 has [apples]
 	// shop-1 at 10.0.0.7:8080 owns cart/42
+	// [apples] <nil>
 	// free again: true
 }
 

@@ -109,7 +109,7 @@ func eachDocument(t *testing.T, f func(t *testing.T, d document)) {
 			func(token placement.Epoch, body string) error { return s.Write("report", token, body) },
 		})
 	})
-	each(t, func(t *testing.T, s store, _ string) {
+	each(t, func(t *testing.T, s store, where string) {
 		switch s := s.(type) {
 		case *redisStore:
 			f(t, redisDocument(t.Context(), s))
@@ -117,6 +117,9 @@ func eachDocument(t *testing.T, f func(t *testing.T, d document)) {
 			defer s.db.Close()
 			t.Run("table", func(t *testing.T) { f(t, sqlDocument(t.Context(), emptyTable(t, s))) })
 			t.Run("column", func(t *testing.T) { f(t, columnDocument(emptyTable(t, s))) })
+			if strings.HasPrefix(where, "postgres") {
+				t.Run("pgx", func(t *testing.T) { f(t, pgxDocument(t)) })
+			}
 		}
 	})
 }

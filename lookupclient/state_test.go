@@ -1,0 +1,143 @@
+package lookupclient_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/fence"
+	"github.com/berth/berth/placement"
+)
+
+// counter returns a State in a fenced store. Each write is applied, and then returns after(ctx).
+func counter(after func(ctx context.Context) error) *lookupclient.State[int] {
+	store := fence.NewStore[int](10)
+	return &lookupclient.State[int]{
+		Claim: func(_ context.Context, id placement.Identity, epoch placement.Epoch) (int, error) {
+			return store.Claim(id.Key, epoch)
+		},
+		Write: func(ctx context.Context, id placement.Identity, epoch placement.Epoch, n int) error {
+			return errors.Join(store.Write(id.Key, epoch, n), after(ctx))
+		},
+	}
+}
+
+// inTurn runs f in a handler of cart 1.
+func (h *cartHost) inTurn(f func(ctx context.Context, a *lookupclient.Activation)) {
+	h.t.Helper()
+	err := h.client.Reach(h.t.Context(), cart(1), func(ctx context.Context, p lookupclient.Placement) error {
+		return h.Do(ctx, p.Identity, p.Epoch, func(ctx context.Context, a *lookupclient.Activation) error {
+			f(ctx, a)
+			return nil
+		})
+	})
+	if err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+func (h *cartHost) wantCount(s *lookupclient.State[int], want int) {
+	h.inTurn(func(_ context.Context, a *lookupclient.Activation) {
+		if got, err := s.Get(a); got != want || err != nil {
+			h.t.Errorf("Get: got %d, %v; want %d", got, err, want)
+		}
+	})
+}
+
+func untilCanceled(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestState_FailedWriteLoadsAgain(t *testing.T) {
+	for name, after := range map[string]func(context.Context) error{
+		"lost response":   func(context.Context) error { return errors.New("connection reset") },
+		"timeout":         untilCanceled,
+		"recovered panic": func(context.Context) error { panic("driver") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := counter(after)
+			hostCarts(t, s.Kind(lookupclient.Kind{}), func(t *testing.T, h *cartHost) {
+				h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
+					defer func() {
+						_ = recover()
+						if _, err := s.Get(a); err == nil || s.Set(ctx, a, 2) == nil {
+							t.Error("the state is usable after a failed write")
+						}
+					}()
+					if err := s.Set(ctx, a, 1); !errors.Is(err, lookupclient.ErrOutcomeUnknown) {
+						t.Errorf("got %v, want ErrOutcomeUnknown", err)
+					}
+				})
+				h.wantCount(s, 1)
+			})
+		})
+	}
+}
+
+func TestState_WritesDespiteDisconnectAndStop(t *testing.T) {
+	s := counter(func(ctx context.Context) error {
+		time.Sleep(time.Millisecond)
+		return ctx.Err()
+	})
+	results := make([]error, 0, 2)
+	kind := s.Kind(lookupclient.Kind{Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
+		n, _ := s.Get(a)
+		results = append(results, s.Set(d.Context(), a, n+1))
+	}})
+	hostCarts(t, kind, func(t *testing.T, h *cartHost) {
+		h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
+			ctx, disconnect := context.WithCancel(ctx)
+			disconnect()
+			a.Stop()
+			if err := s.Set(ctx, a, 1); err != nil {
+				t.Error(err)
+			}
+		})
+		h.wantCount(s, 2)
+		h.Close()
+		if len(results) != 2 || results[0] != nil || !errors.Is(results[1], lookupclient.ErrClosed) {
+			t.Errorf("Set in Deactivate: got %v, want nil after Stop and ErrClosed after Close", results)
+		}
+	})
+}
+
+func TestState_LostLeaseCancelsWrite(t *testing.T) {
+	s := counter(untilCanceled)
+	hostCarts(t, s.Kind(lookupclient.Kind{}), func(t *testing.T, h *cartHost) {
+		h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
+			h.w.isolate("a", true)
+			time.AfterFunc(time.Second, func() {
+				if err := s.Set(ctx, a, 2); !errors.Is(err, lookupclient.ErrInvalid) {
+					t.Errorf("overlapping Set: got %v, want ErrInvalid", err)
+				}
+			})
+			if err := s.Set(ctx, a, 1); !errors.Is(err, context.Canceled) {
+				t.Errorf("got %v, want a canceled write", err)
+			}
+		})
+	})
+}
+
+func TestState_Misuse(t *testing.T) {
+	s, other, noUnit := counter(nil), counter(nil), counter(nil)
+	noUnit.WriteTimeout = 5
+	activate := func(k lookupclient.Kind) error { return k.Activate(t.Context(), &lookupclient.Activation{Epoch: 1}) }
+	getOther := func(_ context.Context, a *lookupclient.Activation) error {
+		_, err := other.Get(a)
+		return err
+	}
+	for name, err := range map[string]error{
+		"no functions":           activate(new(lookupclient.State[int]).Kind(lookupclient.Kind{})),
+		"timeout without a unit": activate(noUnit.Kind(lookupclient.Kind{})),
+		"two states":             activate(s.Kind(other.Kind(lookupclient.Kind{}))),
+		"state of another kind":  activate(s.Kind(lookupclient.Kind{Activate: getOther})),
+		"kind without a state":   s.Set(t.Context(), &lookupclient.Activation{}, 1),
+	} {
+		if !errors.Is(err, lookupclient.ErrInvalid) {
+			t.Errorf("%s: got %v, want ErrInvalid", name, err)
+		}
+	}
+}
