@@ -10,7 +10,7 @@ import (
 func TestExitStatus(t *testing.T) {
 	want := map[int][]apiv1.Reason{
 		ExitUsage:       {apiv1.ReasonInvalidArgument},
-		ExitNotFound:    {apiv1.ReasonNotPlaced, apiv1.ReasonLockNotFound, apiv1.ReasonMemberUnknown},
+		ExitNotFound:    {apiv1.ReasonNotPlaced, apiv1.ReasonLockNotFound, apiv1.ReasonMemberUnknown, apiv1.ReasonNoSuchIdentity},
 		ExitUnavailable: {apiv1.ReasonNoLeader, apiv1.ReasonNoQuorum, apiv1.ReasonUnreachable, apiv1.ReasonOverloaded, apiv1.ReasonTooStale, apiv1.ReasonTooFewMembers},
 		ExitLost:        {apiv1.ReasonEpochMismatch, apiv1.ReasonLockHeld, apiv1.ReasonLockLost, apiv1.ReasonMemberExpired},
 		ExitUnsettled:   {apiv1.ReasonUnsettled},
