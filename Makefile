@@ -13,6 +13,7 @@ NODE     := lookupclient/examples/node
 ETCD     := lookupclient/contract/etcdstore
 ACTOR    := lookupclient/protoactor
 COUNTER  := lookupclient/examples/counter
+SERVICES := .ci/js/services
 ROOMS    := lookupclient/examples/rooms
 # Many tests wait for real time to pass, so run more of them concurrently than there are processors, the longest first.
 # make lint runs go vet.
@@ -217,7 +218,7 @@ lintjs: jstools # the part of lint that checks JavaScript: eslint, and tsc on it
 	$(JS)/node_modules/.bin/eslint --config $(JS)/eslint.config.js --max-warnings 0 $$(git ls-files '*.js' '*.mjs')
 	@set -ex; for project in $(JS)/tsconfig*.json; do $(JS)/node_modules/.bin/tsc --project $$project; done
 
-jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) $(JS)/yjs $(NODE) $(ROOMS))
+jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) $(JS)/yjs $(SERVICES) $(NODE) $(ROOMS))
 
 %/node_modules/.package-lock.json: %/package-lock.json
 	@command -v npm >/dev/null || { echo "the JavaScript linters and tests need Node.js 20 or later, with npm"; exit 1; }
@@ -228,11 +229,14 @@ PYTOOLS := $(CURDIR)/$(CACHE)/python
 lintpy: pytools # the part of lint that checks Python: ruff, and mypy in strict mode
 	cd $(COUNTER) && PATH="$$PATH:$(PYTOOLS)/bin" && ruff check --no-cache . && ruff format --no-cache --check .
 	cd $(COUNTER) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy .
+	cd $(SERVICES) && PATH="$$PATH:$(PYTOOLS)/bin" && ruff check --no-cache . && ruff format --no-cache --check .
+	cd $(SERVICES) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy */*.py
 	cmp lookupclient/fence/fence.lua $(COUNTER)/fence.lua
 
-# The example runs on Debian's Python, which has Debian's packages. Debian 12 has no ruff.
+# The Python services run on Debian's Python, which has Debian's packages. Debian 12 has no ruff.
 pytools:
 	@$(call install,/usr/bin/python3 -c 'import aiohttp; import redis; import mypy' && ls -d /usr/lib/python3/dist-packages/redis-stubs,python3-aiohttp python3-redis mypy python3-typeshed)
+	@$(call install,/usr/bin/python3 -c 'import fastapi; import uvicorn; import flask; import gunicorn',python3-fastapi python3-uvicorn python3-flask python3-gunicorn)
 	@PATH="$$PATH:$(PYTOOLS)/bin"; command -v ruff >/dev/null && exit; \
 	command -v micromamba >/dev/null || { echo "make $@: install ruff. With micromamba on PATH, this target installs it from conda-forge."; exit 1; }; \
 	micromamba create --yes --quiet --prefix "$(PYTOOLS)" --override-channels --channel conda-forge ruff=0.16

@@ -264,6 +264,16 @@ func (l *agentLab) startNginx(backends ...string) string {
 	l.t.Helper()
 	address := freeport.Address(l.t)
 	name := "nginx" + labPort(address)
+	pool := func(name string, servers []string) string {
+		return fmt.Sprintf("upstream %s { server %s max_fails=0; keepalive 64; keepalive_requests 1000000; }\n", name, strings.Join(servers, " max_fails=0; server "))
+	}
+	pools, choices := pool("backends", backends), ""
+	for i, backend := range backends {
+		if others := slices.Concat(backends[:i], backends[i+1:]); len(others) > 0 {
+			pools += pool(fmt.Sprint("without", i), others)
+			choices += fmt.Sprintf("if (-f %q) { proxy_pass http://without%d; }\n", l.unreadyPath(backend), i)
+		}
+	}
 	l.must(os.WriteFile(l.path(name+".conf"), fmt.Appendf(nil, `
 daemon off; master_process off; pid %[1]s.pid; error_log stderr;
 events { worker_connections 16000; }
@@ -271,19 +281,24 @@ http {
 	access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
 	keepalive_requests 1000000;
 	map $http_upgrade $hop { default upgrade; "" ""; }
-	upstream backends { server %[3]s max_fails=0; keepalive 64; keepalive_requests 1000000; }
+	%[3]s
 	server {
 		listen %[2]s;
 		location / {
+			%[4]s
 			proxy_pass http://backends; proxy_http_version 1.1; proxy_read_timeout 1h;
 			proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $hop;
 		}
 	}
-}`, name, address, strings.Join(backends, " max_fails=0; server ")), 0o644))
+}`, name, address, pools, choices), 0o644))
 	l.command(name, "nginx", "-e", "stderr", "-p", l.dir, "-c", l.path(name+".conf")).start()
 	l.awaitListener("tcp", address)
 	return address
 }
+
+// unreadyPath returns the file that makes nginx skip a backend, as a failed readiness check would.
+// Only one such file may exist at a time.
+func (l *agentLab) unreadyPath(backend string) string { return l.path(backend + ".unready") }
 
 // owner places an identity if necessary, and returns its owner and the other agents.
 func (l *agentLab) owner(agents []*labAgent, id placement.Identity) (owner *labAgent, others []*labAgent) {

@@ -1,0 +1,95 @@
+// Usage: node users.js SERVICE URL
+//
+// Simulates the users of a service, and exits if a visit fails or misses an acknowledged entry. It
+// reads one of the commands below from each line of input, and prints "ok" when that is done.
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import readline from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+
+/**
+ * @typedef {object} User
+ * @property {string} key
+ * @property {string} [cookie]
+ * @property {boolean} [inBurst]
+ * @property {string[]} acknowledged
+ *
+ * @typedef {(url: string, user: User, entry: string, signal: AbortSignal) => Promise<string[]>} Visit
+ * A visit adds an entry, and returns all entries. The signal is aborted after the visit.
+ */
+
+const [service, url] = process.argv.slice(2);
+/** @type {{visit: Visit, saves: "each write" | "later" | "never"}} */
+const { visit, saves } = await import(`./${service}/client.js`);
+const USERS = 4;
+const BURST = 20;
+
+/** @returns {User} */
+const newUser = () => ({ key: randomUUID(), acknowledged: [] });
+
+let crash = false;
+/** @type {Set<AbortController>} */
+const running = new Set();
+let recoveries = 0;
+
+/** @param {User} user */
+async function visitAndCheck(user) {
+  const entry = randomUUID();
+  const end = new AbortController();
+  const aborted = new Promise((_, reject) => end.signal.addEventListener("abort", reject));
+  running.add(end);
+  try {
+    /** @type {string[]} */
+    const entries = await Promise.race([visit(url, user, entry, end.signal), aborted]);
+    user.acknowledged = saves === "never" ? [entry] : [...user.acknowledged, entry];
+    assert.deepEqual(user.acknowledged.filter((e) => !entries.includes(e)), [], `${user.key} has lost entries`);
+    assert.equal(new Set(entries).size, entries.length, `${user.key} has an entry twice`);
+  } finally {
+    running.delete(end);
+    end.abort();
+  }
+}
+
+const visits = Array.from({ length: USERS }, () => 0);
+
+/** @param {number} index */
+async function keepVisiting(index) {
+  let user = newUser();
+  for (;;) {
+    const before = recoveries;
+    try {
+      await visitAndCheck(user);
+      visits[index]++;
+    } catch (error) {
+      if (!crash && recoveries === before) throw error;
+    }
+    await sleep(300);
+    if (recoveries !== before && saves !== "each write") user = { ...user, acknowledged: [] };
+  }
+}
+
+/** @type {Record<string, () => unknown>} */
+const commands = {
+  // Each user finishes a visit that begins after now.
+  async progress() {
+    const before = [...visits];
+    while (visits.some((n, i) => n < before[i] + 2)) await sleep(20);
+  },
+  burst: () => Promise.all(Array.from({ length: BURST }, () => visitAndCheck({ ...newUser(), inBurst: true }))),
+  // From "crash" to "recover", visits may fail, and what the service has not saved may be lost.
+  crash() {
+    crash = true;
+  },
+  recover() {
+    crash = false;
+    recoveries++;
+    for (const end of running) end.abort();
+  },
+};
+
+for (const index of visits.keys()) keepVisiting(index);
+for await (const line of readline.createInterface({ input: process.stdin })) {
+  await commands[line]();
+  console.log("ok");
+}
+process.exit(0);
