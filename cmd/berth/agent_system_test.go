@@ -20,6 +20,7 @@ import (
 
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/peertls"
 )
 
 func TestAgent_Routing(t *testing.T) {
@@ -282,5 +283,13 @@ func TestAgent_TLS(t *testing.T) {
 	l.must(errors.Join(err, wantEqual("address", p.Address, peer)))
 	if resp := labRequest("GET", peer, "/docs/a"); resp.status == http.StatusOK {
 		t.Error("the port for agents served plain HTTP")
+	}
+	for flags, want := range map[string]int{"--role=client": 200, "--role=reader": 403, "--role=client --kinds=cart": 403} {
+		issue("caller", strings.Fields(flags)...)
+		trust, err := peertls.Open(peertls.Config{TLS: l.tls})
+		l.must(err)
+		resp, err := (&http.Client{Transport: trust.Transport()}).Get("https://" + peer + "/docs/a")
+		l.must(err)
+		l.must(errors.Join(resp.Body.Close(), wantEqual("status with "+flags, resp.StatusCode, want), os.Remove(l.tls.Cert)))
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/berth/berth/internal/advertise"
-	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/peertls"
 )
 
 const (
@@ -61,23 +61,23 @@ func (a *Agent) Metrics() prometheus.Gatherer { return a.report.registry }
 // Run serves until ctx is done, and then shuts down gracefully: the service stops, and only then
 // the listeners close. Call it once.
 func (a *Agent) Run(ctx context.Context, client *lookupclient.Client) error {
-	keys, err := mtls.Open(a.config.TLS)
+	trust, err := a.config.OpenTrust(a.report.log)
 	if err != nil {
 		return err
 	}
-	a.front = newFrontend(&a.config, a.table, client, keys, a.report)
-	return a.serve(ctx, client, keys)
+	a.front = newFrontend(&a.config, a.table, client, trust, a.report)
+	return a.serve(ctx, client, trust)
 }
 
 // serve is the part of Run that follows the creation of the frontend.
-func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, keys *mtls.Keys) error {
+func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *peertls.Trust) error {
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	context.AfterFunc(running, a.linger.begin)
 	delayed := newEvent()
 	context.AfterFunc(running, func() { time.AfterFunc(a.config.ShutdownDelay, delayed.fire) })
 	defer a.closeServers()
-	peerAddress, err := a.listen(running, keys, stop)
+	peerAddress, err := a.listen(running, trust, stop)
 	if err != nil {
 		return err
 	}
@@ -101,15 +101,15 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, keys *mt
 
 // listen starts the HTTP servers, and returns the address for other agents. If a server fails
 // later, it calls fail.
-func (a *Agent) listen(ctx context.Context, keys *mtls.Keys, fail func(error)) (peerAddress string, err error) {
+func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(error)) (peerAddress string, err error) {
 	c := &a.config
 	for _, port := range []struct {
 		flag, address string
 		handler       http.Handler
-		keys          *mtls.Keys
+		trust         *peertls.Trust
 	}{
 		{"listen", c.Listen, a.front.handler(c.PeerListen == "" && !c.isGateway()), nil},
-		{"peer-listen", c.PeerListen, a.front.handler(true), keys},
+		{"peer-listen", c.PeerListen, a.front.handler(true), trust},
 		{"admin-listen", c.AdminListen, a.adminHandler(ctx), nil},
 	} {
 		if port.address == "" {
@@ -125,14 +125,14 @@ func (a *Agent) listen(ctx context.Context, keys *mtls.Keys, fail func(error)) (
 			if c.Advertise != "" { // Join replaces a wildcard
 				peerAddress = advertise.Address(c.Advertise, l.Addr())
 			}
-			l = &limitListener{Listener: l, limit: int64(c.MaxConnections), secure: port.keys != nil, report: a.report}
+			l = &limitListener{Listener: l, limit: int64(c.MaxConnections), secure: port.trust != nil, report: a.report}
 		}
 		server := &http.Server{Handler: closeAfter(ctx, port.handler), ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: headerBytesMax, IdleTimeout: keepAliveTimeout, ErrorLog: a.report.httpLog}
 		a.servers = append(a.servers, server)
 		if counted, ok := l.(*limitListener); ok {
 			a.linger.track(server, counted)
 		}
-		go func() { fail(fmt.Errorf("--%s: %w", port.flag, server.Serve(port.keys.Listener(l, mtls.Members)))) }()
+		go func() { fail(fmt.Errorf("--%s: %w", port.flag, server.Serve(port.trust.Listener(l)))) }()
 	}
 	return peerAddress, nil
 }
@@ -170,6 +170,7 @@ func (a *Agent) adminHandler(ctx context.Context) http.Handler {
 	a.report.addGauge("berth_agent_keys", "Keys that this agent's service owns.", func() float64 { return float64(a.front.memberState().Held) })
 	a.report.addGauge("berth_agent_lease_remaining_seconds", "Time left on the member's lease.", func() float64 { return a.front.memberState().LeaseLeft.Seconds() })
 	mux := http.NewServeMux()
+	mux.HandleFunc("GET /busiest-keys", a.front.serveBusiestKeys)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(a.report.registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok\n") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {

@@ -8,9 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/placement"
 )
 
@@ -34,6 +35,8 @@ type frontend struct {
 	peers     *peerList
 	usage     *usageTable
 	creator   *creator
+	trust     *peertls.Trust // nil without TLS
+	busy      busiest.Keys
 	accessLog bool
 
 	backend atomic.Pointer[backend]
@@ -48,26 +51,17 @@ type backend struct {
 	keyedOnly bool // the service is about to stop
 }
 
-func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, keys *mtls.Keys, report *reporter) *frontend {
-	transport := httproute.NewTransport(nil)
+func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, trust *peertls.Trust, report *reporter) *frontend {
+	transport := trust.Transport()
 	transport.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
-	f := &frontend{table: table, report: report, accessLog: c.AccessLog}
+	f := &frontend{table: table, trust: trust, report: report, accessLog: c.AccessLog}
 	f.peers = newPeerList(c, client, report)
 	f.usage = &usageTable{report: report, keys: map[placement.Identity]*keyUsage{}}
 	f.creator = &creator{config: c, client: client, peers: f.peers, usage: f.usage, report: report, stopped: make(chan struct{})}
 	f.router = httproute.Router{Client: client, Transport: transport, Scheme: "http", ErrorHandler: report.routingError}
 	f.router.OwnerTimeout = min(max(c.LeaveTimeout, ownerWaitMin), ownerWaitMax)
-	if keys != nil {
+	if trust != nil {
 		f.router.Scheme = "https"
-		transport.DialTLSContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-			conn, err := transport.DialContext(ctx, network, address)
-			if err != nil {
-				return nil, err
-			}
-			ctx, cancel := context.WithTimeout(ctx, transport.TLSHandshakeTimeout)
-			defer cancel()
-			return keys.MemberClient(ctx, conn)
-		}
 	}
 	f.attach(nil, nil)
 	return f
@@ -118,7 +112,7 @@ func (f *frontend) handler(forPeers bool) http.Handler {
 		defer x.finish(f.accessLog)
 		if rejected != nil {
 			f.report.respond(x, rejected.status, rejected.text)
-		} else {
+		} else if !forPeers || f.trust.Admit(x, req, to.id.Kind) {
 			f.serve(x, req.WithContext(context.WithValue(req.Context(), accessKey{}, x)), to)
 		}
 		x.returned = true
@@ -141,6 +135,9 @@ func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to target) {
 	if to.id.Key == "" {
 		f.serveKeyless(w, req, to)
 		return
+	}
+	if !to.secret {
+		f.busy.Observe(to.id)
 	}
 	f.usage.enter(to.id)
 	defer f.usage.leave(to.id)

@@ -25,6 +25,8 @@ type App struct {
 
 	// Printer prints results to Out, in the format that --output selects.
 	Printer output.Printer
+	// CRLFile lists the servers that clients reject. It may be empty.
+	CRLFile string
 	// Timeout is the value of --timeout. It bounds one call, including its retries.
 	Timeout time.Duration
 	// Tracer traces the calls of clients that are opened afterwards. It may be nil.

@@ -75,6 +75,7 @@ func (a *App) withClient(config lookupclient.Config, f func(*lookupclient.Client
 		return Usagef("invalid --timeout %v: must be greater than 0 and at most 1m", a.Timeout)
 	}
 	config.Servers, config.TLS = a.Endpoints()
+	config.CRLFile = a.CRLFile
 	config.Cluster, config.Timeout = a.cluster, a.Timeout
 	config.TracerProvider, config.Logger, config.Dial = a.Tracer, a.logger, a.Dial
 	c, err := lookupclient.Open(config)

@@ -48,6 +48,9 @@ func MemberFlagError(err error) error {
 	return err
 }
 
+// TLSFlagError converts an error about TLS settings to a usage error that names the flags of files.
+func TLSFlagError(err error) error { return clientConfigError(lookupclient.Config{}, err) }
+
 // clientConfigError converts an error of [lookupclient.Open], which names fields of the Config, to
 // a usage error that names flags.
 func clientConfigError(config lookupclient.Config, err error) error {

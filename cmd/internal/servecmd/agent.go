@@ -101,7 +101,8 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.Health, "health", "", "path that returns 2xx while the service is healthy (default: any response to GET /)")
 	f.StringVar(&c.Listen, "listen", "127.0.0.1:8080", "HTTP listen address for clients")
 	f.StringVar(&c.PeerListen, "peer-listen", "", "listen address for other agents; required with TLS (default: they use --listen)")
-	f.StringVar(&c.AdminListen, "admin-listen", "", "HTTP listen address for /livez, /readyz and /metrics (default: none)")
+	addTrustFlags(f, &c.CRLFile, &c.RequireRoles, &c.Grants)
+	f.StringVar(&c.AdminListen, "admin-listen", "", "HTTP listen address for /livez, /readyz, /metrics and /busiest-keys (default: none)")
 	f.StringVar(&c.Advertise, "advertise", "", "host to advertise to other agents (default: the listen host, or an IP address of this machine)")
 	cli.SetSyntax(f, cli.Host, "advertise")
 	f.IntVar(&c.MaxConnections, "max-connections", 10_000, "maximum open connections of --listen, and of --peer-listen")
@@ -141,6 +142,10 @@ func (g *agentCmd) run(ctx context.Context, flags *pflag.FlagSet) error {
 	defer log.Flush()
 	logger := slog.New(slogHandler{log.server})
 	_, g.config.TLS = g.Endpoints()
+	if _, err := g.config.OpenTrust(nil); err != nil {
+		return cli.TLSFlagError(err)
+	}
+	g.CRLFile = g.config.CRLFile
 	a, err := agent.New(g.config, logger)
 	if err != nil {
 		return cli.Usagef("%w", err)

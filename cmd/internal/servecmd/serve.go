@@ -104,9 +104,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	f.StringVar(&s.leases, "read-leases", "on", "on or off; if off, every lookup goes to the leader; use off if pausing a machine can stop its clock")
 	cli.SetEnum(f, "read-leases", "on", "off")
 	cli.AddTLSFlags(f, &s.config.TLS)
-	f.StringVar(&s.config.CRLFile, "tls-crl", "", "file with certificate revocation lists; see berth certs revoke")
-	f.BoolVar(&s.config.RequireRoles, "require-roles", false, "refuse certificates that have no role; otherwise they have full access")
-	f.StringSliceVar(&s.config.Grants, "grant", nil, "ROLE=PATTERN: give a role to matching certificates that state none; repeatable")
+	addTrustFlags(f, &s.config.CRLFile, &s.config.RequireRoles, &s.config.Grants)
 	f.BoolVar(&s.config.Insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
 	f.BoolVar(&s.pprof, "pprof", false, "serve Go's profiler at /debug/pprof/ on the HTTP port; with TLS, it needs the role admin")
 	addOTLPFlag(f, &s.otlp)
@@ -118,6 +116,13 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	f.Uint64Var(&s.config.Seams.SnapshotEntries, "snapshot-entries", 0, "number of log entries between snapshots (for tests)")
 	_ = f.MarkHidden("snapshot-entries")
 	return c
+}
+
+// addTrustFlags adds the flags that decide which certificates of the trusted CAs a port accepts.
+func addTrustFlags(f *pflag.FlagSet, crl *string, requireRoles *bool, grants *[]string) {
+	f.StringVar(crl, "tls-crl", "", "file with certificate revocation lists; see berth certs revoke")
+	f.BoolVar(requireRoles, "require-roles", false, "refuse certificates that have no role; otherwise they have full access")
+	f.StringSliceVar(grants, "grant", nil, "ROLE=PATTERN: give a role to matching certificates that state none; repeatable")
 }
 
 // addUntilEOFFlag adds the hidden flag for a process that must not outlive its parent.
