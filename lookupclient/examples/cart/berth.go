@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"net/http"
 	"time"
 
@@ -15,38 +16,47 @@ import (
 // kind is not "cart", because the demo members of berth dev host that kind.
 const kind = "shopping-cart"
 
-// join makes this process a member, and returns a handler that serves each request on the owner of
-// its cart.
-func (s *shop) join(ctx context.Context, client *lookupclient.Client, address string) (*lookupclient.Member, http.Handler, error) {
+// join makes this process a member, and returns a router for the requests to its carts.
+func (s *shop) join(ctx context.Context, client *lookupclient.Client, address string) (*httproute.Router, error) {
+	s.carts = &lookupclient.State[[]string]{Claim: s.claim, Write: s.write}
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
 		Name: placement.MemberID(s.name), Address: address,
-		Kinds: map[string]lookupclient.Kind{kind: {Activate: s.activate, Serial: true, IdleTimeout: 10 * time.Minute}},
+		Kinds: map[string]lookupclient.Kind{kind: s.carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute})},
 	})
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	router := &httproute.Router{Client: client, Member: member}
-	return member, router.Handler(httproute.PathValue(kind, "key"), s.serve), nil
+	return &httproute.Router{Client: client, Member: member}, nil
 }
 
-// activate claims the cart and loads it in one transaction. No earlier owner can write afterwards.
-func (s *shop) activate(ctx context.Context, a *lookupclient.Activation) error {
-	return fence.ClaimSQL(ctx, s.db, a.Identity.String(), a.Epoch, func(tx *sql.Tx) (err error) {
-		a.Value, err = selectCart(ctx, tx, a.Identity.Key)
+// handler returns a handler that serves each request on the owner of its cart.
+func (s *shop) handler(router *httproute.Router) http.Handler {
+	carts := router.Handler(httproute.PathValue(kind, "key"), s.serve)
+	mux := http.NewServeMux()
+	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
+		mux.Handle(method+" /carts/{key...}", carts)
+	}
+	return mux
+}
+
+// claim claims the cart and loads it in one transaction. No earlier owner can write afterwards.
+func (s *shop) claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (items []string, err error) {
+	err = fence.ClaimSQL(ctx, s.db, id.String(), epoch, func(tx *sql.Tx) (err error) {
+		items, err = selectCart(ctx, tx, id.Key)
 		return err
 	})
+	return items, err
 }
 
-// save writes the items, unless a later owner has claimed the cart. It does not use the request's
-// context, because a client that disconnects would then stop the activation.
-func (s *shop) save(a *lookupclient.Activation, items []string) error {
-	ctx, cancel := context.WithTimeout(a.Context(), 15*time.Second)
-	defer cancel()
-	err := fence.WriteSQL(ctx, s.db, a.Identity.String(), a.Epoch, func(tx *sql.Tx) error {
-		return updateCart(ctx, tx, a.Identity.Key, items)
+// write stores the items, unless a later owner has claimed the cart.
+func (s *shop) write(ctx context.Context, id placement.Identity, epoch placement.Epoch, items []string) error {
+	return fence.WriteSQL(ctx, s.db, id.String(), epoch, func(tx *sql.Tx) error {
+		return updateCart(ctx, tx, id.Key, items)
 	})
-	if err != nil {
-		a.Stop() // the commit may have succeeded, so the next request must load the cart again
-	}
-	return err
+}
+
+// shutdown stops the process gracefully. It leaves first, because the server must keep forwarding
+// requests while the carts move.
+func shutdown(ctx context.Context, router *httproute.Router, server *http.Server) error {
+	return errors.Join(router.Member.Leave(ctx), router.Shutdown(ctx), server.Shutdown(ctx))
 }

@@ -63,16 +63,17 @@ func createTables(ctx context.Context, db *sql.DB) error {
 }
 
 // selectCart returns the stored cart, or an empty one.
-func selectCart(ctx context.Context, tx *sql.Tx, key string) (*cart, error) {
-	c, items := &cart{items: []string{}}, []byte{}
-	err := tx.QueryRowContext(ctx, "SELECT items FROM carts WHERE name = $1", key).Scan(&items)
+func selectCart(ctx context.Context, tx *sql.Tx, key string) ([]string, error) {
+	items, text := []string{}, []byte{}
+	err := tx.QueryRowContext(ctx, "SELECT items FROM carts WHERE name = $1", key).Scan(&text)
 	if errors.Is(err, sql.ErrNoRows) {
-		return c, nil
+		return items, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return c, json.Unmarshal(items, &c.items)
+	err = json.Unmarshal(text, &items)
+	return items, err
 }
 
 // updateCart replaces the stored cart.

@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/raftnode"
 )
 
@@ -93,35 +94,29 @@ func run(ctx context.Context) error {
 	}
 	defer client.Close()
 	s := &shop{name: cmp.Or(*name, defaultName(listener)), db: db}
-	member, carts, err := s.join(starting, client, listener.Addr().String())
+	router, err := s.join(starting, client, listener.Addr().String())
 	if err != nil {
 		return err
 	}
 	log.Printf("%s serves http://%s/carts/", s.name, listener.Addr())
-	return serve(ctx, listener, member, carts)
+	return serve(ctx, listener, router, s.handler(router))
 }
 
 // serve runs the HTTP server until ctx is done or the member has stopped.
-func serve(ctx context.Context, listener net.Listener, member *lookupclient.Member, carts http.Handler) error {
-	mux := http.NewServeMux()
-	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
-		mux.Handle(method+" /carts/{key...}", carts)
-	}
-	// Without timeouts, a slow client could keep its cart busy.
-	server := &http.Server{Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute}
+func serve(ctx context.Context, listener net.Listener, router *httproute.Router, handler http.Handler) error {
+	server := &http.Server{Handler: handler, ReadTimeout: 5 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute}
 	failed := make(chan error, 1)
 	go func() { failed <- server.Serve(listener) }()
 	var err error
 	select {
 	case <-ctx.Done():
 	case err = <-failed:
-	case <-member.Done():
-		return errors.Join(member.Err(), server.Close())
+	case <-router.Member.Done():
+		return errors.Join(router.Member.Err(), server.Close())
 	}
-	// Leave first: the server must keep rejecting and forwarding requests while the carts move.
 	stopping, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
-	return errors.Join(err, member.Leave(stopping), server.Shutdown(stopping))
+	return errors.Join(err, shutdown(stopping, router, server))
 }
 
 func openDatabase(ctx context.Context, dir string) (db *sql.DB, err error) {

@@ -21,12 +21,10 @@ const (
 
 // shop is the service in one process.
 type shop struct {
-	name string
-	db   *sql.DB
+	name  string
+	db    *sql.DB
+	carts *lookupclient.State[[]string]
 }
-
-// cart is the state that an owner keeps in memory. It needs no mutex, because its kind is serial.
-type cart struct{ items []string }
 
 // cartView is the response to every successful request.
 type cartView struct {
@@ -38,8 +36,12 @@ type cartView struct {
 
 // serve handles a request on the cart's owner. It responds only after a change has been saved.
 func (s *shop) serve(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
-	c := a.Value.(*cart)
-	items := c.items
+	saved, err := s.carts.Get(a)
+	if err != nil {
+		http.Error(w, "the cart is not loaded", http.StatusInternalServerError)
+		return
+	}
+	items := saved
 	switch r.Method {
 	case http.MethodPost:
 		item, ok := readItem(r.Body)
@@ -55,13 +57,12 @@ func (s *shop) serve(w http.ResponseWriter, r *http.Request, a *lookupclient.Act
 	case http.MethodDelete:
 		items = []string{}
 	}
-	if len(items) != len(c.items) {
-		if err := s.save(a, items); err != nil {
+	if len(items) != len(saved) {
+		if err := s.carts.Set(r.Context(), a, items); err != nil {
 			log.Printf("save %q: %v", a.Identity.Key, err)
 			http.Error(w, "the change may not have been saved", http.StatusInternalServerError)
 			return
 		}
-		c.items = items
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(cartView{a.Identity.Key, items, s.name, uint64(a.Epoch)}) // fails only if the client has left

@@ -25,10 +25,11 @@ func TestServe_ClientDisconnects(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, client := &shop{name: "shop-1", db: db}, lookuptest.Start(t, lookuptest.Config{Servers: 1}).Client()
-	member, _, err := s.join(t.Context(), client, "shop-1:80")
+	router, err := s.join(t.Context(), client, "shop-1:80")
 	if err != nil {
 		t.Fatal(err)
 	}
+	member := router.Member
 	defer member.Close()
 	w := httptest.NewRecorder()
 	err = client.Reach(t.Context(), placement.Identity{Kind: kind, Key: "42"}, func(ctx context.Context, p lookupclient.Placement) error {
