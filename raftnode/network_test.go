@@ -155,6 +155,10 @@ func TestNetwork_LeaderThatCannotReplicateGivesWay(t *testing.T) {
 				nodetest.Must(s.Leader(nil).Node.Group().ProposeAll(timeoutContext(s.t, time.Second), largeEntry(s.t)))
 				time.Sleep(12 * time.Second)
 			})
+			warnings := fmt.Sprint(nodetest.Status(s.t, s.Cluster, s.Leader(nil)).Warnings)
+			if want := "REPLICATION_STALLED"; !strings.Contains(warnings, want) {
+				s.t.Errorf("got warnings %s, want %s", warnings, want)
+			}
 		})
 	}
 }

@@ -464,21 +464,33 @@ const (
 	Warning_CERTIFICATE_EXPIRING Warning_Code = 8
 	// A server has another state than the leader at the same log index.
 	Warning_REPLICAS_DIFFER Warning_Code = 9
+	// The leader's --member-ttl does not cover a failover with its --timing.
+	Warning_SHORT_LEASE Warning_Code = 20
+	// The round trip between the leader and a server is longer than --timing covers.
+	Warning_SLOW_NETWORK Warning_Code = 21
+	// The wall clocks of the leader and a server differ by more than a second.
+	Warning_CLOCK_SKEW Warning_Code = 22
+	// A server has stepped down in the past ten minutes, because it could commit nothing.
+	Warning_REPLICATION_STALLED Warning_Code = 23
 )
 
 // Enum value maps for Warning_Code.
 var (
 	Warning_Code_name = map[int32]string{
-		0: "CODE_UNSPECIFIED",
-		1: "PLACEMENT_LIMIT",
-		2: "KIND_WITHOUT_MEMBERS",
-		3: "FAILING_REQUESTS",
-		4: "AUTOMATIC_BLOCKS",
-		5: "TLS_FILES",
-		6: "OLD_BACKUP",
-		7: "SETTINGS_DIFFER",
-		8: "CERTIFICATE_EXPIRING",
-		9: "REPLICAS_DIFFER",
+		0:  "CODE_UNSPECIFIED",
+		1:  "PLACEMENT_LIMIT",
+		2:  "KIND_WITHOUT_MEMBERS",
+		3:  "FAILING_REQUESTS",
+		4:  "AUTOMATIC_BLOCKS",
+		5:  "TLS_FILES",
+		6:  "OLD_BACKUP",
+		7:  "SETTINGS_DIFFER",
+		8:  "CERTIFICATE_EXPIRING",
+		9:  "REPLICAS_DIFFER",
+		20: "SHORT_LEASE",
+		21: "SLOW_NETWORK",
+		22: "CLOCK_SKEW",
+		23: "REPLICATION_STALLED",
 	}
 	Warning_Code_value = map[string]int32{
 		"CODE_UNSPECIFIED":     0,
@@ -491,6 +503,10 @@ var (
 		"SETTINGS_DIFFER":      7,
 		"CERTIFICATE_EXPIRING": 8,
 		"REPLICAS_DIFFER":      9,
+		"SHORT_LEASE":          20,
+		"SLOW_NETWORK":         21,
+		"CLOCK_SKEW":           22,
+		"REPLICATION_STALLED":  23,
 	}
 )
 
@@ -15021,12 +15037,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0ePendingUpgrade\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\x12\x18\n" +
 	"\aenables\x18\x02 \x03(\tR\aenables\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xd8\x02\n" +
+	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xa4\x03\n" +
 	"\aWarning\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.berth.v1.Warning.CodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06server\x18\x04 \x01(\tR\x06server\"\xda\x01\n" +
+	"\x06server\x18\x04 \x01(\tR\x06server\"\xa6\x02\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPLACEMENT_LIMIT\x10\x01\x12\x18\n" +
@@ -15038,7 +15054,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"OLD_BACKUP\x10\x06\x12\x13\n" +
 	"\x0fSETTINGS_DIFFER\x10\a\x12\x18\n" +
 	"\x14CERTIFICATE_EXPIRING\x10\b\x12\x13\n" +
-	"\x0fREPLICAS_DIFFER\x10\t\"k\n" +
+	"\x0fREPLICAS_DIFFER\x10\t\x12\x0f\n" +
+	"\vSHORT_LEASE\x10\x14\x12\x10\n" +
+	"\fSLOW_NETWORK\x10\x15\x12\x0e\n" +
+	"\n" +
+	"CLOCK_SKEW\x10\x16\x12\x17\n" +
+	"\x13REPLICATION_STALLED\x10\x17\"k\n" +
 	"\x0fRequestFailures\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +

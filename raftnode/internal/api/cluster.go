@@ -20,6 +20,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/diagnosis"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/levels"
 	"github.com/berth/berth/raftnode/internal/membership"
@@ -66,7 +67,17 @@ func (s *clusterService) Status(ctx context.Context, _ *apiv1.StatusRequest) (*a
 	resp.Generation = new(uint32(v.Cluster.Generation))
 	caller := access.CallerOf(ctx)
 	s.Backend.Monitor().Assess(resp, v, reports, caller.MayUse)
+	diagnosis.Network{Timing: t.Group.Timing(), MemberTTL: t.Driver.MemberTTL(), Ping: s.ping}.Assess(ctx, resp)
 	return resp, nil
+}
+
+// ping requests a server's progress, without waiting for an index.
+func (s *clusterService) ping(ctx context.Context, server string) (*peerv1.ProgressResponse, error) {
+	conn, err := s.Backend.Peer(server)
+	if err != nil {
+		return nil, err
+	}
+	return peerv1.NewPeerClient(conn).Progress(ctx, &peerv1.ProgressRequest{})
 }
 
 // serverInfos queries the progress of all servers concurrently. It also returns the problems that

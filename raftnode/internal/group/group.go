@@ -226,6 +226,9 @@ func (g *Group) finishBootstrap(logs raft.LogStore, first raft.Configuration) er
 	return logs.StoreLog(&raft.Log{Index: 1, Term: firstTerm, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(first)})
 }
 
+// Timing returns the group's timeouts.
+func (g *Group) Timing() Timing { return g.config.Timing }
+
 // View returns this server's newest published state.
 func (g *Group) View() *snapshot.View { return g.machine.view.Load() }
 

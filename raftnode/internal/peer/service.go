@@ -93,6 +93,7 @@ func (s *Service) Progress(ctx context.Context, req *peerv1.ProgressRequest) (*p
 	resp := &peerv1.ProgressResponse{
 		Index: v.Index, Term: v.Term, Digest: v.Digest().String(), Version: s.Version,
 		ReadLease: uint64(g.LeaseLeft()), Slot: s.Slot, Problem: g.Failover().Problem(),
+		WallClockUnixMs: time.Now().UnixMilli(), CouldNotReplicate: g.Failover().CouldNotReplicate(),
 	}
 	if req.Report {
 		resp.Report = s.Report()

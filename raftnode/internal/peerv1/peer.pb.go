@@ -179,6 +179,10 @@ type ProgressResponse struct {
 	Slot string `protobuf:"bytes,90,opt,name=slot,proto3" json:"slot,omitempty"`
 	// A sentence for the cluster's status, if the server resigned because its disk is slow.
 	Problem string `protobuf:"bytes,100,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The server's wall clock, or zero if the server is too old.
+	WallClockUnixMs int64 `protobuf:"varint,101,opt,name=wall_clock_unix_ms,json=wallClockUnixMs,proto3" json:"wall_clock_unix_ms,omitempty"`
+	// The server has recently stepped down, because its entries did not reach the followers.
+	CouldNotReplicate bool `protobuf:"varint,102,opt,name=could_not_replicate,json=couldNotReplicate,proto3" json:"could_not_replicate,omitempty"`
 	// Set on request, unless the server is too old.
 	Report        *Report `protobuf:"bytes,50,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -262,6 +266,20 @@ func (x *ProgressResponse) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *ProgressResponse) GetWallClockUnixMs() int64 {
+	if x != nil {
+		return x.WallClockUnixMs
+	}
+	return 0
+}
+
+func (x *ProgressResponse) GetCouldNotReplicate() bool {
+	if x != nil {
+		return x.CouldNotReplicate
+	}
+	return false
 }
 
 func (x *ProgressResponse) GetReport() *Report {
@@ -1055,7 +1073,7 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"D\n" +
 	"\x0fProgressRequest\x12\x19\n" +
 	"\bat_least\x18\x01 \x01(\x04R\aatLeast\x12\x16\n" +
-	"\x06report\x182 \x01(\bR\x06report\"\xea\x01\n" +
+	"\x06report\x182 \x01(\bR\x06report\"\xc7\x02\n" +
 	"\x10ProgressResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
@@ -1064,7 +1082,9 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\n" +
 	"read_lease\x18\x05 \x01(\x04R\treadLease\x12\x12\n" +
 	"\x04slot\x18Z \x01(\tR\x04slot\x12\x18\n" +
-	"\aproblem\x18d \x01(\tR\aproblem\x12-\n" +
+	"\aproblem\x18d \x01(\tR\aproblem\x12+\n" +
+	"\x12wall_clock_unix_ms\x18e \x01(\x03R\x0fwallClockUnixMs\x12.\n" +
+	"\x13could_not_replicate\x18f \x01(\bR\x11couldNotReplicate\x12-\n" +
 	"\x06report\x182 \x01(\v2\x15.berth.peer.v1.ReportR\x06report\"\xc2\x02\n" +
 	"\x06Report\x127\n" +
 	"\brequests\x18\x01 \x03(\v2\x1b.berth.peer.v1.RequestCountR\brequests\x12\x1f\n" +
