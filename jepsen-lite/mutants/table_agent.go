@@ -7,7 +7,7 @@ func agentMutants() []Mutant {
 		{
 			Name: "agent-serves-any-key", About: "an agent passes a request to its service without owning the key (A1)",
 			Test:    "TestRun_OnlyTheOwnerServes",
-			patches: []patch{{agent + "/frontend.go", "b.keyed.ServeHTTP(w, req)", "b.proxy.serve(w, req, nil)"}},
+			patches: []patch{{agent + "/frontend.go", "f.backend.Load().keyed.ServeHTTP(w, req)", "f.backend.Load().proxy.serve(w, req, nil)"}},
 		},
 		{
 			Name: "service-outlives-lease", About: "an agent kills its service some seconds after it has lost its lease (A2)",
