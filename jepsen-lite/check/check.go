@@ -51,6 +51,9 @@ const (
 	WorkStream = "stream"
 	// WorkIncident marks a run that stages a failure of the application, from which berth must recover.
 	WorkIncident = "incident"
+	// WorkAvailability marks a run with the default leases, in which a majority of the servers can
+	// always work together, and every member is healthy and can reach one of them.
+	WorkAvailability = "availability"
 	// WorkLog marks a run that retains its complete log, so the history must be checked against
 	// that log (see judge.Timeline).
 	WorkLog = "log"
@@ -91,6 +94,8 @@ var checkers = []checker{
 	{"evictions", optional, checkEvictions},
 	{"progress", "", checkProgress},
 	{"recovery", WorkIncident, checkRecoveries},
+	{"leases", WorkAvailability, checkLeases},
+	{"elections", WorkAvailability, checkElections},
 }
 
 // Names returns the names of the checkers, in the order in which they run.
@@ -129,6 +134,7 @@ func Run(h *history.History, o Options) *Results {
 		f := &findings{}
 		c.run(h, &o, f)
 		x := f.result(c.name, named || c.workload == "" || slices.Contains(h.Run.Workload, c.workload))
+		r.TooSlow = r.TooSlow || f.tooSlow
 		x.Took = time.Since(begin)
 		r.Checkers = append(r.Checkers, x)
 		switch {
@@ -142,6 +148,7 @@ func Run(h *history.History, o Options) *Results {
 	if r.ExpectedToFail {
 		r.Passed = r.onlyExpectedViolations(h.Run.Breaks)
 	}
+	r.TooSlow = r.TooSlow && !r.Passed && !r.violatedOtherThan(h.Run.Breaks)
 	return r
 }
 

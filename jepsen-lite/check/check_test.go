@@ -91,7 +91,7 @@ func TestRun_SingleCheckIsNoOverlap(t *testing.T) {
 // needsOtherWorkload reports whether a checker is idle on generated histories, which have no
 // counters, streams or incidents.
 func needsOtherWorkload(x Result) bool {
-	return x.Checker == "updates" || x.Checker == "passivation" || x.Checker == "streams" || x.Checker == "recovery"
+	return slices.Contains([]string{"updates", "passivation", "streams", "recovery", "leases", "elections"}, x.Checker)
 }
 
 // Every checker accepts valid histories, with and without the log.

@@ -688,6 +688,12 @@ var corruptions = []struct {
 		s.beforeTeardown(history.Event{Recovery: &history.Recovery{After: "the repair", Identities: []string{"job/1"}}})
 		s.events[len(s.events)-1].At += int64(history.RecoveryLimit)
 	}},
+	{"a stall costs a lease and an election", "leases elections", func(s *corruptible) {
+		s.events[0].Run.Workload = append(s.events[0].Run.Workload, WorkAvailability)
+		s.beforeTeardown(history.Event{Fault: &history.Fault{Fault: 99, Kind: "stall", Elections: new(uint64(0))}})
+		s.beforeTeardown(history.Event{Server: &history.Server{Name: "s1", Role: "follower", Term: 99}})
+		s.beforeTeardown(history.Event{Hold: &history.Hold{Identity: "cart/lost", Member: "m1", Epoch: 1 << 40, From: 1, To: 2, Ended: true, Why: history.Lost}})
+	}},
 	{"the run is interrupted", "run", func(s *corruptible) { s.events = s.events[:len(s.events)-1] }},
 	{"the test itself fails", "run", func(s *corruptible) { s.events[len(s.events)-1].End.Error = "no space left" }},
 }

@@ -31,6 +31,11 @@
 //	updates      no acknowledged write to a counter is overwritten unread by a later one
 //	passivation  no always-on identity is passivated, and some other identity is
 //	recovery     after an incident, every identity that is not at fault is served in time
+//	leases       no member that can reach a working majority loses its lease
+//	elections    a planned step costs at most one election, and a working leader stays
+//
+// The last two apply only to runs with [WorkAvailability]. They, progress and recovery assume a
+// responsive machine: if it was too slow at the time of a finding, their verdict is unknown.
 //
 // The checkers are themselves tested on generated valid histories, and on corruptions of one. They
 // have these blind spots:

@@ -12,6 +12,7 @@ func checkRun(h *history.History, _ *Options, f *findings) {
 	switch {
 	case h.End == nil:
 		f.unknown("the run was interrupted: the history stops at %s without an end event", formatTime(h.Last))
+	case h.End.V.Timing && f.excuse(h, 0, h.End.At, h.End.V.Error):
 	case h.End.V.Error != "":
 		f.unknown("the test itself failed: %s", h.End.V.Error)
 	}

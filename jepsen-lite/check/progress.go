@@ -166,9 +166,9 @@ func checkRecovery(h *history.History, healed, bound int64, f *findings) {
 		case !seen && h.Last < begin+bound:
 			f.unknown("the run ended only %s after healing, before any %s", formatTime(h.Last-healed), g)
 		case !seen:
-			f.violation(g.server, begin, h.Last, nil, "no %s after all faults had healed", g)
+			f.timingViolation(h, g.server, begin, h.Last, "no %s after all faults had healed", g)
 		case end > begin+bound:
-			f.violation(g.server, begin, end, nil, "the first %s came %s after healing; the limit is %s", g, formatTime(end-begin), formatTime(bound))
+			f.timingViolation(h, g.server, begin, end, "the first %s came %s after healing; the limit is %s", g, formatTime(end-begin), formatTime(bound))
 		}
 	}
 }
@@ -272,7 +272,7 @@ func checkGaps(h *history.History, bound int64, f *findings) {
 	for i := 1; i < len(times); i++ {
 		f.checked++
 		if gap := times[i] - times[i-1]; gap > bound {
-			f.violation("", times[i-1], times[i], nil, "no change was acknowledged for %s although there was no disruptive fault; the limit is %s", formatTime(gap), formatTime(bound))
+			f.timingViolation(h, "", times[i-1], times[i], "no change was acknowledged for %s although there was no disruptive fault; the limit is %s", formatTime(gap), formatTime(bound))
 		}
 	}
 }

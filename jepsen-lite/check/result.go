@@ -54,6 +54,9 @@ type Results struct {
 	// violation was found and every other guarantee held.
 	ExpectedToFail bool `json:"expected_to_fail,omitempty"`
 	Passed         bool `json:"passed"`
+	// TooSlow reports that the run did not pass, but shows no violation either: it missed a time
+	// limit while the machine was too slow.
+	TooSlow bool `json:"too_slow,omitempty"`
 	// Ops is the number of operations. OK, Fail and Unknown break it down by outcome.
 	Ops     int `json:"ops"`
 	OK      int `json:"ok"`
@@ -70,6 +73,7 @@ type findings struct {
 	found         int
 	first         *Result // the violation to report
 	unknownReason string  // set if the verdict is unknown
+	tooSlow       bool    // a finding was excused by a slow machine
 }
 
 // violation records a violation and returns it, so that the caller can add details. Only the

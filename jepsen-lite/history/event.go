@@ -7,7 +7,7 @@ import (
 
 // Format is the version of the file format that this package writes. It also reads all earlier
 // versions.
-const Format = 9
+const Format = 10
 
 // Event is one line of a history. Exactly one field besides At is set.
 type Event struct {
@@ -31,6 +31,7 @@ type Event struct {
 	Usage    *Usage    `json:"usage,omitempty"`    // since format 4
 	Reply    *Reply    `json:"reply,omitempty"`    // since format 9
 	Recovery *Recovery `json:"recovery,omitempty"` // since format 9
+	Lag      *Lag      `json:"lag,omitempty"`      // since format 10
 	Leaks    *Leaks    `json:"leaks,omitempty"`    // what the run left behind
 	End      *End      `json:"end,omitempty"`      // the last event of a completed run
 }
@@ -63,6 +64,7 @@ func (e *Event) body() (b body, n int) {
 	take(e.Usage != nil, e.Usage)
 	take(e.Reply != nil, e.Reply)
 	take(e.Recovery != nil, e.Recovery)
+	take(e.Lag != nil, e.Lag)
 	take(e.Leaks != nil, e.Leaks)
 	take(e.End != nil, e.End)
 	return b, n

@@ -61,6 +61,7 @@ type History struct {
 	Usages     []Timed[Usage]
 	Replies    []Timed[Reply]
 	Recoveries []Timed[Recovery]
+	Lags       []Timed[Lag]
 	Leaks      []Timed[Leaks]
 	// End is the last event of a completed run. It is nil if the run was interrupted.
 	End *Timed[End]
@@ -182,6 +183,8 @@ func (l *loader) add(line int, e *Event) error {
 		l.Replies = append(l.Replies, timed(e, e.Reply))
 	case e.Recovery != nil:
 		l.Recoveries = append(l.Recoveries, timed(e, e.Recovery))
+	case e.Lag != nil:
+		l.Lags = append(l.Lags, timed(e, e.Lag))
 	case e.Leaks != nil:
 		l.Leaks = append(l.Leaks, timed(e, e.Leaks))
 	case e.End != nil:
@@ -231,5 +234,6 @@ func (h *History) sort() {
 	sortByTime(h.Usages)
 	sortByTime(h.Replies)
 	sortByTime(h.Recoveries)
+	sortByTime(h.Lags)
 	sortByTime(h.Leaks)
 }

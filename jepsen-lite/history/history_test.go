@@ -25,7 +25,7 @@ var update = flag.Bool("update", false, "rewrite the golden file")
 func everything() []Event {
 	return []Event{
 		{Run: &Run{
-			Format: 9, Scenario: "partition", Workload: []string{"lookup", "lock"}, Faults: []string{"cut", "pause"}, Seed: 42, Tier: 3,
+			Format: 10, Scenario: "partition", Workload: []string{"lookup", "lock"}, Faults: []string{"cut", "pause"}, Seed: 42, Tier: 3,
 			Started: time.Date(2026, 11, 21, 12, 0, 0, 5, time.UTC), Version: "v0.1.0", Commit: "abc", Go: "go1.26", Kernel: "6.18", Mutant: "no-fence",
 			Command: "berth fault run partition --seed 42", Servers: []string{"s1", "s2", "s3"}, Members: []string{"m1"},
 			Bounds: Bounds{Progress: 5e9, Gap: 3e9, Goroutines: 7, Descriptors: 8}, ExpectedToFail: true, Breaks: []string{"owner"},
@@ -56,13 +56,14 @@ func everything() []Event {
 		}},
 		{At: 20, Server: &Server{Name: "s1", Role: "leader", Term: 2, Leader: "s1", Applied: 17, Barrier: 11, LeaseUntil: 99}},
 		{At: 21, Digest: &Digest{Server: "s1", Index: 17, Digest: "aa", Recomputed: true, Final: true}},
-		{At: 22, Fault: &Fault{Fault: 1, Kind: "cut", Targets: []string{"s1", "s2"}, Detail: "both ways", Ends: true, Took: 300, Orderly: true, Undone: true}},
+		{At: 22, Fault: &Fault{Fault: 1, Kind: "cut", Targets: []string{"s1", "s2"}, Detail: "both ways", Ends: true, Took: 300, Orderly: true, Undone: true, Elections: new(uint64(1))}},
+		{At: 22, Lag: &Lag{Took: 5}},
 		{At: 22, Restored: &Restored{Index: 17, Digest: "aa", Settled: 9, From: 1, To: 2, Differs: []string{"cart/1"}, Epochs: []uint64{1 << 50}, Member: "m9"}},
 		{At: 22, Usage: &Usage{Server: "s1", Goroutines: 90, Descriptors: 30, Final: true}},
 		{At: 22, Reply: &Reply{Identity: "chat/1", Transport: "grpc", Member: "m1", Epoch: 4096, Sent: 21}},
 		{At: 22, Recovery: &Recovery{After: "the end of cold-start", Identities: []string{"job/1"}, Loading: 5}},
 		{At: 23, Leaks: &Leaks{Goroutines: 1, Processes: 2, Namespaces: 3, Mounts: 4, Files: 5, What: []string{"s1"}}},
-		{At: 24, End: &End{Error: "none"}},
+		{At: 24, End: &End{Timing: true, Error: "none"}},
 	}
 }
 
@@ -88,7 +89,7 @@ func decode(r io.Reader) (events []Event, torn bool, err error) {
 
 // The encoding of the newest format must never differ from the golden file.
 func TestAppend_Golden(t *testing.T) {
-	const golden = "testdata/history-9.jsonl"
+	const golden = "testdata/history-10.jsonl"
 	got := encode(t, everything())
 	if *update {
 		if err := os.WriteFile(golden, got, 0o644); err != nil {
@@ -116,6 +117,9 @@ func TestRead_OldFormats(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := slices.DeleteFunc(everything(), func(e Event) bool {
+			if e.Lag != nil {
+				return format < 10
+			}
 			blocks := e.Invoke != nil && e.Invoke.F == Block || e.OK != nil && e.OK.Op == 5
 			return e.Restored != nil && format < 2 || e.Usage != nil && format < 4 || blocks && format < 5 || (e.Reply != nil || e.Recovery != nil) && format < 9
 		})
@@ -129,6 +133,12 @@ func TestRead_OldFormats(t *testing.T) {
 		for i := range want {
 			if f := want[i].Fault; f != nil {
 				f.Orderly, f.Undone = f.Orderly && format >= 6, f.Undone && format >= 8
+			}
+			if f := want[i].Fault; f != nil && format < 10 {
+				f.Elections = nil
+			}
+			if e := want[i].End; e != nil && format < 10 {
+				e.Timing = false
 			}
 			if a := want[i].OK; a != nil {
 				a.Changed = a.Changed && format >= 8

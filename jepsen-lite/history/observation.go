@@ -179,6 +179,9 @@ type Fault struct {
 	// Undone, on the end event, reports that the fault could not be injected. Detail gives the
 	// reason. Since format 8.
 	Undone bool `json:"undone,omitempty"`
+	// Elections, if set, limits the elections from the start of this fault to the start of the next.
+	// Since format 10.
+	Elections *uint64 `json:"elections,omitempty"`
 }
 
 func (f *Fault) validate() error {

@@ -135,6 +135,18 @@ func (u *Usage) validate() error {
 	return checkRequired("server", u.Server)
 }
 
+// Lag is a time during which the machine did not run the test process. It ends with its event.
+type Lag struct {
+	Took int64 `json:"took_ns"`
+}
+
+func (l *Lag) validate() error {
+	if l.Took <= 0 {
+		return fmt.Errorf("invalid lag %d: must be positive", l.Took)
+	}
+	return nil
+}
+
 // Leaks counts what was left over after teardown.
 type Leaks struct {
 	Goroutines int `json:"goroutines"`
@@ -157,6 +169,8 @@ func (l *Leaks) validate() error {
 type End struct {
 	// Error describes a failure of the test itself, if there was one.
 	Error string `json:"error,omitempty"`
+	// Timing reports that a slow machine can cause that failure. Since format 10.
+	Timing bool `json:"timing,omitempty"`
 }
 
 func (e *End) validate() error { return checkLengths("error", e.Error) }

@@ -36,6 +36,12 @@ func Begin(ctx context.Context, w World, s Step) (*Begun, error) {
 		return beginOneWayLink(w, s)
 	case s.Kind == SlowLeader:
 		return beginSlowLeader(w, s)
+	case s.Kind == Stall:
+		return beginStalls(ctx, w, s, targets), nil
+	case s.Kind == SilentDNS:
+		return beginSilentDNS(w, targets)
+	case s.Kind == RestartProxy:
+		return beginProxyRestarts(ctx, w)
 	case s.Clock():
 		return beginClockFault(w, s, targets)
 	case s.Network():
@@ -52,6 +58,11 @@ func Begin(ctx context.Context, w World, s Step) (*Begun, error) {
 		return &Begun{Targets: targets, Detail: "SIGTERM", End: forEach(targets, w.Start)}, forEach(targets, w.Stop)(ctx)
 	case Transfer:
 		return beginTransfer(ctx, w, s)
+	case TransferOnce:
+		if err := w.Transfer(ctx); err != nil {
+			return &Begun{Detail: err.Error(), Undone: true, End: noop}, nil
+		}
+		return &Begun{End: noop}, nil
 	case Block, BlockIdentity:
 		return beginBlock(w, s, targets), nil
 	case Drain:
@@ -101,8 +112,11 @@ func pickTargets(w World, s Step) []string {
 		if others := slices.DeleteFunc(slices.Clone(servers), func(n string) bool { return n == leader }); len(others) > 0 {
 			return one(others)
 		}
-	case Minority:
+	case Minority, LeaderZone:
 		rng.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
+		if i := slices.Index(servers, leader); i > 0 && s.Target == LeaderZone {
+			servers[0], servers[i] = servers[i], servers[0]
+		}
 		return servers[:max(1, (len(servers)-1)/2)]
 	case Servers:
 		return servers
@@ -156,7 +170,7 @@ func beginOverload(w Overloader, s Step) *Begun {
 
 // beginFlap repeatedly partitions and reconnects the targets until End.
 func beginFlap(ctx context.Context, w World, s Step, targets []string) (*Begun, error) {
-	l := linkFaultFor(Step{Fault: Fault{Kind: Cut}, Draw: s.Draw}, w, targets)
+	l := isolate(targets)
 	undo := func() error { return nil }
 	stop := repeat(ctx, flapInterval, func(n int) (err error) {
 		if n%2 == 1 {

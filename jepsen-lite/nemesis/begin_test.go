@@ -179,6 +179,7 @@ func begin(t *testing.T, w *fakeWorld, s Step) *Begun {
 
 func TestBegin_EndUndoesEveryKind(t *testing.T) {
 	kinds := []Kind{Cut, CutPeers, Mute, Deaf, Halve, Bridge, Flap, Lose, Slow, Throttle, Kill, Pause, Restart, Transfer, Replace, Damage, Block, BlockIdentity, Drain, Cordon, PowerLoss, TornLoss, FullDisk, SlowDisk, BadDisk, BadReads, Drift, WallJump, Forward, Crawl}
+	kinds = append(kinds, DropLarge, Stall, SilentDNS, TransferOnce)
 	targets := []Target{Leader, Follower, Server, Minority, Servers, Member, Locker, Client, Clients, Everyone, None}
 	for _, k := range kinds {
 		for _, target := range targets {
@@ -209,6 +210,8 @@ func TestBegin_LinkFaults(t *testing.T) {
 		want   []string
 	}{
 		{CutPeers, Leader, []string{"s2>s1", "s1>s2", "s2>s3", "s3>s2", "s2>s4", "s4>s2", "s2>s5", "s5>s2"}},
+		{CutPath, Follower, []string{"s1>s2", "s2>s1"}},
+		{DropLarge, Leader, []string{"s2~s1", "s1~s2", "s2~s3", "s3~s2", "s2~s4", "s4~s2", "s2~s5", "s5~s2"}},
 		{Crawl, Follower, []string{"s1>s2", "s2>s1", "s1>s3", "s3>s1", "s1>s4", "s4>s1", "s1>s5", "s5>s1"}},
 		{Crawl, Locker, []string{
 			"s1>l1", "s2>l1", "s3>l1", "s4>l1", "s5>l1", "m1>l1", "m2>l1", "a1>l1", "clients>l1",
@@ -246,6 +249,16 @@ func TestBegin_HalveKeepsMajority(t *testing.T) {
 			if slices.Contains(b.Targets, from) == slices.Contains(b.Targets, to) || !cut[to+">"+from] {
 				t.Fatalf("draw %d: %s is cut, want both directions cut between the halves only", draw, link)
 			}
+		}
+	}
+}
+
+func TestBegin_LeaderZoneIsMinority(t *testing.T) {
+	for draw := range uint64(20) {
+		w := newFakeWorld()
+		b := begin(t, w, Step{Fault: Fault{Kind: Cut, Target: LeaderZone}, Draw: draw})
+		if len(b.Targets) != 2 || !slices.Contains(b.Targets, w.leader) {
+			t.Errorf("draw %d: got %v, want %s and one more", draw, b.Targets, w.leader)
 		}
 	}
 }

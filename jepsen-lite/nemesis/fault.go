@@ -8,7 +8,7 @@ import (
 // Kind is a type of fault.
 type Kind string
 
-// The kinds of faults. Cut through Throttle need a network whose links can be changed.
+// The kinds of faults. Cut through RestartProxy need a network whose links can be changed.
 const (
 	// Cut partitions the target from all other hosts.
 	Cut Kind = "cut"
@@ -32,14 +32,27 @@ const (
 	Lose     Kind = "lose"
 	Slow     Kind = "slow"
 	Throttle Kind = "throttle"
+	// CutPath cuts the link between the leader and the target. Without a target, it cuts the link
+	// between any server and any other server or member.
+	CutPath Kind = "cut-path"
+	// DropLarge drops the large packets between the target and the other servers, as a wrong MTU does.
+	DropLarge Kind = "drop-large"
+	// Stall repeatedly partitions the target for a moment: the leader for much less than an election
+	// timeout, and any other for longer.
+	Stall Kind = "stall"
+	// SilentDNS partitions [DNSHost], and then acts like Restart.
+	SilentDNS Kind = "silent-dns"
+	// RestartProxy repeatedly restarts a TCP proxy between the servers. It needs a [Proxied] world.
+	RestartProxy Kind = "restart-proxy"
 
 	// Kill sends SIGKILL and restarts the target at the end. Pause sends SIGSTOP, and SIGCONT at
 	// the end. Restart shuts the target down gracefully and restarts it at the end.
 	Kill    Kind = "kill"
 	Pause   Kind = "pause"
 	Restart Kind = "restart"
-	// Transfer repeatedly transfers leadership.
-	Transfer Kind = "transfer"
+	// Transfer repeatedly transfers leadership. TransferOnce does so once.
+	Transfer     Kind = "transfer"
+	TransferOnce Kind = "transfer-once"
 	// Replace adds a server and permanently removes the target.
 	Replace Kind = "replace"
 	// Damage kills a server, flips bits in one of its files or truncates it, and restarts the
@@ -102,6 +115,8 @@ const (
 	Clients  Target = "clients"  // the clients in the test's own process
 	Everyone Target = "everyone" // all processes
 	None     Target = ""
+	// LeaderZone is the largest minority of the servers that includes the leader.
+	LeaderZone Target = "leader-zone"
 )
 
 // Fault is an entry in a scenario's menu of faults.
@@ -123,14 +138,16 @@ func (f Fault) String() string {
 // Network reports whether the fault needs links that can be changed.
 func (f Fault) Network() bool {
 	switch f.Kind {
-	case Cut, CutPeers, Mute, Deaf, OneWayLink, Halve, Bridge, Flap, Lose, Slow, Throttle, Crawl:
+	case Cut, CutPeers, Mute, Deaf, OneWayLink, Halve, Bridge, Flap, Lose, Slow, Throttle, Crawl, CutPath, DropLarge, Stall, SilentDNS, RestartProxy:
 		return true
 	}
 	return false
 }
 
 // Shapes reports whether the fault needs traffic shaping: delay, loss or a bandwidth limit.
-func (f Fault) Shapes() bool { return f.Kind == Lose || f.Kind == Slow || f.Kind == Throttle }
+func (f Fault) Shapes() bool {
+	return f.Kind == Lose || f.Kind == Slow || f.Kind == Throttle || f.Kind == DropLarge
+}
 
 // Disk reports whether the fault needs disks that fail on demand.
 func (f Fault) Disk() bool {
@@ -162,7 +179,7 @@ func (f Fault) Orderly() bool {
 	switch f.Kind {
 	case Restart:
 		return f.Target != Servers && f.Target != Minority && f.Target != Everyone
-	case Drain, Cordon, Transfer, Overload:
+	case Drain, Cordon, Transfer, TransferOnce, Overload:
 		return true
 	}
 	return false

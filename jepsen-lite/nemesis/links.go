@@ -41,6 +41,10 @@ func linkFaultFor(s Step, w World, targets []string) linkFault {
 		return cutLinks(targets, "outgoing traffic dropped", func(from, to string) bool { return isTarget(from) && !isTarget(to) })
 	case Deaf:
 		return cutLinks(targets, "incoming traffic dropped", func(from, to string) bool { return isTarget(to) && !isTarget(from) })
+	case CutPath:
+		return cutPath(w, s, targets[0], rng)
+	case DropLarge:
+		return dropLarge(w.Servers(), targets)
 	case Halve:
 		return splitHalves(w, rng)
 	case Bridge:
@@ -56,7 +60,38 @@ func linkFaultFor(s Step, w World, targets []string) linkFault {
 		rate := 20_000 + rng.IntN(200_000)
 		return degradeLinks(targets, fmt.Sprintf("%d bytes per second", rate), func(l *switchnet.Link) { l.BytesPerSecond = rate })
 	}
-	return cutLinks(targets, "from all other hosts", func(from, to string) bool { return isTarget(from) != isTarget(to) })
+	return isolate(targets)
+}
+
+// isolate partitions the targets from all other hosts.
+func isolate(targets []string) linkFault {
+	return cutLinks(targets, "from all other hosts", func(from, to string) bool {
+		return slices.Contains(targets, from) != slices.Contains(targets, to)
+	})
+}
+
+// cutPath cuts both directions between the target and one other host.
+func cutPath(w World, s Step, target string, rng *rand.Rand) linkFault {
+	ends := []string{target, w.Leader()}
+	if s.Target == None || ends[1] == "" {
+		others := slices.DeleteFunc(slices.Concat(w.Servers(), w.Members()), func(name string) bool { return name == target })
+		ends[1] = others[rng.IntN(len(others))]
+	}
+	return cutLinks(ends, "from each other", func(from, to string) bool { return slices.Contains(ends, from) && slices.Contains(ends, to) })
+}
+
+// overlayMTU is what a VXLAN overlay leaves of an MTU of 1,500 bytes.
+const overlayMTU = 1450
+
+// dropLarge lowers the MTU between the targets and the other servers.
+func dropLarge(servers, targets []string) linkFault {
+	detail := fmt.Sprintf("packets above %d bytes dropped, to and from the other servers", overlayMTU)
+	return linkFault{targets, detail, func(from, to string, l *switchnet.Link) {
+		betweenServers := slices.Contains(servers, from) && slices.Contains(servers, to)
+		if betweenServers && slices.Contains(targets, from) != slices.Contains(targets, to) {
+			l.MTU = overlayMTU
+		}
+	}}
 }
 
 // degradeLinks returns a fault that calls apply for every link to or from a target.

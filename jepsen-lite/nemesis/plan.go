@@ -41,6 +41,20 @@ func Plan(menu []Fault, together bool, seed uint64, duration time.Duration) []St
 	return steps
 }
 
+// PlanRounds returns steps that do not overlap. Each round has every fault of the menu once, in a
+// random order. Rounds begin until the duration has passed, so the last one may end after it.
+func PlanRounds(menu []Fault, seed uint64, duration time.Duration) (steps []Step) {
+	rng := rand.New(rand.NewPCG(seed, 1))
+	for at := time.Duration(0); at < duration && len(menu) > 0; {
+		for _, i := range rng.Perm(len(menu)) {
+			lasts := randomDuration(rng, menu[i].Least, menu[i].Most)
+			steps = append(steps, Step{menu[i], at, lasts, rng.Uint64()})
+			at += lasts + gapMax
+		}
+	}
+	return steps
+}
+
 // permRange returns a random permutation of the integers in [from, to).
 func permRange(rng *rand.Rand, from, to int) []int {
 	order := rng.Perm(to - from)

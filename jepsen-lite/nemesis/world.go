@@ -83,6 +83,15 @@ type ClockFault struct {
 // ClientsHost is the host from which the clients in the test's own process connect.
 const ClientsHost = "clients"
 
+// DNSHost is the host of the name server, if the world has one.
+const DNSHost = "dns"
+
+// Proxied is a [World] that supports the fault [RestartProxy].
+type Proxied interface {
+	// RestartProxy closes all connections between the servers, and refuses new ones for duration d.
+	RestartProxy(d time.Duration) error
+}
+
 // Overloader is a [World] that supports the fault [Overload].
 type Overloader interface {
 	// Overload floods the cluster with placements for duration d. It returns a summary and whether

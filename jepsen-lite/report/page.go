@@ -149,6 +149,9 @@ func (p *view) setVerdict(h *history.History, r *check.Results) {
 		}
 	}
 	switch {
+	case r.TooSlow:
+		p.Verdict, p.Class = "The machine was too slow to judge", "unknown"
+		p.Sentence = "The run missed a time limit while the machine held up the test itself. Repeat it with less load on the machine."
 	case r.ExpectedToFail && r.Passed:
 		p.Verdict, p.Class, p.Sentence = "Expected violation found", "good", "This run violates a guarantee on purpose, and the checkers detected it."
 	case r.ExpectedToFail && r.Valid == check.False:

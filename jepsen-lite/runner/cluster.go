@@ -65,13 +65,14 @@ type server struct {
 	data             string        // data directory
 	keepsLog         bool          // never compacts its log, even if the other servers do
 	disk             *lossyfs.Disk // holds the data directory; nil if that is on the machine's disk
+	proxy            *proxy        // in front of the Raft port, or nil
 }
 
 // newCluster configures the processes of a run without starting them.
 func newCluster(r *run) (*cluster, error) {
 	c, h := r.config, r.hosts
 	k := &cluster{hosts: h, config: c, dir: r.dir, rec: r.rec, start: r.start, resourceSocket: r.resourcePath()}
-	if c.Scenario.TLS {
+	if c.Scenario.TLS || c.Scenario.inSite() {
 		var err error
 		if k.certs, err = newCertificates(filepath.Join(r.tmp, "certs")); err != nil {
 			return k, err
@@ -95,7 +96,7 @@ func newCluster(r *run) (*cluster, error) {
 		first = append(first, x.grpc)
 	}
 	kinds := identityKind + "," + onDemandKind
-	if c.Scenario.overloads() {
+	if c.Scenario.overloads() || c.Scenario.hasArrivals() {
 		kinds += "," + workload.FloodKind
 	}
 	for i := range c.Members {
@@ -120,7 +121,7 @@ func newCluster(r *run) (*cluster, error) {
 		k.lockers = append(k.lockers, l)
 	}
 	for i := range c.Askers {
-		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker", "--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", clientInterval.String(),
+		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker", "--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", max(clientInterval, c.Rest).String(),
 			"--seed", fmt.Sprint(c.Seed+uint64(i)), "--servers", strings.Join(first, ","))
 		if err != nil {
 			return k, err
@@ -175,10 +176,16 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 			return nil, errors.Join(err, s.disk.Close())
 		}
 	}
-	serve := child.Server{Name: name, DataDir: s.data, Raft: s.raft, GRPC: s.grpc, HTTP: s.http, Join: joined, Expect: expect}
-	args := append([]string{k.config.Binary}, serve.Args("--timing", "lan", "--member-ttl", memberTTL.String(),
-		"--read-lease", cmp.Or(k.config.Scenario.ReadLease, readLease).String(), "--activation-timeout", "1s")...)
-	security, err := k.certs.serverArgs(name, k.site(name).Address())
+	serve := child.Server{Name: name, DataDir: s.data, Raft: k.resolve(s.raft), GRPC: k.resolve(s.grpc), HTTP: k.resolve(s.http), Join: joined, Expect: expect}
+	if k.config.Scenario.proxied() {
+		serve.Raft = proxiedRaft
+		s.proxy = &proxy{host: k.site(name)}
+	}
+	args := append([]string{k.config.Binary}, serve.Args(k.config.Scenario.timingArgs()...)...)
+	if k.named {
+		args = append(args, "--advertise", k.publicName(name))
+	}
+	security, err := k.certs.serverArgs(name, k.publicName(name))
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +196,19 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 	}
 	args = append(args, "--snapshot-entries", fmt.Sprint(entries))
 	s.worker = &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: args, Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.clockEnv(name)}}}
+	if s.proxy != nil {
+		return s, s.proxy.start()
+	}
 	return s, nil
+}
+
+// timingArgs returns the servers' flags for timeouts and leases.
+func (s *Scenario) timingArgs() []string {
+	args := []string{"--timing", cmp.Or(s.Site.Timing, "lan")}
+	if s.Available {
+		return args
+	}
+	return append(args, "--member-ttl", memberTTL.String(), "--read-lease", cmp.Or(s.ReadLease, readLease).String(), "--activation-timeout", "1s")
 }
 
 // newWorker configures a member, lock holder or client process.
@@ -379,6 +398,7 @@ func (k *cluster) shutdown() error {
 	k.exitWatchers.Wait()
 	err = errors.Join(err, k.copyLogs())
 	for _, s := range all {
+		s.proxy.stop()
 		if s.disk != nil {
 			err = errors.Join(err, s.disk.Close())
 		}

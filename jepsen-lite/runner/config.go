@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -27,7 +28,7 @@ type Config struct {
 	// Seed determines all random choices.
 	Seed uint64
 	// Duration is the length of the fault phase. The default is 15s. An incident lasts that long,
-	// but at least 12s and at most 5m.
+	// but at least 12s and at most 5m. With [Scenario.Available], the last round of faults is completed.
 	Duration time.Duration
 	// Tier is 2 (processes on the loopback interface) or 3 (a network namespace for each process).
 	// The default is the lowest tier that supports the scenario.
@@ -47,9 +48,10 @@ type Config struct {
 	Source string
 	// Members, Lockers and Askers are the numbers of member, lock holder and client processes; the
 	// defaults are 3, 2 and 1. Clients is the number of clients inside the test process; the
-	// default is 8.
+	// default is 8, or 2 with [Scenario.Available].
 	Members, Lockers, Clients, Askers int
-	// Rest is the mean delay between a client's operations. The default is 15ms.
+	// Rest is the mean delay between a client's operations. The default is 15ms, or 150ms with
+	// [Scenario.Available].
 	Rest time.Duration
 	// Mutant names the deliberate bug in Binary, if there is one.
 	Mutant string
@@ -68,6 +70,10 @@ func (c *Config) withDefaults() {
 		if *n == 0 {
 			*n = v
 		}
+	}
+	if c.Scenario.Available {
+		number(&c.Clients, 2)
+		c.Rest = cmp.Or(c.Rest, 150*time.Millisecond)
 	}
 	number(&c.Members, 3)
 	number(&c.Lockers, 2)
@@ -96,12 +102,13 @@ func (c Config) Validate() error {
 	}
 	fault(c.Scenario.Name == "" || c.Scenario.Servers < 1 || c.Scenario.Servers > 9, "scenario %q has %d servers: must be between 1 and 9", c.Scenario.Name, c.Scenario.Servers)
 	fault(c.Duration < DurationMin || c.Duration > DurationMax, "invalid --duration %v: must be between %v and %v", c.Duration, DurationMin, DurationMax)
-	if least := nemesis.Certain(c.Scenario.Faults); len(c.Scenario.Faults) > 0 {
+	if least := nemesis.Certain(c.Scenario.Faults); len(c.Scenario.Faults) > 0 && !c.Scenario.Available {
 		fault(c.Duration < least, "invalid --duration %v: %s needs %v to be sure of at least one fault", c.Duration, c.Scenario.Name, least)
 	}
 	fault(c.Tier != 2 && c.Tier != 3, "invalid --tier %d: must be 2 or 3", c.Tier)
-	fault(c.Tier < c.Scenario.Tier(), "scenario %s needs tier %d because it has network faults", c.Scenario.Name, c.Scenario.Tier())
+	fault(c.Tier < c.Scenario.Tier(), "scenario %s needs tier %d because it has network faults or a site", c.Scenario.Name, c.Scenario.Tier())
 	fault(c.Network != "" && c.Network != switchnet.TAP && c.Network != switchnet.Veth, "invalid --network %q: must be %s or %s", c.Network, switchnet.TAP, switchnet.Veth)
+	fault(c.Scenario.Available && !c.Scenario.inSite(), "scenario %s needs a site", c.Scenario.Name)
 	fault(c.Root == "", "the root directory for runs is required")
 	fault(c.Binary == "", "the binary is required")
 	fault(c.Members < 1 || c.Members > 9, "%d members: must be between 1 and 9", c.Members)

@@ -17,11 +17,15 @@ func (r *run) injectFaults(ctx context.Context) error {
 	if r.stage != nil {
 		return r.runIncident(ctx)
 	}
-	orderly := r.config.Scenario.orderly()
-	return runSteps(ctx, r.report.Steps, r.config.Duration, orderly, func(number uint64, s nemesis.Step) error {
+	scenario := &r.config.Scenario
+	sequential := scenario.orderly() || scenario.Available
+	return runSteps(ctx, r.report.Steps, r.config.Duration, sequential, func(number uint64, s nemesis.Step) error {
 		err := r.step(ctx, number, s)
-		if orderly && err == nil {
+		if sequential && err == nil {
 			err = r.awaitReady(ctx, healTimeout, fmt.Sprintf("after %s the cluster did not recover", s.Fault))
+		}
+		if scenario.Available && err == nil {
+			err = r.awaitRedundancy(ctx)
 		}
 		return err
 	})
@@ -65,7 +69,10 @@ func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
 		return err
 	}
 	record := func(ends bool, took time.Duration) {
-		r.rec.Record(history.Event{Fault: &history.Fault{Fault: number, Kind: string(s.Kind), Targets: b.Targets, Detail: b.Detail, Ends: ends, Took: int64(took), Orderly: s.Orderly(), Undone: ends && b.Undone}})
+		r.rec.Record(history.Event{Fault: &history.Fault{
+			Fault: number, Kind: string(s.Kind), Targets: b.Targets, Detail: b.Detail, Ends: ends, Took: int64(took),
+			Orderly: s.Orderly(), Undone: ends && b.Undone, Elections: r.config.Scenario.electionsMax(s.Fault),
+		}})
 	}
 	record(false, time.Since(began))
 	if s.Kind == nemesis.Pause {

@@ -38,7 +38,11 @@ func (r *run) finalReads(ctx context.Context) error {
 	for _, step := range append(steps, r.recordFinalDigests) {
 		ctx, cancel := context.WithTimeout(ctx, finalTimeout)
 		err := step(ctx)
+		late := errors.Is(ctx.Err(), context.DeadlineExceeded)
 		cancel()
+		if err != nil && late {
+			return timingError{err}
+		}
 		if err != nil {
 			return err
 		}
@@ -121,11 +125,20 @@ func (r *run) exportAll(ctx context.Context) error {
 
 // recordFinalDigests waits until all servers report the same index, and records their digests.
 func (r *run) recordFinalDigests(ctx context.Context) error {
+	var apis []apiv1.ClusterClient // opened once: handshakes take longer than an index lasts
+	for _, s := range r.currentServers() {
+		c, err := r.client(s)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = c.Close() }()
+		apis = append(apis, apiv1.NewClusterClient(c.Conn()))
+	}
 	var last []*apiv1.ServerStatusResponse
 	same := r.await(ctx, func() bool {
 		last = nil
-		for _, s := range r.currentServers() {
-			status, err := r.status(ctx, s)
+		for _, api := range apis {
+			status, err := api.ServerStatus(ctx, &apiv1.ServerStatusRequest{})
 			if err != nil || status.Digest == "" {
 				return false
 			}

@@ -7,8 +7,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/jepsen-lite/nemesis"
@@ -23,9 +25,11 @@ type hosts struct {
 	network    *switchnet.Network // tier 3 only
 	ports      *freeport.Ports    // tier 2 only
 	namespaces map[string]string  // host name by namespace ID, as shown in /proc
+	named      bool               // the hosts have DNS names
 
 	mu         sync.Mutex
-	linkFaults []*linkFault // active faults, oldest first
+	linkFaults []*linkFault  // active faults, oldest first
+	roundTrip  time.Duration // of a link without faults
 }
 
 // linkFault degrades links until it is undone.
@@ -42,7 +46,10 @@ const (
 
 // openHosts creates a host for each name. The first servers names are those of servers.
 func openHosts(c *Config, names []string, servers int) (*hosts, error) {
-	h := &hosts{}
+	h := &hosts{named: c.Scenario.inSite()}
+	if h.named {
+		names = append(slices.Clone(names), nemesis.DNSHost)
+	}
 	var err error
 	if c.Tier == 3 {
 		if h.network, err = switchnet.Open(c.Network, names, c.Seed); err != nil {
@@ -71,10 +78,13 @@ func (h *hosts) site(name string) procs.Site {
 
 // dial returns a function that dials from the named host.
 func (h *hosts) dial(name string) func(ctx context.Context, network, address string) (net.Conn, error) {
-	return h.site(name).Dial
+	site := h.site(name)
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		return site.Dial(ctx, network, h.resolve(address))
+	}
 }
 
-// addresses returns the listen addresses of server i.
+// addresses returns the addresses at which other processes reach server i.
 func (h *hosts) addresses(name string, i int) (grpc, raft, http string) {
 	ports := [portsEach]int{grpcPort, raftPort, httpPort}
 	if h.network == nil {
@@ -82,7 +92,7 @@ func (h *hosts) addresses(name string, i int) (grpc, raft, http string) {
 			ports[k] = h.ports.First + portsEach*i + k
 		}
 	}
-	at := func(port int) string { return net.JoinHostPort(h.site(name).Address(), strconv.Itoa(port)) }
+	at := func(port int) string { return net.JoinHostPort(h.publicName(name), strconv.Itoa(port)) }
 	return at(ports[0]), at(ports[1]), at(ports[2])
 }
 
@@ -114,10 +124,24 @@ func (h *hosts) undo(c *linkFault) error {
 func (h *hosts) applyLinksLocked() error {
 	return h.network.Change(func(from, to string, l *switchnet.Link) {
 		*l = switchnet.Link{}
+		if from != nemesis.DNSHost && to != nemesis.DNSHost { // a resolver is always near
+			l.Delay = h.roundTrip / 2
+		}
 		for _, c := range h.linkFaults {
 			c.do(from, to, l)
 		}
 	})
+}
+
+// setRoundTrip sets the latency of all links. It does nothing in tier 2.
+func (h *hosts) setRoundTrip(d time.Duration) error {
+	if h.network == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.roundTrip = d
+	return h.applyLinksLocked()
 }
 
 // healLinks removes all link faults.

@@ -49,6 +49,9 @@ func Verdict(r *check.Results) string {
 			line += " (" + c.Subject + ")"
 		}
 		line += ": " + c.Why
+		if r.TooSlow && c.Checker == "run" {
+			break // the run ended early, so the other checkers lack their input
+		}
 	}
 	if line == "" && !r.Passed {
 		return "the violation that the scenario causes on purpose was not found"

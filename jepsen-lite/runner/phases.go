@@ -18,7 +18,11 @@ import (
 // runPhases runs the phases in which the workload is active: steady, faults and healed.
 func (r *run) runPhases(ctx context.Context) error {
 	r.phase(history.PhaseSteady)
-	for n := 0; n < steadyTries && (r.report.SteadyRate < steadyRateMin || !r.clients.Kept()); n++ {
+	rateMin := float64(steadyRateMin)
+	if r.config.Scenario.inSite() {
+		rateMin = siteRateMin
+	}
+	for n := 0; n < steadyTries && (r.report.SteadyRate < rateMin || !r.clients.Kept()); n++ {
 		_, before := r.clients.Counts()
 		if !ctxtime.Wait(ctx, steadyWindow) {
 			return ctx.Err()
@@ -27,13 +31,13 @@ func (r *run) runPhases(ctx context.Context) error {
 		r.report.SteadyRate = float64(done-before) / steadyWindow.Seconds()
 	}
 	r.config.Note("steady: %.0f operations per second", r.report.SteadyRate)
-	if r.report.SteadyRate < steadyRateMin {
-		return fmt.Errorf("%w: %.0f operations per second, need at least %d", ErrNoLoad, r.report.SteadyRate, steadyRateMin)
+	if r.report.SteadyRate < rateMin {
+		return fmt.Errorf("%w: %.0f operations per second, need at least %.0f", ErrNoLoad, r.report.SteadyRate, rateMin)
 	}
 	if !r.clients.Kept() {
 		return fmt.Errorf("%w: not every member owns its pinned identity after %v", ErrNoLoad, steadyTries*steadyWindow)
 	}
-	if out := nemesis.LeftOut(r.config.Scenario.Faults, r.report.Steps); len(out) > 0 {
+	if out := nemesis.LeftOut(r.config.Scenario.Faults, r.report.Steps); len(out) > 0 && !r.config.Scenario.Available {
 		names := make([]string, len(out))
 		for i, f := range out {
 			names[i] = f.String()
@@ -64,7 +68,8 @@ func (r *run) runPhases(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()
 	if !r.await(waiting, func() bool { return len(r.missingProgress(before)) == 0 }) && ctx.Err() == nil {
-		return fmt.Errorf("%v after all faults ended, still waiting until %s", healedDuration+healTimeout, strings.Join(r.missingProgress(before), ", and until "))
+		missing := strings.Join(r.missingProgress(before), ", and until ")
+		return timingError{fmt.Errorf("%v after all faults ended, still waiting until %s", healedDuration+healTimeout, missing)}
 	}
 	return ctx.Err()
 }
@@ -121,6 +126,9 @@ func (r *run) awaitReady(ctx context.Context, timeout time.Duration, what string
 		if !s.Runs() {
 			err = fmt.Errorf("%w; %s exited (%s): %s", err, s.Name, s.ExitStatus(), s.Tail(600))
 		}
+	}
+	if errors.Unwrap(err) == nil { // all servers run
+		return timingError{err}
 	}
 	return err
 }

@@ -40,7 +40,8 @@ const (
 	steadyWindow = 1500 * time.Millisecond
 	steadyTries  = 8
 	// steadyRateMin is the minimum rate in operations per second. A run without load tests nothing.
-	steadyRateMin = 20
+	// In a site, latency limits the rate.
+	steadyRateMin, siteRateMin = 20, 5
 	// healTimeout is how long the cluster may take to recover from the last fault: a restarted
 	// server must catch up, and a dead member's lease must expire. It is also the progress bound
 	// that the checkers apply.
@@ -103,7 +104,7 @@ func Run(ctx context.Context, c Config) (_ *Report, err error) {
 		return nil, err
 	}
 	before := newLeakBaseline()
-	if r.dir, err = rundir.Prepare(c.Root, c.Scenario.Name, c.Seed, time.Now()); err != nil {
+	if r.dir, err = rundir.Prepare(c.Root, c.Scenario.Label(), c.Seed, time.Now()); err != nil {
 		return nil, r.finishError(&UnavailableError{fmt.Errorf("create the run directory: %w", err)})
 	}
 	r.report.Dir = r.dir
@@ -129,7 +130,9 @@ func Run(ctx context.Context, c Config) (_ *Report, err error) {
 	running, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	stop := r.startWatchdog(abort)
+	stopLagMonitor := startLagMonitor(r.rec)
 	err = r.execute(running)
+	stopLagMonitor()
 	stop()
 	if ctx.Err() == nil && running.Err() != nil {
 		err = errors.Join(context.Cause(running), err)
@@ -138,6 +141,7 @@ func Run(ctx context.Context, c Config) (_ *Report, err error) {
 	end := &history.End{}
 	if err != nil {
 		end.Error = truncateError(err.Error())
+		end.Timing = errors.As(err, new(timingError)) || errors.Is(err, ErrNoLoad)
 	}
 	r.rec.Record(history.Event{End: end})
 	err = errors.Join(err, r.rec.Close(), r.file.Close())
@@ -201,17 +205,28 @@ func (r *run) phase(name string) {
 // tears everything down.
 func (r *run) execute(ctx context.Context) (err error) {
 	c := r.config
-	r.report.Steps = nemesis.Plan(c.Scenario.Faults, c.Scenario.Together, c.Seed, c.Duration)
+	r.report.Steps = c.plan()
 	header := r.header()
 	r.rec.Record(history.Event{Run: header})
 	if err := rundir.WriteJSON(r.dir.Run(), header); err != nil {
 		return err
 	}
 	servers := c.Scenario.Servers + c.Scenario.spares()
-	if r.hosts, err = openHosts(c, hostNames(servers, c.Members, c.Lockers, c.Askers), servers); err != nil {
+	names := hostNames(servers, c.Members, c.Lockers, c.Askers)
+	if r.hosts, err = openHosts(c, names, servers); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.hosts.close()) }()
+	if c.Scenario.inSite() {
+		stopDNS, err := r.hosts.startDNS(r.tmp, names)
+		if err != nil {
+			return err
+		}
+		defer stopDNS()
+	}
+	if err := r.hosts.setRoundTrip(c.Scenario.Site.RoundTrip); err != nil {
+		return err
+	}
 	if r.resource, err = workload.ListenResource(r.resourcePath(), r.rec, c.Scenario.Unfenced); err != nil {
 		return err
 	}
@@ -267,10 +282,14 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 		}
 		return at
 	}
+	identities := 6
+	if c.Scenario.Available {
+		identities = 2 // each owner polls, and these runs must leave the machine responsive
+	}
 	r.clients = workload.NewClients(workload.ClientsConfig{
-		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: 6, Summoned: onDemandKind, Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
+		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: identities, Summoned: onDemandKind, Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
 		Counters: c.counters, Chats: c.Scenario.Streams, Common: history.Clock(r.start), Dial: r.dial(nemesis.ClientsHost), Recorder: r.rec,
-		TLS: r.certs.own,
+		TLS: r.certs.own, Arrivals: c.Scenario.hasArrivals(), RoundTrip: c.Scenario.Site.RoundTrip,
 	})
 	r.identities = func() (list []string) {
 		for _, key := range r.clients.Current() {
@@ -294,6 +313,9 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	if err := stopAll(slices.Concat(r.lockers, r.clientProcs)); err != nil {
 		return err
 	}
+	if err := r.hosts.setRoundTrip(0); err != nil { // the final reads are many, and sequential
+		return err
+	}
 	r.phase(history.PhaseFinal)
 	if err := r.finalReads(ctx); err != nil {
 		return err
@@ -311,12 +333,15 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 func (r *run) header() *history.Run {
 	c := r.config
 	h := &history.Run{
-		Format: history.Format, Scenario: c.Scenario.Name, Workload: []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkOnDemand}, Seed: c.Seed, Tier: c.Tier,
+		Format: history.Format, Scenario: c.Scenario.Label(), Workload: []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkOnDemand}, Seed: c.Seed, Tier: c.Tier,
 		Started: time.Now().UTC(), Version: c.Version, Commit: c.Commit, Go: runtime.Version(), Kernel: kernel(), Mutant: c.Mutant, Command: c.Again,
 		Bounds: history.Bounds{Progress: int64(healTimeout), Goroutines: goroutineSlack, Descriptors: descriptorSlack}, ExpectedToFail: len(c.Scenario.Breaks) > 0, Breaks: c.Scenario.Breaks,
 	}
 	if c.Scenario.orderly() {
 		h.Bounds.Gap = int64(gapMax)
+	}
+	if c.Scenario.Available {
+		h.Workload = append(h.Workload, check.WorkAvailability)
 	}
 	if c.counters {
 		h.Workload = append(h.Workload, check.WorkCounter)

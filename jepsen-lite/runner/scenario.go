@@ -45,10 +45,20 @@ type Scenario struct {
 	TLS bool
 	// Incident, if set, is staged instead of Faults. The members then also host its jobs.
 	Incident incident.Kind
+	// Site is the network in which the scenario runs, if any.
+	Site Site
+	// Available declares that every fault leaves a majority of the servers working together, and every
+	// member healthy and able to reach one of them. No member may then lose its lease. Such a scenario
+	// needs a site, uses the default leases, and injects all its faults, one at a time.
+	Available bool
 }
 
-// Tier returns the lowest tier that supports the scenario: 3 if it has network faults, otherwise 2.
+// Tier returns the lowest tier that supports the scenario: 3 if it has a site or network faults,
+// otherwise 2.
 func (s *Scenario) Tier() int {
+	if s.inSite() {
+		return 3
+	}
 	for _, f := range s.Faults {
 		if f.Network() {
 			return 3
@@ -57,8 +67,10 @@ func (s *Scenario) Tier() int {
 	return 2
 }
 
-// needsShaping reports whether the scenario has link faults other than cuts.
-func (s *Scenario) needsShaping() bool { return slices.ContainsFunc(s.Faults, nemesis.Fault.Shapes) }
+// needsShaping reports whether the scenario has latency, or link faults other than cuts.
+func (s *Scenario) needsShaping() bool {
+	return s.inSite() || slices.ContainsFunc(s.Faults, nemesis.Fault.Shapes)
+}
 
 // orderly reports whether all faults are graceful and sequential, so the cluster must stay
 // available throughout.
@@ -289,6 +301,12 @@ func Scenarios() []Scenario {
 		{Name: "updates-unclaimed", About: "members load state without raising its fence, and release it while they write; the checkers must find the lost updates", Servers: 3,
 			Unclaimed: true, Breaks: []string{"updates"}},
 		{Name: "turmoil", About: "crashes and pauses, two at a time", Servers: 3, Together: true, Faults: concatFaults(crashes, pauses)},
+		{Name: "failovers", About: "the leader is killed, drops large packets, or is lost with its zone; no member may lose its lease",
+			Servers: 5, Site: regions, Available: true, Faults: failovers},
+		{Name: "glitches", About: "links stall, a proxy restarts, or one path is lost; no member may lose its lease, and the leader must not change",
+			Servers: 3, Site: region, Available: true, Faults: glitches},
+		{Name: "planned-steps", About: "servers hand over and restart, also while DNS is down; no member may lose its lease, and a step may cost one election",
+			Servers: 3, Site: zone, Available: true, Faults: plannedSteps},
 	}
 }
 

@@ -20,7 +20,7 @@ func macAddress(host int) [6]byte { return [6]byte{0x02, 'b', 'e', 'r', 't', byt
 // destination returns the host to which a frame is addressed. It returns false for broadcasts,
 // which are not needed because the hosts have static ARP entries.
 func destination(data []byte, hosts int) (int, bool) {
-	if len(data) < 14 {
+	if len(data) < frameHeaderBytes {
 		return 0, false
 	}
 	host := int(data[5]) - 1

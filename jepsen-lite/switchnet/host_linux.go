@@ -86,6 +86,23 @@ func (h *Host) Do(f func() error) error {
 	}
 }
 
+// SetResolver makes the file at path the /etc/resolv.conf of the processes that start on the host
+// from now on. The mount is private to the host, and ends with it.
+func (h *Host) SetResolver(path string) error {
+	return h.Do(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+			return fmt.Errorf("create a mount namespace for %s: %w", h.name, err)
+		}
+		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
+			return fmt.Errorf("make the mounts of %s private: %w", h.name, err)
+		}
+		if err := unix.Mount(path, "/etc/resolv.conf", "", unix.MS_BIND, ""); err != nil {
+			return fmt.Errorf("mount /etc/resolv.conf of %s: %w", h.name, err)
+		}
+		return nil
+	})
+}
+
 // Dial connects from the host.
 func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	type result struct {

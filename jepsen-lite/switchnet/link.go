@@ -30,6 +30,9 @@ type Link struct {
 	// BytesPerSecond limits the bandwidth; zero means unlimited. A frame that would be queued for
 	// more than 250ms is dropped.
 	BytesPerSecond int
+	// MTU, if not zero, is the size of the largest IP packet that passes. The sender of a larger one
+	// is not notified.
+	MTU uint16
 }
 
 // Validate returns an error that lists every invalid field.
@@ -61,6 +64,8 @@ const (
 	// drop a burst of one TCP window. A larger one is unrealistic: real devices drop frames instead
 	// of queueing them for seconds.
 	maxQueueDelay = 250 * time.Millisecond
+	// frameHeaderBytes is the size of an Ethernet header.
+	frameHeaderBytes = 14
 	// reorderDelay is the extra delay that lets later frames overtake a frame.
 	reorderDelay = 2 * time.Millisecond
 )
@@ -77,7 +82,8 @@ type wire struct {
 // duplicated.
 func (w *wire) schedule(now time.Time, bytes int) []time.Time {
 	l := &w.link
-	if l.Cut || w.happens(l.Loss) {
+	tooLarge := l.MTU > 0 && bytes-frameHeaderBytes > int(l.MTU)
+	if l.Cut || tooLarge || w.happens(l.Loss) {
 		return nil
 	}
 	at := now

@@ -90,3 +90,12 @@ func TestLink_Validate(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestLink_MTU(t *testing.T) {
+	w := wire{link: Link{MTU: 1450}}
+	for packet, want := range map[int]int{1450: 1, 1451: 0} {
+		if got := len(w.schedule(time.Now(), frameHeaderBytes+packet)); got != want {
+			t.Errorf("a packet of %d bytes arrives %d times, want %d", packet, got, want)
+		}
+	}
+}

@@ -48,3 +48,6 @@ func (*Host) Do(func() error) error { return errors.ErrUnsupported }
 func (*Host) Dial(context.Context, string, string) (net.Conn, error) {
 	return nil, errors.ErrUnsupported
 }
+
+// SetResolver returns [errors.ErrUnsupported].
+func (*Host) SetResolver(string) error { return errors.ErrUnsupported }

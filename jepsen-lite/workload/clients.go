@@ -41,6 +41,11 @@ type ClientsConfig struct {
 	Chats bool
 	// Readers adds one client per server that only sends lookups, and only to that server.
 	Readers bool
+	// Arrivals adds calls at a fixed rate, which does not fall if the cluster slows down. The members
+	// must host [FloodKind].
+	Arrivals bool
+	// RoundTrip is the latency between the clients and the servers.
+	RoundTrip time.Duration
 	// Stale sets [Caller.Stale] for all clients.
 	Stale bool
 	// Common is the clock that all histories of the run share. Set it if there are separate client
@@ -195,6 +200,11 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 			all = append(all, func() { w.displaceLoop(ctx, c, w.random(6*seedStride)) })
 		}
 	}
+	if w.config.Arrivals {
+		if c := client(w.config.Servers...); c != nil {
+			all = append(all, func() { runArrivals(ctx, c) })
+		}
+	}
 	if w.config.Counters {
 		all = append(all, func() { w.shuffleLoop(ctx, shared, w.random(7*seedStride)) })
 	}
@@ -295,10 +305,13 @@ func (w *Clients) newWatcher(c *lookupclient.Client, config lookupclient.WatchCo
 // giveUpAfter is how long a client retries an operation while no server is reachable.
 const giveUpAfter = 300 * time.Millisecond
 
+// connectRoundTrips covers the handshakes of TCP, TLS and HTTP/2, and a first call.
+const connectRoundTrips = 4
+
 // openClient returns a client for servers. Given a single server, the client never discovers
 // others.
 func (config *ClientsConfig) openClient(servers []Server) (*lookupclient.Client, error) {
-	c := lookupclient.Config{GiveUpAfter: giveUpAfter, ServersOnly: len(servers) == 1, TLS: config.TLS}
+	c := lookupclient.Config{GiveUpAfter: giveUpAfter + connectRoundTrips*config.RoundTrip, ServersOnly: len(servers) == 1, TLS: config.TLS}
 	for _, s := range servers {
 		c.Servers = append(c.Servers, s.Address)
 	}

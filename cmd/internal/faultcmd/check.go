@@ -181,6 +181,8 @@ func verdict(r *check.Results) string {
 	switch {
 	case r.Passed && r.ExpectedToFail:
 		return "FAILED, as expected"
+	case r.TooSlow:
+		return "UNKNOWN: the machine was too slow to judge"
 	case r.Passed:
 		return "PASSED"
 	case r.ExpectedToFail && r.Valid == check.True:

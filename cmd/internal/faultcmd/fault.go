@@ -30,13 +30,19 @@ nf_tables supports all faults except slow and lossy links. Disks that lose power
 
 The exit status is 8 if a run failed. If a scenario cannot be run, it is reported, the others still
 run, and the exit status is 1. That includes the clock scenarios if --all is combined with --binary,
-and runs that fill the disk, whose incomplete output is removed without being checked.`
+and runs that fill the disk, whose incomplete output is removed without being checked. The status is
+also 1 if a run missed a time limit while the machine was too slow to judge it.`
 	f := c.Flags()
 	f.DurationVar(&run.config.Duration, "duration", 15*time.Second, "how long to inject faults")
 	f.Uint64Var(&run.config.Seed, "seed", 0, "seed for all random choices (default: random, and printed)")
 	f.IntVar(&run.config.Tier, "tier", 0, "2: processes on the loopback interface; 3: each process in its own network namespace (default: the lowest that the scenario supports)")
 	f.StringVar((*string)(&run.config.Network), "network", "", "tier 3 network: tap supports all link faults, veth only partitions (default: tap if /dev/net/tun exists)")
 	cli.SetEnum(f, "network", "tap", "veth")
+	f.StringSliceVar(&run.where.sites, "site", nil, "run in each of these networks, with TLS and DNS names: zone (round trips of 1ms), region (20ms), regions (80ms)")
+	cli.SetSyntax(f, cli.Words, "site")
+	cli.SetEnum(f, "site", siteNames()...)
+	f.StringSliceVar(&run.where.sizes, "cluster-size", nil, "with --site, run with each of these numbers of servers: 3, 5 (default: that of the scenario)")
+	cli.SetSyntax(f, cli.Words, "cluster-size")
 	f.BoolVar(&run.all, "all", false, "run every scenario")
 	f.IntVar(&run.parallel, "at-once", 1, "number of concurrent runs; each run's log is printed when it finishes")
 	cli.AddAlias(f, "at-once", "parallel")
@@ -44,9 +50,10 @@ and runs that fill the disk, whose incomplete output is removed without being ch
 	f.StringVar(&run.config.Root, "store", "berth-faults", "parent directory of the run directories")
 	f.StringVar(&run.config.Binary, "binary", "", "berth binary to test (default: this one); clock scenarios build their own and cannot use it")
 	f.StringVar(&run.config.Mutant, "mutant", "", "name of the deliberate bug in --binary, to record in the history")
-	f.IntVar(&run.config.Clients, "clients", 0, "number of clients (default 8)")
+	f.IntVar(&run.config.Clients, "clients", 0, "number of clients (default 8, or 2 in the scenarios that check leases)")
 	c.Example = `  berth fault run crashes --duration 60s --seed 42
   berth fault run partitions --tier 3
+  berth fault run failovers --site zone,regions --cluster-size 3,5
   berth fault run --all --for 8h`
 	return cli.NewGroup("fault", "Inject faults into a test cluster and check what its clients observed", append(processCommands(a), list, c)...)
 }

@@ -23,6 +23,7 @@ import (
 type runCmd struct {
 	*cli.App
 	config       runner.Config
+	where        siteFlags
 	all          bool
 	customBinary bool          // --binary was set
 	parallel     int           // number of concurrent runs
@@ -36,6 +37,7 @@ const (
 	verdictUnavailable = "cannot be run here"
 	verdictNoSpace     = "without room"
 	verdictInterrupted = "broken off"
+	verdictTooSlow     = "too slow to judge"
 )
 
 // runResult is the outcome of one run.
@@ -67,6 +69,9 @@ func (f *runCmd) run(ctx context.Context, names []string) error {
 	f.customBinary = f.config.Binary != ""
 	scenarios, err := f.selectScenarios(names)
 	if err != nil {
+		return err
+	}
+	if scenarios, err = f.where.combine(scenarios); err != nil {
 		return err
 	}
 	if f.parallel < 1 || f.parallel > parallelRunsMax {
@@ -205,7 +210,7 @@ func (f *runCmd) skipUnsupported(scenarios []runner.Scenario) (rest []runner.Sce
 			continue
 		}
 		c := f.configFor(s)
-		r := runResult{Scenario: s.Name, Seed: c.Seed, Tier: c.Tier, Verdict: verdictUnavailable, Why: fmt.Sprintf(needsOwnBuild, c.Binary)}
+		r := runResult{Scenario: s.Label(), Seed: c.Seed, Tier: c.Tier, Verdict: verdictUnavailable, Why: fmt.Sprintf(needsOwnBuild, c.Binary)}
 		f.Logf("%s: %s  %s", r.Scenario, r.Verdict, r.Why)
 		skipped = append(skipped, r)
 	}
@@ -229,7 +234,7 @@ func (f *runCmd) configFor(s runner.Scenario) runner.Config {
 func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 	c := f.configFor(s)
 	c.Again = f.replayCommand(c)
-	f.Logf("\n%s, tier %d, %v, seed %d: %s", s.Name, c.Tier, c.Duration, c.Seed, s.About)
+	f.Logf("\n%s, tier %d, %v, seed %d: %s", s.Label(), c.Tier, c.Duration, c.Seed, s.About)
 	begin := time.Now()
 	report, err := runner.Run(ctx, c)
 	var judged *check.Results
@@ -238,9 +243,12 @@ func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 	} else if report != nil && report.Dir.Path() != "" && ctx.Err() == nil {
 		judged, _ = runner.Judge(report.Dir) // check the partial history
 	}
-	r := runResult{Scenario: s.Name, Seed: c.Seed, Tier: c.Tier, Verdict: verdictPassed, Again: c.Again}
+	r := runResult{Scenario: s.Label(), Seed: c.Seed, Tier: c.Tier, Verdict: verdictPassed, Again: c.Again}
 	if report != nil {
 		r.Operations, r.Faults, r.Folder = report.Done, len(report.Steps), report.Dir.Path() // the path is empty if the disk was full
+	}
+	if judged != nil {
+		r.Operations = int64(judged.Ops) // of all processes, as in the report
 	}
 	r.Seconds = time.Since(begin).Seconds()
 	var missing *runner.UnavailableError
@@ -252,6 +260,8 @@ func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 		r.Verdict, r.Why = verdictUnavailable, missing.Err.Error()
 	case errors.As(err, &space):
 		r.Verdict, r.Why = verdictNoSpace, space.Error()
+	case judged != nil && judged.TooSlow:
+		r.Verdict, r.Why = verdictTooSlow, runner.Verdict(judged)
 	case err != nil:
 		r.Verdict, r.Why = verdictFailed, err.Error()
 		if judged != nil && judged.Valid == check.False {
@@ -297,7 +307,7 @@ func passedSummary(results []runResult) string {
 }
 
 // printSummary prints the results. It returns exit status 8 if a run failed, and 1 if a run was
-// skipped or filled the disk.
+// skipped, filled the disk or could not be judged.
 func (f *runCmd) printSummary(results []runResult) error {
 	count := countVerdicts(results)
 	err := output.List(&f.Printer, runResults{results}, results, func(t *output.Rows) {
@@ -325,7 +335,7 @@ func (f *runCmd) printSummary(results []runResult) error {
 		return err
 	case count[verdictFailed] > 0:
 		return &cli.ExitError{Status: cli.ExitCheckFailed}
-	case count[verdictUnavailable]+count[verdictNoSpace] > 0:
+	case count[verdictUnavailable]+count[verdictNoSpace]+count[verdictTooSlow] > 0:
 		return &cli.ExitError{Status: cli.ExitOther}
 	}
 	return nil

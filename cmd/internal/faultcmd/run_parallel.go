@@ -55,22 +55,31 @@ func (f *runCmd) runParallel(ctx context.Context, scenarios []runner.Scenario) [
 	return ran
 }
 
-// schedule calls run with the index of each scenario, at most parallel at a time. Scenarios that
-// need the machine to themselves come last, one at a time.
+// schedule calls run with the index of each scenario, at most parallel at a time. Scenarios that need
+// a responsive machine share it only with each other. Those that need it to themselves come last.
 func schedule(scenarios []runner.Scenario, parallel int, run func(i int)) {
-	var shared errgroup.Group
-	shared.SetLimit(parallel)
+	var busy, light, exclusive []int
 	for i, s := range scenarios {
-		if !s.Exclusive() {
-			shared.Go(func() error { run(i); return nil })
+		switch {
+		case s.Exclusive():
+			exclusive = append(exclusive, i)
+		case s.Available:
+			light = append(light, i)
+		default:
+			busy = append(busy, i)
 		}
 	}
-	_ = shared.Wait() // no function returns an error
-	for i, s := range scenarios {
-		if s.Exclusive() {
-			run(i)
+	runAll := func(indexes []int, limit int) {
+		var group errgroup.Group
+		group.SetLimit(limit)
+		for _, i := range indexes {
+			group.Go(func() error { run(i); return nil })
 		}
+		_ = group.Wait() // no function returns an error
 	}
+	runAll(busy, parallel)
+	runAll(light, parallel)
+	runAll(exclusive, 1)
 }
 
 // runInSubprocess runs a scenario in a subprocess and returns its result and its log. If the
@@ -81,7 +90,7 @@ func (f *runCmd) runInSubprocess(ctx context.Context, s runner.Scenario) (r runR
 	c, begin := f.configFor(s), time.Now()
 	lost := func(err error) runResult {
 		return runResult{
-			Scenario: s.Name, Seed: c.Seed, Tier: c.Tier, Verdict: verdictFailed, Why: fmt.Sprintf("subprocess reported no result: %v", err),
+			Scenario: s.Label(), Seed: c.Seed, Tier: c.Tier, Verdict: verdictFailed, Why: fmt.Sprintf("subprocess reported no result: %v", err),
 			Seconds: time.Since(begin).Seconds(), Again: f.replayCommand(c),
 		}
 	}
@@ -114,6 +123,9 @@ func (f *runCmd) replayCommand(c runner.Config) string {
 // arguments returns the arguments that repeat a run, except for --store.
 func (f *runCmd) arguments(c runner.Config) []string {
 	args := []string{"fault", "run", c.Scenario.Name, "--seed", fmt.Sprint(c.Seed), "--duration", c.Duration.String(), "--tier", fmt.Sprint(c.Tier)}
+	if site := c.Scenario.Site.Name; site != "" {
+		args = append(args, "--site", site, "--cluster-size", fmt.Sprint(c.Scenario.Servers))
+	}
 	if f.customBinary {
 		args = append(args, "--binary", c.Binary)
 	}
