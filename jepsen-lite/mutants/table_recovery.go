@@ -6,7 +6,10 @@ func recoveryMutants() []Mutant {
 		{
 			Name: "backoff-outlasts-outage", About: "the crash backoff grows to minutes, also while a database is down for all members",
 			Checkers: []string{"recovery"},
-			patches:  []patch{{"fsm/crashes.go", "backoff = min(backoff, placement.ShortBlockMs)", ""}},
+			patches: []patch{
+				{"fsm/crashes.go", "backoff = min(backoff, placement.ShortBlockMs)", ""},
+				{"raftnode/internal/leader/isolation/backoffs.go", "len(loads) == sharedAfter", "len(loads) > sharedAfter"},
+			},
 		},
 	}
 }

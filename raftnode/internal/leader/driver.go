@@ -218,6 +218,7 @@ func (d *Driver) applyChanges(changes []fsm.Change) {
 		d.mu.faults.deaths.Observe(c, now)
 		d.mu.faults.health.Observe(c, d.responsiveLocked, now)
 		d.mu.faults.failures.Observe(c)
+		d.mu.faults.backoffs.Observe(c, now)
 		switch c.Type {
 		case fsm.MemberJoined:
 			d.drain.changed.Store(true)

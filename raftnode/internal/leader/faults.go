@@ -19,7 +19,9 @@ type faultState struct {
 	deaths   *isolation.Deaths
 	health   *isolation.Health
 	failures isolation.FailureCounter
+	backoffs isolation.Backoffs
 	held     []heldOrder
+	retries  []waitingRetry
 }
 
 // heldOrder is the order for a suspect that is set apart from others.
@@ -48,11 +50,14 @@ func (d *Driver) isolationStep(ctx context.Context, now lease.Instant) {
 	})
 	if idle {
 		changes, commands = f.health.Step(v, now), f.deaths.Step(v, now)
+		// First, so that they do not replace a block for a death.
+		commands = append(f.backoffs.Step(v, now, placement.BatchCommandsMax-len(commands)), commands...)
 		for i := range f.held {
 			if h := &f.held[i]; h.divert && len(commands) < placement.BatchCommandsMax {
 				h.divert, commands = false, append(commands, &fsm.Fail{Identity: h.Identity, Epoch: h.Epoch, Failure: failureSetApart})
 			}
 		}
+		commands = append(commands, d.retryStepLocked(v, now, placement.BatchCommandsMax-len(commands))...)
 	}
 	summaries := f.failures.Step(now)
 	d.mu.Unlock()

@@ -55,6 +55,9 @@ func TestKeeper_ProposesNothingWhileWaiting(t *testing.T) {
 	s.do(&fsm.SetKind{Kind: "file", Settings: placement.KindSettings{MinMembers: 1}})
 	expect("with room for one", 1, 1)
 	blocked := snapshot.Subject{Identity: id(1)}
+	if e, _ := s.view.Lookup(id(1)); e.Owner != 0 {
+		blocked.Identity = id(0)
+	}
 	s.do(&fsm.Block{Subject: blocked})
 	s.join("b")
 	expect("while blocked", 1, 1)
@@ -170,6 +173,18 @@ func TestKeeper_FailingHoldUpNoOthers(t *testing.T) {
 	s.keepFor(d, clockTick, nil)
 	if e, _ := s.view.Lookup(good); e.Phase != placement.Pending {
 		t.Errorf("got phase %v, want pending", e.Phase)
+	}
+}
+
+// Starts that fill the window free it at their first timeout, although they are still pending.
+func TestKeeper_TimeoutFreesWindow(t *testing.T) {
+	s, d := begunKeeping(t, starter.WindowStart+1)
+	s.join("a")
+	for _, want := range []int{starter.WindowStart, starter.WindowStart + 1} {
+		s.keepFor(d, activate, nil)
+		if _, pending := s.view.Count(); pending != want {
+			t.Errorf("got %d placements, want %d", pending, want)
+		}
 	}
 }
 

@@ -22,12 +22,17 @@ func reportedByOwner(c *fsm.Change) bool {
 	return c.Failed != nil && c.Failed.Code != placement.FailureTimeout && *c.Failed != failureNotAttempted
 }
 
-// orderLocked orders the owner of e to activate or stop it. The order for a suspect may have to wait.
+// orderLocked orders the owner of e to activate or stop it. The order for a suspect or a retry may
+// have to wait.
 func (d *Driver) orderLocked(id placement.Identity, e placement.Entry, now lease.Instant) {
 	order := orders.For(id, e)
 	if order.Action == orders.Activate {
 		if until, divert := d.mu.faults.deaths.Separate(d.group.View(), id, e, now); until > now {
 			d.mu.faults.held = append(d.mu.faults.held, heldOrder{order, until, divert})
+			return
+		}
+		if e.Attempt > 0 && d.timedOutLocked(id) {
+			d.retryLocked(order, e.Owner, now)
 			return
 		}
 	}

@@ -29,6 +29,7 @@ type Pending struct {
 	added   lease.Instant // when the driver learned of the order
 	started lease.Instant // when the member reported that it had started it, or zero
 	behind  bool          // the member already had as many orders as it runs concurrently
+	retry   bool          // its placement has timed out on another member
 	member  *memberOrders
 	queue   *activationQueue // nil for a stop order
 	place   *list.Element
@@ -48,6 +49,7 @@ type memberOrders struct {
 // how fast the member completes them.
 type activationQueue struct {
 	limit    int
+	retries  int           // orders that are retries
 	orders   list.List     // Of *Pending, oldest first
 	lastDone lease.Instant // when the member last completed one
 
@@ -106,9 +108,23 @@ func (b *Book) Add(owner placement.Incarnation, order Order, now lease.Instant) 
 	return o
 }
 
-// enqueue appends an activation to the queue of its kind.
-func (m *memberOrders) enqueue(o *Pending, now lease.Instant) {
-	kind := o.Identity.Kind
+// slotsPerRetry limits the retries in a queue to a quarter of its slots.
+const slotsPerRetry = 4
+
+// AddRetry is like [Book.Add], for an activation that has timed out on another member. It returns
+// false, and records nothing, if such activations already have their share of the owner's slots.
+func (b *Book) AddRetry(owner placement.Incarnation, order Order, now lease.Instant) bool {
+	q := b.member(owner).queue(order.Identity.Kind)
+	if q.retries*slotsPerRetry >= q.limit {
+		return false
+	}
+	b.Add(owner, order, now).retry = true
+	q.retries++
+	return true
+}
+
+// queue returns the queue of a kind, and creates it if necessary.
+func (m *memberOrders) queue(kind string) *activationQueue {
 	if len(m.limits) == 0 {
 		kind = ""
 	}
@@ -116,6 +132,15 @@ func (m *memberOrders) enqueue(o *Pending, now lease.Instant) {
 	if q == nil {
 		q = &activationQueue{limit: cmp.Or(int(m.limits[kind]), placement.ActivatingMax)}
 		m.byKind[kind], m.queues = q, append(m.queues, q)
+	}
+	return q
+}
+
+// enqueue appends an activation to the queue of its kind.
+func (m *memberOrders) enqueue(o *Pending, now lease.Instant) {
+	q := m.queue(o.Identity.Kind)
+	if o.retry {
+		q.retries++
 	}
 	q.measure(now)
 	o.queue, o.behind = q, q.orders.Len() >= q.limit
@@ -136,6 +161,9 @@ func (b *Book) Remove(id placement.Identity, now lease.Instant) {
 	}
 	q.measure(now)
 	q.orders.Remove(o.place)
+	if o.retry {
+		q.retries--
+	}
 	if !o.Failed {
 		q.done, q.lastDone = q.done+1, now
 	}

@@ -7,6 +7,7 @@ package starter
 
 import (
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -43,11 +44,12 @@ type Starter struct {
 	attempts map[placement.Identity]attempt // the latest attempts to place each identity
 	starting []placement.Identity           // placed, and not known to have settled or failed
 	windows  map[laneKey]*window            // how many identities may be starting concurrently
+	random   *rand.Rand                     // chooses among the waiting identities
 }
 
 // New returns a starter without identities.
 func New(c Config) *Starter {
-	return &Starter{config: c, attempts: map[placement.Identity]attempt{}, windows: map[laneKey]*window{}}
+	return &Starter{config: c, attempts: map[placement.Identity]attempt{}, windows: map[laneKey]*window{}, random: rand.New(rand.NewPCG(1, 1))}
 }
 
 // laneKey names a window. Identities whose last start failed have their own, so that those that
@@ -61,38 +63,55 @@ type laneKey struct {
 type attempt struct {
 	at     lease.Instant
 	delay  time.Duration
-	failed bool // the last placement that has ended did not settle
+	failed bool // the last placement that has ended did not settle, or the current one has timed out
 	alone  bool // its window had the minimum size when it was placed
 	active bool // it is waiting in a window, or starting
 }
 
-// Observe passes the outcome of the starter's placements to their windows.
+// Observe passes the outcome of the starter's placements to their windows. A start counts as failed
+// from its first timeout, and tries its other candidates in the window for failed starts.
 func (s *Starter) Observe(v *snapshot.View, now lease.Instant) {
 	s.starting = slices.DeleteFunc(s.starting, func(id placement.Identity) bool {
 		e, _ := v.Lookup(id)
-		if e.Phase == placement.Pending {
+		a, timeout := s.attempts[id], s.config.ConfirmTimeout(v, id.Kind)
+		pending, settled := e.Phase == placement.Pending, e.Phase == placement.Settled
+		firstTimeout := !a.failed && now.Sub(a.at) >= timeout
+		if pending && !firstTimeout {
 			return false
 		}
-		a, settled := s.attempts[id], e.Phase == placement.Settled
-		s.windows[laneKey{id.Kind, a.failed}].finish(settled, a.alone, now.Sub(a.at), s.config.ConfirmTimeout(v, id.Kind))
-		a.failed, a.active = !settled, false
+		s.window(id.Kind, a.failed).finish(a, settled, now, timeout)
+		a.failed, a.active = !settled, pending
 		s.attempts[id] = a
-		return true
+		if pending {
+			s.window(id.Kind, a.failed).starting++
+		}
+		return !pending
 	})
+}
+
+// window returns one of a kind's windows, and creates it if necessary.
+func (s *Starter) window(kind string, failed bool) *window {
+	lane := laneKey{kind, failed}
+	if s.windows[lane] == nil {
+		s.windows[lane] = &window{size: WindowStart}
+	}
+	return s.windows[lane]
 }
 
 // Enqueue adds an identity without an owner to its window, unless it is there or has to wait.
 func (s *Starter) Enqueue(v *snapshot.View, id placement.Identity, now lease.Instant) {
 	a := s.attempts[id]
-	if a.active || now < a.at.Add(a.delay) || isBlocked(v, id) {
-		return
+	switch blocked := isBlocked(v, id); {
+	case a.active:
+	case blocked && a.failed:
+		a.delay = 0 // the block is its backoff
+		s.attempts[id] = a
+	case !blocked && now >= a.at.Add(a.delay):
+		a.active = true
+		s.attempts[id] = a
+		w := s.window(id.Kind, a.failed)
+		w.waiting = append(w.waiting, id)
 	}
-	lane := laneKey{id.Kind, a.failed}
-	if s.windows[lane] == nil {
-		s.windows[lane] = &window{size: WindowStart}
-	}
-	a.active = true
-	s.attempts[id], s.windows[lane].waiting = a, append(s.windows[lane].waiting, id)
 }
 
 // Begin returns as many waiting identities as the members and the windows have room for. The caller
@@ -104,8 +123,7 @@ func (s *Starter) Begin(v *snapshot.View, now lease.Instant) (place []placement.
 		}
 		room := min(s.quota(v, lane.kind), w.size-w.starting, stepMax-len(place))
 		for room > 0 && len(w.waiting) > 0 {
-			id := w.waiting[0]
-			w.waiting = w.waiting[1:]
+			id := w.take(s.random)
 			e, _ := v.Lookup(id)
 			a := s.attempts[id]
 			a.active = e.Phase == placement.Absent && s.config.Wanted(v, id) && !isBlocked(v, id)

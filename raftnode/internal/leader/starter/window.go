@@ -1,9 +1,11 @@
 package starter
 
 import (
+	"math/rand/v2"
 	"time"
 
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/lease"
 )
 
 // These bound how many identities of one kind are starting concurrently in the whole cluster.
@@ -19,13 +21,29 @@ type window struct {
 	quickest time.Duration        // the shortest time that one took to settle
 	unqueued time.Duration        // the longest time that one took while the window had its minimum size
 	timedOut bool                 // one has outlasted its timeout
-	waiting  []placement.Identity // for their start, oldest first
+	waiting  []placement.Identity // for their start
+	latest   lease.Instant        // the latest beginning of a start that has settled
 }
 
-// finish records a start that has ended after took. alone reports whether the window had its
-// minimum size when the start began. timeout is the kind's confirmation timeout.
-func (w *window) finish(settled, alone bool, took, timeout time.Duration) {
+// take removes a random waiting identity. Neighboring keys often belong to one tenant, and would fill
+// the window together if that tenant's loads hang.
+func (w *window) take(random *rand.Rand) placement.Identity {
+	i, last := random.IntN(len(w.waiting)), len(w.waiting)-1
+	id := w.waiting[i]
+	w.waiting[i] = w.waiting[last]
+	w.waiting = w.waiting[:last]
+	return id
+}
+
+// finish records a start that has ended or timed out. timeout is the kind's confirmation timeout.
+func (w *window) finish(a attempt, settled bool, now lease.Instant, timeout time.Duration) {
 	w.starting--
+	if settled {
+		w.latest = max(w.latest, a.at)
+	} else if a.at < w.latest {
+		return // a later start has settled, so this one did not fail in a queue
+	}
+	took := now.Sub(a.at)
 	if settled && (w.quickest == 0 || took < w.quickest) {
 		w.quickest = took
 	}
@@ -34,7 +52,7 @@ func (w *window) finish(settled, alone bool, took, timeout time.Duration) {
 	w.timedOut = w.timedOut || took >= timeout
 	if w.timedOut {
 		w.unqueued = 0
-	} else if settled && alone {
+	} else if settled && a.alone {
 		w.unqueued = max(w.unqueued, took)
 	}
 	usual := max(w.quickest, w.unqueued)
