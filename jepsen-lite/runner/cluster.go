@@ -101,7 +101,7 @@ func newCluster(r *run) (*cluster, error) {
 	}
 	for i := range c.Members {
 		name := fmt.Sprintf("m%d", i+1)
-		m, err := k.newWorker(name, "member", append(slices.Concat(c.counterArgs(), k.chatArgs(name), r.jobArgs()), "--kinds", kinds, "--summons", onDemandKind, "--servers", strings.Join(first, ","))...)
+		m, err := k.newWorker(name, "member", append(slices.Concat(c.counterArgs(), k.chatArgs(name), r.jobArgs()), "--kinds", kinds, "--summons", c.Scenario.summoned(), "--servers", strings.Join(first, ","))...)
 		if err != nil {
 			return k, err
 		}

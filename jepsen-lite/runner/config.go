@@ -48,7 +48,7 @@ type Config struct {
 	Source string
 	// Members, Lockers and Askers are the numbers of member, lock holder and client processes; the
 	// defaults are 3, 2 and 1. Clients is the number of clients inside the test process; the
-	// default is 8, or 2 with [Scenario.Available].
+	// default is 8. With [Scenario.Available], the defaults are no lock holder and 2 clients.
 	Members, Lockers, Clients, Askers int
 	// Rest is the mean delay between a client's operations. The default is 15ms, or 150ms with
 	// [Scenario.Available].
@@ -74,9 +74,10 @@ func (c *Config) withDefaults() {
 	if c.Scenario.Available {
 		number(&c.Clients, 2)
 		c.Rest = cmp.Or(c.Rest, 150*time.Millisecond)
+	} else {
+		number(&c.Lockers, 2)
 	}
 	number(&c.Members, 3)
-	number(&c.Lockers, 2)
 	number(&c.Clients, 8)
 	number(&c.Askers, 1)
 	number(&c.Tier, c.Scenario.Tier())

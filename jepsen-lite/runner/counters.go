@@ -14,8 +14,12 @@ import (
 // countersFlag makes a member process host counters.
 const countersFlag = "--counters"
 
-// detectCounters finds out whether the binary can host counters. An older one runs without them.
+// detectCounters finds out whether the binary can host counters. An older one runs without them,
+// and so does a scenario that needs a light load.
 func (c *Config) detectCounters(ctx context.Context) error {
+	if c.Scenario.Available {
+		return nil
+	}
 	help, err := exec.CommandContext(ctx, c.Binary, slices.Concat(c.Command, []string{"member", "--help"})...).Output()
 	c.counters = bytes.Contains(help, []byte(countersFlag))
 	if c.counters || err != nil {

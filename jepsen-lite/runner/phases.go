@@ -95,7 +95,8 @@ func (r *run) missingProgress(before map[string]int) (list []string) {
 			list = append(list, "lock "+name+" changes owner")
 		}
 	}
-	if !slices.ContainsFunc(workload.OnDemandIdentities(onDemandKind), func(id placement.Identity) bool { return now[id.String()] > before[id.String()] }) {
+	handedOver := func(id placement.Identity) bool { return now[id.String()] > before[id.String()] }
+	if kind := r.config.Scenario.summoned(); kind != "" && !slices.ContainsFunc(workload.OnDemandIdentities(kind), handedOver) {
 		list = append(list, "members activate identities by themselves")
 	}
 	if r.config.counters {

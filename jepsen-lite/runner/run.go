@@ -287,7 +287,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 		identities = 2 // each owner polls, and these runs must leave the machine responsive
 	}
 	r.clients = workload.NewClients(workload.ClientsConfig{
-		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: identities, Summoned: onDemandKind, Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
+		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: identities, Summoned: c.Scenario.summoned(), Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
 		Counters: c.counters, Chats: c.Scenario.Streams, Common: history.Clock(r.start), Dial: r.dial(nemesis.ClientsHost), Recorder: r.rec,
 		TLS: r.certs.own, Arrivals: c.Scenario.hasArrivals(), RoundTrip: c.Scenario.Site.RoundTrip,
 	})
@@ -341,7 +341,7 @@ func (r *run) header() *history.Run {
 		h.Bounds.Gap = int64(gapMax)
 	}
 	if c.Scenario.Available {
-		h.Workload = append(h.Workload, check.WorkAvailability)
+		h.Workload = []string{check.WorkLookup, check.WorkActivation, check.WorkWatch, check.WorkExport, check.WorkAvailability}
 	}
 	if c.counters {
 		h.Workload = append(h.Workload, check.WorkCounter)

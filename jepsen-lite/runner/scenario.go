@@ -49,7 +49,8 @@ type Scenario struct {
 	Site Site
 	// Available declares that every fault leaves a majority of the servers working together, and every
 	// member healthy and able to reach one of them. No member may then lose its lease. Such a scenario
-	// needs a site, uses the default leases, and injects all its faults, one at a time.
+	// needs a site, uses the default leases, and injects all its faults, one at a time. Its load is light,
+	// so that the machine stays responsive: it has no locks, counters or activations on demand.
 	Available bool
 }
 
@@ -76,6 +77,14 @@ func (s *Scenario) needsShaping() bool {
 // available throughout.
 func (s *Scenario) orderly() bool {
 	return !s.Together && s.Incident == "" && !slices.ContainsFunc(s.Faults, func(f nemesis.Fault) bool { return !f.Orderly() })
+}
+
+// summoned returns the kind that members activate on demand, or "" if there is none.
+func (s *Scenario) summoned() string {
+	if s.Available {
+		return ""
+	}
+	return onDemandKind
 }
 
 // overloads reports whether the scenario floods the cluster.
