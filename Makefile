@@ -40,7 +40,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent test test-long test-system test-console test-node test-etcd test-protoactor test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
+.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent test test-long test-system test-console test-node test-etcd test-protoactor test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -315,8 +315,11 @@ growth: build ## measure berth with up to 10 million identities and 1,000 member
 AGAIN := $(MAKE)
 both = trap 'exit 130' INT; set -x; failed=0; $(1) || failed=1; $(2) || failed=1; exit $$failed
 
-jepsen: build ## run all fault scenarios on simulated and real clusters, and check the histories: about ten minutes, root, Linux
+jepsen: build ## run all fault scenarios on simulated and real clusters, and check the histories: about twelve minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --duration 8s --seed $(SEED) --store .ci/faults)
+
+sites: build ## check that members keep their leases, in every site and cluster size: about six minutes, root, Linux
+	./bin/berth fault run failovers glitches planned-steps --site regions,region,zone --cluster-size 5,3 --at-once 3 --duration 2s --seed $(SEED) --store .ci/faults
 
 soak: build ## repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round
 	./bin/berth fault run --all --at-once 2 --duration 30s --seed $(SEED) --for $(HOURS)h --store .ci/faults
@@ -335,7 +338,7 @@ verify: ## run what CI runs: 21 to 27 minutes, root, Linux
 	.ci/run
 
 verify-full: ## run the checks that are too slow for CI: several hours, root, Linux
-	TEST_LONG=1 $(MAKE) --no-print-directory -j 1 --keep-going test-long test-system race-full test32 determinism fuzz model overlap mutants test-deploy jepsen soak
+	TEST_LONG=1 $(MAKE) --no-print-directory -j 1 --keep-going test-long test-system race-full test32 determinism fuzz model overlap mutants test-deploy jepsen sites soak
 
 clean: ## remove build output, caches and fault test results
 	rm -rf bin dist $(CACHE) .ci/faults $(FAILED)
