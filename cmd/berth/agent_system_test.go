@@ -270,9 +270,10 @@ func TestAgent_TLS(t *testing.T) {
 		return []string{"--tls-cert", l.tls.Cert, "--tls-key", l.tls.Key, "--tls-ca", l.tls.CA}
 	}
 	l.startServers(1, append(issue("s1", "--host=127.0.0.1"), "--require-roles")...)
+	const create = "--create=doc=POST /docs/new json:PID={key}"
 	peer := freeport.Address(t)
-	a := l.startAgents(1, docService, slices.Concat(issue("docs", "--role=member", "--kinds=doc"), []string{docRoute, "--peer-listen", peer})...)[0]
-	gateway := l.newAgent("gateway", nil, append(issue("gateway", "--role=client"), docRoute)...)
+	a := l.startAgents(1, docService, slices.Concat(issue("docs", "--role=member", "--kinds=doc"), []string{docRoute, create, "--peer-listen", peer})...)[0]
+	gateway := l.newAgent("gateway", nil, append(issue("gateway", "--role=client"), docRoute, create)...)
 	gateway.start()
 	gateway.awaitReady()
 
@@ -284,6 +285,14 @@ func TestAgent_TLS(t *testing.T) {
 	if resp := labRequest("GET", peer, "/docs/a"); resp.status == http.StatusOK {
 		t.Error("the port for agents served plain HTTP")
 	}
+
+	// The role member may not set the strategy that --create needs.
+	l.must(labRequest("POST", gateway.listen, "/docs/new").want(503))
+	l.await("the advice", func() error { return wantEqual("logged", strings.Contains(a.log(), "berth kind set doc"), true) })
+	_, err = l.client.SetKind(t.Context(), "doc", lookupclient.KindUpdate{Strategy: "prefer-local"})
+	l.must(errors.Join(err, labRequest("POST", gateway.listen, "/docs/new").want(200)))
+	l.must(wantEqual("created keys", a.metric(`berth_agent_created_keys_total{result="placed"}`), 1))
+
 	for flags, want := range map[string]int{"--role=client": 200, "--role=reader": 403, "--role=client --kinds=cart": 403} {
 		issue("caller", strings.Fields(flags)...)
 		trust, err := peertls.Open(peertls.Config{TLS: l.tls})
