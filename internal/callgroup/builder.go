@@ -139,7 +139,7 @@ func sameNear(a, b *apiv1.Near) bool {
 // a request ID, it may have been sent before, so none of them may change.
 func (b *Builder) matchesRetry(r *apiv1.Retry) bool {
 	if r.RequestId == "" {
-		losesIndex := r.KnownIndex != 0 && b.retry.KnownIndex == 0 // zero turns the check for late attempts off
+		losesIndex := r.KnownIndex != 0 && b.retry.GetKnownIndex() == 0 // zero turns the check for late attempts off
 		return !b.own && !losesIndex
 	}
 	return b.own && r.Again == b.retry.Again && r.KnownIndex == b.retry.KnownIndex &&

@@ -207,3 +207,14 @@ func FuzzOpen(f *testing.F) {
 		}
 	})
 }
+
+// A write joins only a group of writes that keeps the check for late attempts on.
+func TestMatches_KnownIndex(t *testing.T) {
+	write := func(index uint64) any { return &apiv1.PlaceRequest{Retry: &apiv1.Retry{KnownIndex: index}} }
+	for first, want := range map[any]bool{&apiv1.LookupRequest{}: false, write(0): false, write(3): true} {
+		b := NewBuilder(Span, first, false, 1)
+		if got := b.Matches(write(7)); got != want {
+			t.Errorf("after %v: Matches = %t, want %t", first, got, want)
+		}
+	}
+}
