@@ -40,8 +40,9 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 		x.upload = &upload{ReadCloser: out.Body}
 		out.Body = x.upload
 		if len(out.Trailer) > 0 {
-			out.Trailer = x.in.Trailer // it gets its values at the end of the body
-			out.ContentLength = -1     // HTTP/1.1 has trailers only after a chunked body
+			out.Trailer = x.in.Trailer                 // it gets its values at the end of the body
+			out.ContentLength = -1                     // HTTP/1.1 has trailers only after a chunked body
+			out.TransferEncoding = []string{"chunked"} // even if the body is empty
 		}
 	}
 	x.proxy.Rewrite(out)
@@ -61,7 +62,7 @@ func (x *exchange) inspect(resp *http.Response) error {
 		}
 	}
 	x.trailer = resp.Trailer
-	if resp.Body != http.NoBody {
+	if resp.Body != http.NoBody && resp.StatusCode != http.StatusSwitchingProtocols {
 		x.length = resp.ContentLength
 	}
 	if resp.StatusCode != http.StatusSwitchingProtocols {
@@ -99,6 +100,9 @@ func (x *exchange) fail(_ http.ResponseWriter, _ *http.Request, err error) {
 }
 
 func (x *exchange) finish() {
+	if x.complete && x.length < 0 {
+		_, _ = x.Write(nil) // echo's Gzip truncates a response that was flushed and never written
+	}
 	if x.complete {
 		x.applyWriteTimeout() // for what net/http has buffered
 		return

@@ -19,7 +19,7 @@ import (
 func TestDefaultError_HasNoInternalText(t *testing.T) {
 	t.Parallel()
 	const secret = "user=shop database=carts"
-	for want, cause := range map[int]error{503: errors.New("no connection")} {
+	for want, cause := range map[int]error{503: errors.New("no connection"), 404: lookupclient.ErrNoSuchIdentity} {
 		s := newService(t, lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error {
 			return fmt.Errorf("%s: %w", secret, cause)
 		}}, echo)
