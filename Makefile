@@ -40,7 +40,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent test test-long test-system test-console test-node test-etcd test-protoactor test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
+.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent test test-long test-system test-console test-node test-etcd test-protoactor test-differential test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -79,7 +79,7 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 	@$(call install,command -v unshare && command -v setpriv && command -v mount && command -v nginx && command -v promtool,util-linux mount nginx-light prometheus)
 	@$(MAKE) --no-print-directory testdrivers
 	@$(MAKE) --no-print-directory test-console
-	@$(MAKE) --no-print-directory -j 1 test-node test-etcd test-protoactor agenttools
+	@$(MAKE) --no-print-directory -j 1 test-differential test-node test-etcd test-protoactor agenttools
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(GO) test -count=1 -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),1)' $(sort $(dir $(SYSTEM_FILES)))
 	@rm -rf $(FAILED)/$@
@@ -90,6 +90,10 @@ test-console: build jstools ## run the part of test-system that tests the web co
 
 test-node: build jstools ## run the part of test-system that tests the Node.js member against real servers
 	node --test --test-timeout 300000 --test-reporter spec $(NODE)/test/*.test.js
+
+# The tag nomsgpack spares gin its largest dependency.
+test-differential: build # the part of test-system that compares applications with and without berth
+	$(GO) -C cmd/differential test -count=1 -vet=off -tags nomsgpack .
 
 # The cases mostly wait, so many run at the same time.
 test-etcd: ## run the part of test-system that tests the etcd store against a real etcd, which it builds
@@ -192,7 +196,7 @@ race-build: # compile what race needs, and run nothing
 
 # Every module, and every build tag that hides tests. cmd/peers imports berth through its go.work, which go mod tidy ignores.
 MODULES = $(dir $(shell git ls-files '*go.mod'))
-TAGS    := system,determinism
+TAGS    := system,determinism,nomsgpack
 # Programs that tests build. The pattern ./... skips them.
 TESTDATA := ./jepsen-lite/clockskew/testdata/measure .ci/compat/testdata/client
 # For builds whose result is discarded.

@@ -1,0 +1,163 @@
+package differential
+
+import (
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/url"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/placement"
+)
+
+// site is one way to build the application. Each server has all sites, as virtual hosts.
+type site struct {
+	framework
+	inside bool // the router is inside the framework's middleware, and not around it
+	serial bool
+}
+
+func (s site) String() string {
+	return fmt.Sprintf("%s.inside-%t.serial-%t", s.name, s.inside, s.serial)
+}
+
+func sites() (all []site) {
+	for _, f := range frameworks {
+		all = append(all, site{f, false, false}, site{f, false, true}, site{f, true, false}, site{f, true, true})
+	}
+	return all
+}
+
+func virtualHosts(build func(site) http.Handler) http.HandlerFunc {
+	hosts := map[string]http.Handler{}
+	for _, s := range sites() {
+		hosts[s.String()] = build(s)
+	}
+	return func(w http.ResponseWriter, r *http.Request) {
+		if h := hosts[r.Host]; h != nil { // an agent's health check has another
+			h.ServeHTTP(w, r)
+		}
+	}
+}
+
+func bareApplication() http.Handler {
+	return virtualHosts(func(s site) http.Handler { return s.mount(http.HandlerFunc(application)) })
+}
+
+// path is a way from a client to the application.
+type path struct {
+	name, address string
+	relayed       bool // it has a proxy
+	forwarder     bool // the proxy is a member that runs the application
+	agent         bool
+}
+
+// service is the application with its routers: two members and a gateway.
+type service struct {
+	t       *testing.T
+	name    string
+	timeout time.Duration // the ReadTimeout and WriteTimeout of the application's servers
+
+	bare, gateway string
+	owner, other  *member
+}
+
+type member struct {
+	name    placement.MemberID
+	address string
+	router  *httproute.Router
+}
+
+// startService starts a service, and places all keys on its first member.
+func (c *cluster) startService(t *testing.T, name string, timeout time.Duration) *service {
+	s := &service{t: t, name: name, timeout: timeout}
+	s.bare = serve(t, listen(t), bareApplication(), timeout)
+	s.owner = s.join(c.client(t), "owner")
+	for _, id := range s.identities() {
+		_, _, err := s.owner.router.Client.Place(t.Context(), id)
+		check(t, err)
+	}
+	s.other = s.join(c.client(t), "other")
+	s.gateway = s.startGateway(&httproute.Router{Client: c.client(t)})
+	return s
+}
+
+func (s *service) kind(serial bool) string { return fmt.Sprint(s.name, "-", serial) }
+
+func (s *service) identities() []placement.Identity {
+	return append(identitiesOf(s.kind(false)), identitiesOf(s.kind(true))...)
+}
+
+func identitiesOf(kind string) (ids []placement.Identity) {
+	for _, spelling := range keys {
+		key, _ := url.PathUnescape(spelling)
+		ids = append(ids, placement.Identity{Kind: kind, Key: key})
+	}
+	return ids
+}
+
+func (s *service) paths() []path {
+	return []path{
+		{name: "owner", address: s.owner.address},
+		{name: "forwarder", address: s.other.address, relayed: true, forwarder: true},
+		{name: "gateway", address: s.gateway, relayed: true},
+	}
+}
+
+func (s *service) startGateway(router *httproute.Router) string {
+	return serve(s.t, listen(s.t), virtualHosts(func(site site) http.Handler {
+		return inServeMux(router.Forward(httproute.PathValue(s.kind(site.serial), "key")))
+	}), 0)
+}
+
+func (s *service) join(client *lookupclient.Client, role string) *member {
+	l := listen(s.t)
+	m := &member{name: placement.MemberID(s.name + "-" + role), address: l.Addr().String()}
+	joined, err := client.Join(s.t.Context(), lookupclient.MemberConfig{
+		Name: m.name, Address: m.address,
+		Kinds: map[string]lookupclient.Kind{s.kind(false): {}, s.kind(true): {Serial: true, QueueTimeout: time.Minute}},
+	})
+	check(s.t, err)
+	s.t.Cleanup(joined.Close)
+	m.router = &httproute.Router{Client: client, Member: joined}
+	serve(s.t, l, virtualHosts(func(site site) http.Handler {
+		identify := httproute.PathValue(s.kind(site.serial), "key")
+		app := http.HandlerFunc(routedApplication)
+		if site.inside {
+			return site.mount(m.router.Handler(identify, httproute.Wrap(app)))
+		}
+		return inServeMux(m.router.Handler(identify, httproute.Wrap(site.mount(app))))
+	}), s.timeout)
+	return m
+}
+
+func routedApplication(w http.ResponseWriter, req *http.Request) {
+	if r, ok := runOf(req); ok {
+		r.record("key", httproute.Activation(req.Context()).Identity.Key)
+	}
+	application(w, req)
+}
+
+func listen(t *testing.T) net.Listener {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	return l
+}
+
+// serve serves HTTP/1.1 and HTTP/2 until the test ends, and returns the address.
+func serve(t *testing.T, l net.Listener, h http.Handler, timeout time.Duration) string {
+	server := &http.Server{
+		Handler: h, Protocols: new(http.Protocols), ErrorLog: log.New(io.Discard, "", 0),
+		ReadTimeout: timeout, WriteTimeout: timeout, ReadHeaderTimeout: time.Hour, IdleTimeout: time.Hour,
+	}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
+	go func() { _ = server.Serve(l) }()
+	t.Cleanup(func() { _ = server.Close() })
+	return l.Addr().String()
+}
