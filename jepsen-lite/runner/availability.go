@@ -77,19 +77,19 @@ func (c *Config) plan() []nemesis.Step {
 }
 
 // awaitRedundancy waits until the cluster can tolerate the next fault: every server has caught up,
-// and the members have had the time to renew their leases.
+// and the members have had the time to renew their leases. It reads the observers' statuses, because
+// polling with new TLS connections would load the machine.
 func (r *run) awaitRedundancy(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()
 	var index uint64 // the highest that any server has applied
 	for _, s := range r.currentServers() {
-		status, _ := r.status(waiting, s) // the next loop waits for a server that does not respond
-		index = max(index, status.GetIndex())
+		index = max(index, s.observed.Swap(nil).GetIndex()) // only a later status counts
 	}
 	for _, s := range r.currentServers() {
 		caughtUp := r.await(waiting, func() bool {
-			status, err := r.status(waiting, s)
-			return err == nil && status.Index >= index && status.Leader != ""
+			status := s.observed.Load()
+			return status.GetLeader() != "" && status.Leader == r.Leader() && status.Index >= index
 		})
 		if !caughtUp && ctx.Err() == nil {
 			return timingError{fmt.Errorf("%s did not catch up within %v after a fault", s.Name, healTimeout)}

@@ -19,6 +19,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/procs"
 	"github.com/berth/berth/jepsen-lite/rundir"
 	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 // cluster holds the processes of a run and implements nemesis.World (see world.go). It is safe for
@@ -66,6 +67,8 @@ type server struct {
 	keepsLog         bool          // never compacts its log, even if the other servers do
 	disk             *lossyfs.Disk // holds the data directory; nil if that is on the machine's disk
 	proxy            *proxy        // in front of the Raft port, or nil
+
+	observed atomic.Pointer[apiv1.ServerStatusResponse] // its latest status, or nil
 }
 
 // newCluster configures the processes of a run without starting them.
@@ -101,7 +104,7 @@ func newCluster(r *run) (*cluster, error) {
 	}
 	for i := range c.Members {
 		name := fmt.Sprintf("m%d", i+1)
-		m, err := k.newWorker(name, "member", append(slices.Concat(c.counterArgs(), k.chatArgs(name), r.jobArgs()), "--kinds", kinds, "--summons", c.Scenario.summoned(), "--servers", strings.Join(first, ","))...)
+		m, err := k.newWorker(name, "member", append(slices.Concat(c.workloadArgs(), k.chatArgs(name), r.jobArgs()), "--kinds", kinds, "--summons", c.Scenario.summoned(), "--servers", strings.Join(first, ","))...)
 		if err != nil {
 			return k, err
 		}
@@ -195,7 +198,7 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 		entries = 300
 	}
 	args = append(args, "--snapshot-entries", fmt.Sprint(entries))
-	s.worker = &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: args, Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.clockEnv(name)}}}
+	s.worker = &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: args, Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.env(name)}}}
 	if s.proxy != nil {
 		return s, s.proxy.start()
 	}
@@ -211,6 +214,15 @@ func (s *Scenario) timingArgs() []string {
 	return append(args, "--member-ttl", memberTTL.String(), "--read-lease", cmp.Or(s.ReadLease, readLease).String(), "--activation-timeout", "1s")
 }
 
+// env returns the additional environment of a process.
+func (k *cluster) env(name string) []string {
+	env := k.clockEnv(name)
+	if k.config.Scenario.Available {
+		env = append(env, "GOMAXPROCS=1") // idle threads spin, and the load is light
+	}
+	return env
+}
+
 // newWorker configures a member, lock holder or client process.
 func (k *cluster) newWorker(name, what string, args ...string) (*worker, error) {
 	dir, err := k.dir.Member(name)
@@ -224,7 +236,7 @@ func (k *cluster) newWorker(name, what string, args ...string) (*worker, error) 
 	args = append(args, security...)
 	line := append([]string{k.config.Binary}, k.config.Command...)
 	line = append(line, what, "--name", name, "--resource", k.resourceSocket, "--dir", dir, "--start", fmt.Sprint(k.start))
-	return &worker{kind: what, mustExitCleanly: k.config.Scenario.orderly(), Process: &procs.Process{Config: procs.Config{Name: name, Args: append(line, args...), Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.clockEnv(name)}}}, nil
+	return &worker{kind: what, mustExitCleanly: k.config.Scenario.orderly(), Process: &procs.Process{Config: procs.Config{Name: name, Args: append(line, args...), Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.env(name)}}}, nil
 }
 
 // launch starts a process and records the start. When the process exits, launch records a crash

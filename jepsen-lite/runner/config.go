@@ -63,6 +63,7 @@ type Config struct {
 	Note func(format string, args ...any)
 
 	counters bool // the binary can host counters
+	light    bool // the members get lightFlag
 }
 
 func (c *Config) withDefaults() {

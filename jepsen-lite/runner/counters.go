@@ -11,16 +11,17 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// countersFlag makes a member process host counters.
-const countersFlag = "--counters"
+// countersFlag makes a member process host counters. lightFlag makes it use less CPU time.
+const countersFlag, lightFlag = "--counters", "--light"
 
-// detectCounters finds out whether the binary can host counters. An older one runs without them,
-// and so does a scenario that needs a light load.
-func (c *Config) detectCounters(ctx context.Context) error {
+// detectWorkload finds out whether the binary supports the members' workload: a light one, or one with
+// counters. An older binary runs its usual workload.
+func (c *Config) detectWorkload(ctx context.Context) error {
+	help, err := exec.CommandContext(ctx, c.Binary, slices.Concat(c.Command, []string{"member", "--help"})...).Output()
 	if c.Scenario.Available {
+		c.light = bytes.Contains(help, []byte(lightFlag))
 		return nil
 	}
-	help, err := exec.CommandContext(ctx, c.Binary, slices.Concat(c.Command, []string{"member", "--help"})...).Output()
 	c.counters = bytes.Contains(help, []byte(countersFlag))
 	if c.counters || err != nil {
 		return nil // a binary that does not run is reported when the cluster starts
@@ -32,9 +33,11 @@ func (c *Config) detectCounters(ctx context.Context) error {
 	return nil
 }
 
-// counterArgs returns the arguments that make a member process host counters.
-func (c *Config) counterArgs() []string {
+// workloadArgs returns the arguments that select the workload of a member process.
+func (c *Config) workloadArgs() []string {
 	switch {
+	case c.light:
+		return []string{lightFlag}
 	case !c.counters:
 		return nil
 	case c.Scenario.Unclaimed:

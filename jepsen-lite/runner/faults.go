@@ -20,14 +20,13 @@ func (r *run) injectFaults(ctx context.Context) error {
 	scenario := &r.config.Scenario
 	sequential := scenario.orderly() || scenario.Available
 	return runSteps(ctx, r.report.Steps, r.config.Duration, sequential, func(number uint64, s nemesis.Step) error {
-		err := r.step(ctx, number, s)
-		if sequential && err == nil {
-			err = r.awaitReady(ctx, healTimeout, fmt.Sprintf("after %s the cluster did not recover", s.Fault))
+		if err := r.step(ctx, number, s); err != nil || !sequential {
+			return err
 		}
-		if scenario.Available && err == nil {
-			err = r.awaitRedundancy(ctx)
+		if scenario.Available {
+			return r.awaitRedundancy(ctx)
 		}
-		return err
+		return r.awaitReady(ctx, healTimeout, fmt.Sprintf("after %s the cluster did not recover", s.Fault))
 	})
 }
 

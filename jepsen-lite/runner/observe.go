@@ -67,6 +67,7 @@ func (k *cluster) observe(ctx context.Context, s *server) {
 		cancel()
 		if err == nil {
 			k.recordStatus(s, status, &seen)
+			s.observed.Store(status)
 		}
 		select {
 		case <-t.C:

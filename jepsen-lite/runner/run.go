@@ -120,7 +120,7 @@ func Run(ctx context.Context, c Config) (_ *Report, err error) {
 		return r.report, r.finishError(err)
 	}
 	if err = r.buildSkewed(ctx); err == nil {
-		err = errors.Join(c.detectCounters(ctx), c.requireMemberFlag(ctx, c.Scenario.Streams, chatsFlag), c.requireMemberFlag(ctx, c.Scenario.Incident != "", jobsFlag))
+		err = errors.Join(c.detectWorkload(ctx), c.requireMemberFlag(ctx, c.Scenario.Streams, chatsFlag), c.requireMemberFlag(ctx, c.Scenario.Incident != "", jobsFlag))
 	}
 	if err != nil {
 		return r.report, r.finishError(errors.Join(err, r.file.Close()))

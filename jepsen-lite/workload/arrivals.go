@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// arrivalsPerSecond and arrivalTimeout limit the arrivals in progress to 750.
-	arrivalsPerSecond = 50
+	// arrivalsPerSecond and arrivalTimeout limit the arrivals in progress to 300.
+	arrivalsPerSecond = 20
 	arrivalTimeout    = 15 * time.Second
 	// A batch of arrivalBatch keys of arrivalKeyBytes makes a log entry that exceeds one packet.
 	arrivalBatch, arrivalKeyBytes = 4, 400

@@ -11,6 +11,8 @@ const (
 	// shorter than this goes undetected. A shorter interval would overload a small machine, on
 	// which dozens of owners poll.
 	checkInterval = 4 * time.Millisecond
+	// lightCheckInterval replaces it with [MemberConfig.Light].
+	lightCheckInterval = 10 * checkInterval
 	// recordInterval is the longest that a hold goes unrecorded. If the owner is killed, the
 	// unrecorded part is lost.
 	recordInterval = 50 * time.Millisecond
@@ -29,8 +31,9 @@ type TimedJournal interface {
 // the first to the start of the second, however long that is. Only such intervals are recorded, so
 // two overlapping holds prove that there were two owners.
 type holdTracker struct {
-	rec  TimedJournal
-	hold history.Hold // From is zero until the first successful check
+	rec      TimedJournal
+	hold     history.Hold  // From is zero until the first successful check
+	interval time.Duration // between checks; zero means checkInterval
 }
 
 // observe calls check and, if it succeeds, extends the hold.

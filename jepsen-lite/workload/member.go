@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -26,6 +27,8 @@ type MemberConfig struct {
 	Summons string
 	// Counters makes the member host counters. For Unclaimed, see [CounterHost].
 	Counters, Unclaimed bool
+	// Light makes owners check their ownership a tenth as often, which saves CPU time.
+	Light bool
 	// Chats, if set, is the IP address on which the member serves the streams of chats.
 	Chats string
 	// Jobs, if set, is the socket path of the database of an incident's jobs.
@@ -66,6 +69,9 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	writer := NewWriter(c.Resource)
 	defer func() { err = errors.Join(err, writer.Close()) }()
 	o := &owner{name: c.Name, rec: file.Recorder, writer: writer}
+	if c.Light {
+		o.interval = lightCheckInterval
+	}
 	kinds := map[string]lookupclient.Kind{}
 	for _, k := range c.Kinds {
 		kinds[k] = lookupclient.Kind{Run: o.own}
@@ -151,15 +157,16 @@ func counterLoop(ctx context.Context, m *lookupclient.Member, h *CounterHost, ca
 
 // owner runs the activations of a member.
 type owner struct {
-	name   string
-	rec    *history.Recorder
-	writer *Writer
-	member atomic.Pointer[lookupclient.Member]
+	name     string
+	rec      *history.Recorder
+	writer   *Writer
+	interval time.Duration // see holdTracker
+	member   atomic.Pointer[lookupclient.Member]
 }
 
 // own runs one activation. It repeatedly checks that it may act, and writes to the resource.
 func (o *owner) own(a *lookupclient.Activation) {
-	b := &holdTracker{rec: o.rec, hold: history.Hold{Identity: a.Identity.String(), Member: o.name, Epoch: uint64(a.Epoch)}}
+	b := &holdTracker{rec: o.rec, interval: o.interval, hold: history.Hold{Identity: a.Identity.String(), Member: o.name, Epoch: uint64(a.Epoch)}}
 	if m := o.member.Load(); m != nil {
 		b.hold.Incarnation = uint64(m.State().Incarnation)
 	}
@@ -182,7 +189,7 @@ func ownerLoop(ctx context.Context, b *holdTracker, check func() error, careless
 	if careless {
 		defer write()
 	}
-	t := time.NewTicker(checkInterval)
+	t := time.NewTicker(cmp.Or(b.interval, checkInterval))
 	defer t.Stop()
 	for n := 0; ; n++ {
 		// Do not test ctx first. If check still succeeds after ownership has ended, the history

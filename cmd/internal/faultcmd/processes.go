@@ -58,6 +58,7 @@ func processCommands(a *cli.App) []*cobra.Command {
 	member.Flags().BoolVar(&m.Unclaimed, "unclaimed", false, "load counters without raising their fence, which loses updates")
 	member.Flags().StringVar(&m.Chats, "chats", "", "host chats, and serve their streams on this IP address")
 	member.Flags().StringVar(&m.Jobs, "jobs", "", "host the jobs of an incident, whose database listens on this socket")
+	member.Flags().BoolVar(&m.Light, "light", false, "check ownership a tenth as often")
 	f := locker.Flags()
 	f.StringSliceVar(&l.Locks, "locks", nil, "locks to compete for")
 	f.StringSliceVar(&l.Careless, "careless", nil, "lock holders that each keep one contended lock and write without checking that they still hold it")
