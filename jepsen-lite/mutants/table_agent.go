@@ -22,6 +22,11 @@ func agentMutants() []Mutant {
 			patches: []patch{{agent + "/hooks.go", "	if err == nil {\n		return true", "	if true {\n		return true"}},
 		},
 		{
+			Name: "released-before-sigterm", About: "an agent releases its keys before a service without hooks has saved them",
+			Test:    "TestProgress_SaveOnSIGTERM",
+			patches: []patch{{agent + "/keyhold.go", "if h.began.hasFired() {", "if false {"}},
+		},
+		{
 			Name: "declared-before-exit", About: "an agent declares an incarnation stopped while its processes run (A3)",
 			Test:    "TestRun_Exit",
 			patches: []patch{{agent + "/run.go", "if err := r.service.process.wait(); err != nil {", "if err := error(nil); err != nil {"}},
