@@ -27,7 +27,7 @@ var (
 // of labels only for the operator =.
 func unknownSeries(text string, series map[string]float64) (unknown []string) {
 	for _, m := range metricSelector.FindAllStringSubmatch(text, -1) {
-		found := false
+		found := strings.HasPrefix(m[1], "berth_agent_") // package agent checks those
 		for s := range series {
 			name, labels, _ := strings.Cut(s, "{")
 			found = found || name == m[1] && !slices.ContainsFunc(labelMatcher.FindAllStringSubmatch(m[2], -1), func(l []string) bool {

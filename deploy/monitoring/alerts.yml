@@ -265,3 +265,31 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} closes client connections because it is at its limit."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthconnectionsevicted
+
+      - alert: BerthAgentRestarts
+        expr: sum by (namespace, job, instance) (increase(berth_agent_restarts_total[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The agent {{ $labels.instance }} has restarted its service."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagentrestarts
+
+      - alert: BerthAgentHooksFailing
+        expr: sum by (namespace, job, instance) (rate(berth_agent_hook_failures_total[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The agent {{ $labels.instance }} has failing hooks."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenthooksfailing
+
+      - alert: BerthAgentRequestsFailing
+        expr: |
+          sum by (namespace, job, instance) (rate(berth_agent_errors_total{status=~"5.."}[5m]))
+          / sum by (namespace, job, instance) (rate(berth_agent_requests_total[5m])) > 0.01
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The agent {{ $labels.instance }} fails more than 1% of its requests."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagentrequestsfailing

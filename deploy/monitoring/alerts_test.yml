@@ -218,3 +218,48 @@ tests:
       - {alertname: BerthLogLinesDropped, eval_time: 30m}
       - {alertname: BerthConnectionsEvicted, eval_time: 30m}
       - {alertname: BerthSnapshotsFailing, eval_time: 70m}
+
+  - name: only an agent with failures alerts, and a client's mistakes do not count
+    interval: 1m
+    input_series:
+      - series: 'berth_agent_restarts_total{job="docs", instance="a1", reason="exited"}'
+        values: 0+0x5 1+0x40
+      - series: 'berth_agent_restarts_total{job="docs", instance="a2", reason="exited"}'
+        values: 3+0x45
+      - series: 'berth_agent_hook_failures_total{job="docs", instance="a1", hook="deactivate"}'
+        values: 0+1x15 15+0x30
+      - series: 'berth_agent_hook_failures_total{job="docs", instance="a2", hook="deactivate"}'
+        values: 0+0x8 4+0x36
+      - series: 'berth_agent_errors_total{job="docs", instance="a1", status="503"}'
+        values: 0+2x15 30+0x30
+      - series: 'berth_agent_errors_total{job="docs", instance="a2", status="404"}'
+        values: 0+50x45
+      - series: 'berth_agent_requests_total{job="docs", instance="a1"}'
+        values: 0+100x45
+      - series: 'berth_agent_requests_total{job="docs", instance="a2"}'
+        values: 0+100x45
+    alert_rule_test:
+      - alertname: BerthAgentRestarts
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: docs, instance: a1}
+            exp_annotations:
+              summary: The agent a1 has restarted its service.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagentrestarts
+      - {alertname: BerthAgentRestarts, eval_time: 40m}
+      - alertname: BerthAgentHooksFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: docs, instance: a1}
+            exp_annotations:
+              summary: The agent a1 has failing hooks.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenthooksfailing
+      - {alertname: BerthAgentHooksFailing, eval_time: 40m}
+      - alertname: BerthAgentRequestsFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: docs, instance: a1}
+            exp_annotations:
+              summary: The agent a1 fails more than 1% of its requests.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagentrequestsfailing
+      - {alertname: BerthAgentRequestsFailing, eval_time: 40m}
