@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
@@ -25,10 +26,14 @@ func (a *Agent) watchCluster(ctx context.Context, client *lookupclient.Client) e
 			a.rejected.Store(false)
 		case errors.Is(err, lookupclient.ErrClusterMismatch):
 			return fmt.Errorf("the cluster was restored or replaced, so the gateway must restart: %w", err)
-		case errors.Is(err, lookupclient.ErrPermissionDenied): // a new certificate needs no restart
+		case errors.Is(err, lookupclient.ErrPermissionDenied), isTLSAlert(err): // a new certificate needs no restart
 			a.rejected.Store(true)
 			a.report.warn("the cluster rejects this gateway", "error", err)
 		}
 	}
 	return nil
 }
+
+// isTLSAlert reports whether no server was reached, and one has rejected the handshake, as it does
+// for a revoked or expired certificate. The client keeps only the text of each server's error.
+func isTLSAlert(err error) bool { return strings.Contains(err.Error(), "remote error: tls: ") }
