@@ -62,6 +62,7 @@ type Config struct {
 	StopTimeout     time.Duration // for running requests, the deactivate hook, and the service's exit
 	LeaveTimeout    time.Duration // for releasing all keys
 	ShutdownDelay   time.Duration // from the start of a shutdown until the ports may close
+	RepeatGetAfter  time.Duration // until a GET that blocks a stop moves; zero means never
 }
 
 func invalid(flag string, value any, rule string, args ...any) error {
@@ -89,6 +90,9 @@ func (c *Config) validate() error {
 	}
 	if c.Member.Linger != 0 {
 		errs = append(errs, checkDuration("linger", c.Member.Linger, lookupclient.LingerMax))
+	}
+	if c.RepeatGetAfter != 0 {
+		errs = append(errs, checkDuration("repeat-get-after", c.RepeatGetAfter, time.Hour))
 	}
 	if c.ShutdownDelay != 0 {
 		errs = append(errs, checkDuration("shutdown-delay", c.ShutdownDelay, time.Hour))

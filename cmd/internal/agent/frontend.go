@@ -33,6 +33,7 @@ type frontend struct {
 	report    *reporter
 	router    httproute.Router // without a member
 	peers     *peerList
+	polls     *pollMover
 	usage     *usageTable
 	creator   *creator
 	trust     *peertls.Trust // nil without TLS
@@ -56,6 +57,7 @@ func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, trus
 	transport.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
 	f := &frontend{table: table, trust: trust, report: report, accessLog: c.AccessLog}
 	f.peers = newPeerList(c, client, report)
+	f.polls = &pollMover{grace: c.RepeatGetAfter, peers: f.peers, blocked: map[placement.Identity]*blockedKey{}}
 	f.usage = &usageTable{report: report, keys: map[placement.Identity]*keyUsage{}}
 	f.creator = &creator{config: c, client: client, peers: f.peers, usage: f.usage, report: report, stopped: make(chan struct{})}
 	f.router = httproute.Router{Client: client, Transport: transport, Scheme: "http", ErrorHandler: report.routingError}
@@ -76,7 +78,7 @@ func (f *frontend) attach(proxy *serviceProxy, member *lookupclient.Member) {
 		b.keyed = router.Handler(identityOf, func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
 			f.serveOwned(b, w, req, a)
 		})
-		b.keyed = movePolls(f.peers, b.keyed)
+		b.keyed = f.polls.wrap(b.keyed)
 	}
 	f.backend.Store(b)
 }

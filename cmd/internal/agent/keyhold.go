@@ -10,6 +10,7 @@ import (
 // before their next owners load them. A key that stops between began and ended stays the member's.
 type keyHold struct {
 	service      *service
+	polls        *pollMover
 	began, ended *event
 	serving      atomic.Int64 // keys that may have requests
 }
@@ -20,6 +21,8 @@ func (h *keyHold) run(a *lookupclient.Activation) {
 	<-a.Context().Done() // follows the key's last request
 	h.serving.Add(-1)
 	if h.began.hasFired() {
+		_, end := h.polls.watch(a.Identity, true)
+		defer end()
 		select {
 		case <-h.ended.done:
 		case <-h.service.ctx.Done():

@@ -1,27 +1,83 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
 )
 
-// pollGrace is how long a GET may remain without a response after its key has begun to stop.
-const pollGrace = time.Second
+// pollWatchDelay spares a quick request the cost of a goroutine.
+const pollWatchDelay = 100 * time.Millisecond
 
 var errPollMoved = errors.New("the request goes to the key's next owner")
 
-// poll is a GET for a key, which may be a long poll. A stopping key admits no requests while it waits
-// for the running ones, so a long poll would lock out the key's other clients. HTTP allows a proxy
-// to repeat a GET, so the agent cancels it and sends it to the next owner.
+// pollMover implements --repeat-get-after. A stopping key admits no requests while it waits for the
+// running ones, so a long poll locks out the key's other clients. If that happens, the agent cancels
+// the poll and sends it to the next owner: HTTP allows a proxy to repeat a GET.
+type pollMover struct {
+	grace time.Duration // zero turns it off
+	peers *peerList
+
+	mu       sync.Mutex
+	blocked  map[placement.Identity]*blockedKey
+	watching atomic.Int64 // calls of watch that have not ended; at zero, a request needs no lock
+	// heldKeyRequests counts the requests for keys of a [keyHold], which wait for the polls of all keys.
+	heldKeyRequests atomic.Int64
+}
+
+// blockedKey is a key that admits no requests, and whose release may be waiting for a poll.
+type blockedKey struct {
+	watchers  int
+	held      bool
+	requested atomic.Bool
+}
+
+// watch records the requests for a blocked key, until end is called.
+func (m *pollMover) watch(id placement.Identity, held bool) (key *blockedKey, end func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	key = cmp.Or(m.blocked[id], &blockedKey{})
+	key.watchers++
+	key.held = key.held || held
+	m.blocked[id] = key
+	m.watching.Add(1)
+	return key, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.watching.Add(-1)
+		key.watchers--
+		if key.watchers == 0 {
+			delete(m.blocked, id)
+		}
+	}
+}
+
+func (m *pollMover) recordRequest(id placement.Identity) {
+	if m.watching.Load() == 0 {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if key := m.blocked[id]; key != nil {
+		key.requested.Store(true)
+		if key.held {
+			m.heldKeyRequests.Add(1)
+		}
+	}
+}
+
+// poll is a GET for a key, which may be a long poll.
 type poll struct {
-	peers   *peerList
+	mover   *pollMover
 	decided atomic.Bool // the service has responded, or the agent has canceled the request
 	moved   bool        // nothing was written to the client, and the request must be routed again
 }
@@ -34,16 +90,20 @@ func pollOf(req *http.Request) *poll {
 	return p
 }
 
-// movePolls wraps the handler of a member's keys.
-func movePolls(peers *peerList, keyed http.Handler) http.Handler {
+// wrap wraps the handler of a member's keys.
+func (m *pollMover) wrap(keyed http.Handler) http.Handler {
+	if m.grace == 0 {
+		return keyed
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		m.recordRequest(identityOf(req))
 		if req.Method != http.MethodGet || req.ContentLength != 0 {
 			keyed.ServeHTTP(w, req)
 			return
 		}
 		route := req.Header[headerRoute] // the handler removes it
 		for {
-			p := &poll{peers: peers}
+			p := &poll{mover: m}
 			keyed.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), pollKey{}, p)))
 			if !p.moved {
 				return
@@ -62,9 +122,8 @@ func movePolls(peers *peerList, keyed http.Handler) http.Handler {
 func (p *poll) serve(proxy relay.Proxy, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
 	ctx, cancel := context.WithCancelCause(req.Context())
 	defer cancel(nil)
-	// The delay spares a quick request the cost of a goroutine.
-	watch := time.AfterFunc(pollGrace/10, func() {
-		if p.blocksStop(ctx, a) && !p.decided.Swap(true) {
+	watch := time.AfterFunc(pollWatchDelay, func() {
+		if p.awaitLockout(ctx, a) && !p.decided.Swap(true) {
 			cancel(errPollMoved)
 		}
 	})
@@ -89,17 +148,28 @@ func (p *poll) serve(proxy relay.Proxy, w http.ResponseWriter, req *http.Request
 	proxy.ServeHTTP(w, req.WithContext(ctx))
 }
 
-// blocksStop waits until a has been stopping for pollGrace, and reports whether another member could
-// take the key. It returns false if ctx is done first.
-func (p *poll) blocksStop(ctx context.Context, a *lookupclient.Activation) bool {
+// awaitLockout returns true once a has been stopping for the grace period, another request is waiting
+// for that stop, and another member could take the key. It returns false if the poll ends first.
+func (p *poll) awaitLockout(ctx context.Context, a *lookupclient.Activation) bool {
 	select {
 	case <-ctx.Done():
 		return false
 	case <-a.Stopping():
 	}
-	if !ctxtime.Wait(ctx, pollGrace) {
-		return false
+	m := p.mover
+	key, end := m.watch(a.Identity, false)
+	defer end()
+	before := m.heldKeyRequests.Load()
+	for delay := m.grace; ctxtime.Wait(ctx, delay) && !p.decided.Load(); delay = pollWatchDelay {
+		locksOut := key.requested.Load() || m.heldKeyRequests.Load() > before
+		if locksOut && m.hasNextOwner(ctx, a.Identity.Kind) {
+			return true
+		}
 	}
-	others := p.peers.others(ctx, a.Identity.Kind)
+	return false
+}
+
+func (m *pollMover) hasNextOwner(ctx context.Context, kind string) bool {
+	others := m.peers.others(ctx, kind)
 	return len(others) > 0 && !others[0].Cordoned
 }

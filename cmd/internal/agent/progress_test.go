@@ -211,30 +211,51 @@ func TestProgress_PortOutlivesReadiness(t *testing.T) {
 }
 
 func TestProgress_LongPoll(t *testing.T) {
-	for _, entry := range []string{"a1", "a2"} {
-		runLab(t, func(l *lab) {
-			a := l.newAgent("a1")
-			a.handle = delay("GET", 25*time.Second)
-			end := l.startPair(a).load(2)
-			time.AfterFunc(2*time.Second, a.shutDown)
-			if status, body := l.request("GET", "http://"+entry+":8080/docs/1"); body != "a2[doc/1]" {
-				l.Errorf("poll at %s: got %d %q, want the next owner's response", entry, status, body)
-			}
-			if longest := end(); longest > 3*time.Second {
-				l.Errorf("a request waited for %v, want at most 3s", longest)
-			}
+	const ownKey, otherKey = "1", "0"
+	for name, test := range map[string]struct {
+		entry, hooks         string
+		requested            string // the key of another request during the stop
+		off, alone, wantMove bool
+	}{
+		"at the owner":         {entry: "a1", hooks: "/berth", requested: ownKey, wantMove: true},
+		"forwarded":            {entry: "a2", requested: ownKey, wantMove: true},
+		"locks out a held key": {entry: "a2", requested: otherKey, wantMove: true},
+		"locks out no request": {entry: "a2", hooks: "/berth", requested: otherKey},
+		"turned off":           {entry: "a2", requested: ownKey, off: true},
+		"no next owner":        {entry: "a1", requested: ownKey, alone: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, func(l *lab) {
+				a := l.newAgent("a1")
+				a.config.Hooks, a.handle = test.hooks, delay("GET", 9*time.Second)
+				if !test.off {
+					a.config.RepeatGetAfter = time.Second
+				}
+				a.start().placeKeys(2)
+				if !test.alone {
+					l.newAgent("a2").start()
+				}
+				url, want := "http://"+test.entry+":8080/docs/", "a1[doc/1]"
+				if test.wantMove {
+					want = "a2[doc/1]"
+				}
+				var polling sync.WaitGroup
+				defer polling.Wait()
+				polling.Go(func() {
+					if status, got := l.request("GET", url+ownKey); got != want {
+						l.Errorf("poll: got %d %q, want %q", status, got, want)
+					}
+				})
+				time.AfterFunc(time.Second, a.shutDown)
+				time.Sleep(1500 * time.Millisecond)
+				begin := time.Now()
+				status, _ := l.request("PUT", url+test.requested)
+				if took := time.Since(begin); test.wantMove && (status != 200 || took > 3*time.Second) {
+					l.Errorf("other request: got %d after %v, want 200 within 3s", status, took)
+				}
+			})
 		})
 	}
-}
-
-// Without a next owner, a slow GET finishes where it is.
-func TestProgress_LastAgentFinishesGET(t *testing.T) {
-	runLab(t, func(l *lab) {
-		a := l.newAgent("a1")
-		a.handle = delay("GET", 8*time.Second)
-		time.AfterFunc(time.Second, a.start().shutDown)
-		a.want(200, "GET", "/docs/1")
-	})
 }
 
 func TestProgress_MaxHooks(t *testing.T) {

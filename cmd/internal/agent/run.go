@@ -77,7 +77,7 @@ type run struct {
 
 func newRun(shutdown context.Context, s *supervisor, svc *service) *run {
 	r := &run{supervisor: s, shutdown: shutdown, service: svc, hooks: newHooks(svc), left: newEvent()}
-	r.hold = &keyHold{service: svc, began: newEvent(), ended: newEvent()}
+	r.hold = &keyHold{service: svc, polls: s.front.polls, began: newEvent(), ended: newEvent()}
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.ctx)
 	r.proxy = newServiceProxy(s.upstream, s.config.ResponseTimeout, s.report)
 	r.proxy.transport.DialContext = svc.activity.dial

@@ -169,3 +169,17 @@ func TestRun_ClientCannotPoseAsAgent(t *testing.T) {
 		}
 	})
 }
+
+func TestRun_HookRefusesKey(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Member.Capacity = 1
+		a.handle = respond("activate missing", 404)
+		a.start()
+		for range 10 { // enough failures would block the key
+			a.want(404, "GET", "/docs/missing")
+		}
+		a.want(200, "GET", "/docs/1")
+		l.wantCount("a1 deactivate", 0)
+	})
+}

@@ -119,6 +119,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.Member.Linger, "linger", 0, "after SIGTERM, take no new keys, and wait this long for keys to become idle and connections to close; a second SIGTERM ends the wait")
 	f.DurationVar(&c.LeaveTimeout, "leave-timeout", 30*time.Second, "time to release all keys after SIGTERM and --linger")
 	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second, "keep forwarding requests for at least this long after SIGTERM, until load balancers have noticed")
+	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", time.Second, "send a GET to the next owner if it has no response this long after its key began to stop, and other requests wait (0: never)")
 	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations, "maximum concurrent activate hooks of a kind, and deactivate hooks")
 	f.BoolVar(&g.check, "check", false, "validate the settings, the TLS files and the command, and exit without starting")
 	cli.IgnoreEnvironment(f, "check")
