@@ -37,15 +37,21 @@ func (a *activity) hasSentSince(t time.Time) bool { return !a.lastSent().Before(
 func (a *activity) hasWork() bool { return a.waiting.Load() > 0 }
 
 // withSilenceLimit returns a context that is canceled once the service has sent nothing for limit.
-func (a *activity) withSilenceLimit(parent context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+// If other requests than the caller's are waiting, a long one may be ahead, so it adds extra.
+// The caller must cancel parent.
+func (a *activity) withSilenceLimit(parent context.Context, limit, extra time.Duration) context.Context {
 	ctx, cancel := context.WithCancelCause(parent)
+	begin := time.Now()
 	go func() {
 		for left := limit; left > 0 && ctxtime.Wait(ctx, left); {
 			left = limit - time.Since(a.lastSent())
+			if left <= 0 && a.waiting.Load() > 1 {
+				left = limit + extra - min(time.Since(a.lastSent()), time.Since(begin))
+			}
 		}
 		cancel(noResponse(limit))
 	}()
-	return ctx, func() { cancel(nil) }
+	return ctx
 }
 
 func noResponse(timeout time.Duration) error {

@@ -74,8 +74,8 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	context.AfterFunc(running, a.linger.begin)
-	delayed := newEvent()
-	context.AfterFunc(running, func() { time.AfterFunc(a.config.ShutdownDelay, delayed.fire) })
+	listenersMayClose := newEvent()
+	context.AfterFunc(running, func() { time.AfterFunc(a.config.ShutdownDelay, listenersMayClose.fire) })
 	defer a.closeServers()
 	peerAddress, err := a.listen(running, trust, stop)
 	if err != nil {
@@ -93,7 +93,7 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 	if ctx.Err() == nil {
 		err = errors.Join(err, context.Cause(running))
 	} else {
-		<-delayed.done // load balancers need time to notice that /readyz fails
+		<-listenersMayClose.done // load balancers need time to notice that /readyz fails
 		a.linger.awaitConnections()
 	}
 	return err

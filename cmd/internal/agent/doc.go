@@ -2,16 +2,16 @@
 //
 // An [Agent] has two halves. The frontend matches each request to a route, and passes it to package
 // httproute, which forwards it to the owner's agent or runs it inside this member. The supervisor
-// runs the service as a child process. Each run of the service has its own member, and neither
-// outlives the other. run.go has the states of a run.
+// runs the service as a child process. Each run of the service has its own member, and both end
+// before the next run starts. run.go has the states of a run.
 //
-// While the agent has its lease, it kills no service that makes progress, and a graceful stop loses
-// no save and fails no request. The stop timeout and the leave timeout bound such a stop.
+// Within the stop timeout and the leave timeout, an agent that has its lease kills no service that
+// makes progress, and a graceful stop loses no save and fails no request.
 //
 // Invariants, each of which has a mutant:
 //   - A1. A request for a key reaches the service only inside [lookupclient.Member.Do].
-//   - A2. If the lease is lost, or the service may have kept a key that the member is about to
-//     release, the agent kills every process of the service.
+//   - A2. If the lease is lost, or a deactivate hook fails for good, the agent kills every process
+//     of the service before another member gets the key.
 //   - A3. The agent declares an incarnation stopped only after all those processes have exited.
 //   - A4. No request from outside reaches a hook, or carries its own identity or epoch header.
 package agent

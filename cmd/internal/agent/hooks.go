@@ -22,10 +22,10 @@ import (
 const (
 	// The delay before another attempt of the deactivate hook doubles up to retryDelayMax.
 	retryDelayMin, retryDelayMax = 100 * time.Millisecond, time.Second
-	// However busy the service is, deactivate ends after slowSaveFactor stop timeouts or the leave
-	// timeout, whichever is longer, and at the latest after saveTimeMax.
-	slowSaveFactor = 6
-	saveTimeMax    = 30 * time.Minute
+	// However busy the service is, a hook ends after slowHookFactor times its timeout or the leave
+	// timeout, whichever is longer, and at the latest after slowHookMax.
+	slowHookFactor = 6
+	slowHookMax    = 30 * time.Minute
 	// memberSaveTimeout is when the member would release a key although deactivate has not returned.
 	// The agent kills the service killMargin earlier.
 	memberSaveTimeout, killMargin = time.Hour, time.Minute
@@ -47,7 +47,8 @@ type hooks struct {
 	config  *Config
 	report  *reporter
 
-	// stuck fires if the service does not give up a key. Only a kill can then free that key.
+	// stuck fires if the service does not give up a key. Only a kill can then free that key. It also
+	// fires if a kill interrupts a deactivate hook.
 	stuck        *event
 	hasActivated atomic.Bool
 	drops        atomic.Int64 // successful deactivate hooks
@@ -74,11 +75,13 @@ func (h *hooks) call(ctx context.Context, name string, key *loadedKey, save *boo
 	return h.service.call(ctx, h.service.hookTransport, http.MethodPost, path.EscapedPath(), body)
 }
 
-// callOnce calls the activate or start hook.
-func (h *hooks) callOnce(name string, key *loadedKey) error {
-	ctx, cancel := context.WithTimeoutCause(h.service.ctx, h.config.HookTimeout, noResponse(h.config.HookTimeout))
-	defer cancel()
-	return h.call(ctx, name, key, nil)
+// whileProgressing returns the context for a hook that may have to wait for its turn in the service.
+// The timeout counts only the time in which the service sends nothing.
+func (h *hooks) whileProgressing(timeout time.Duration) (context.Context, context.CancelFunc) {
+	limit := min(max(slowHookFactor*timeout, h.config.LeaveTimeout), slowHookMax)
+	limit = max(limit, timeout)
+	ctx, cancel := context.WithTimeoutCause(h.service.ctx, limit, noResponse(limit))
+	return h.service.activity.withSilenceLimit(ctx, timeout, h.config.ResponseTimeout), cancel
 }
 
 func (h *hooks) reportFailure(name string, key *loadedKey, err error) {
@@ -90,7 +93,9 @@ func (h *hooks) reportFailure(name string, key *loadedKey, err error) {
 func (h *hooks) activate(ctx context.Context, a *lookupclient.Activation) error {
 	key := &loadedKey{Activation: a, turn: make(chan struct{}, 1)}
 	a.Value = key
-	err := h.callOnce("activate", key)
+	loading, cancel := context.WithTimeoutCause(h.service.ctx, h.config.HookTimeout, noResponse(h.config.HookTimeout))
+	defer cancel()
+	err := h.call(loading, "activate", key, nil)
 	if err == nil {
 		h.hasActivated.Store(true)
 		h.loaded.Store(key, nil)
@@ -108,7 +113,7 @@ func (h *hooks) activate(ctx context.Context, a *lookupclient.Activation) error 
 		return err
 	}
 	h.loaded.Store(key, nil) // the service may have loaded it
-	if !h.dropOrKill(key, false) {
+	if !h.dropOrAwaitKill(key, false) {
 		// The key may have crashed the service. A reported failure would pass it straight to the next
 		// member, so wait until this one is closed, and let the leader see a death.
 		<-ctx.Done()
@@ -130,7 +135,9 @@ func (h *hooks) start(key *loadedKey) error {
 	if key.Check() != nil {
 		return nil // it is stopping already
 	}
-	err := h.callOnce("start", key)
+	ctx, cancel := h.whileProgressing(h.config.HookTimeout)
+	defer cancel()
+	err := h.call(ctx, "start", key, nil)
 	if err == nil || statusOf(err) == http.StatusNotFound { // the hook is optional
 		return nil
 	}
@@ -142,12 +149,12 @@ func (h *hooks) deactivate(a *lookupclient.Activation, d lookupclient.Deactivati
 	if errors.Is(d.Cause, lookupclient.ErrLeaseLost) {
 		h.service.killForLostLease()
 	}
-	h.dropOrKill(a.Value.(*loadedKey), d.MaySave)
+	h.dropOrAwaitKill(a.Value.(*loadedKey), d.MaySave)
 }
 
-// dropOrKill returns when the service has no copy of a key. If the hook does not confirm that, it
+// dropOrAwaitKill returns when the service has no copy of a key. If the hook does not confirm that, it
 // waits until the run has saved the other keys and killed the service, and returns false.
-func (h *hooks) dropOrKill(key *loadedKey, save bool) bool {
+func (h *hooks) dropOrAwaitKill(key *loadedKey, save bool) bool {
 	lastResort := time.AfterFunc(memberSaveTimeout-killMargin, func() {
 		h.service.fail(reasonHook, fmt.Errorf("cannot deactivate %v in time", key.Identity))
 	})
@@ -173,20 +180,12 @@ func (h *hooks) drop(key *loadedKey, save bool) error {
 	return key.dropErr
 }
 
-// retryDeactivate calls the deactivate hook until it succeeds. A hook may be waiting for its turn in
-// the service, so the stop timeout counts only time without progress: for a hook without a response,
-// since the service last sent anything, and for one that fails, since any key was last dropped.
+// retryDeactivate calls the deactivate hook until it succeeds, or no key has been dropped for the
+// stop timeout.
 func (h *hooks) retryDeactivate(key *loadedKey, save bool) error {
 	timeout := h.config.StopTimeout
-	limit := min(max(slowSaveFactor*timeout, h.config.LeaveTimeout), saveTimeMax)
-	ctx, cancel := context.WithTimeoutCause(h.service.ctx, limit, noResponse(limit))
+	ctx, cancel := h.whileProgressing(timeout)
 	defer cancel()
-	silence := timeout
-	if h.service.activity.hasWork() { // one long request may be ahead of the hook
-		silence += h.config.ResponseTimeout
-	}
-	ctx, stopWatch := h.service.activity.withSilenceLimit(ctx, silence)
-	defer stopWatch()
 	delays := &backoff.ExponentialBackOff{InitialInterval: retryDelayMin, MaxInterval: retryDelayMax, Multiplier: 2, RandomizationFactor: 0.5}
 	drops, lastDrop := h.drops.Load(), time.Now()
 	for {
@@ -215,8 +214,9 @@ func (h *hooks) saveAll() {
 		saves.Go(func() error {
 			key.Stop()
 			<-key.Context().Done() // follows the key's last request
-			if key.LeaseLeft() <= 0 {
-				return nil
+			requestTimedOut := errors.Is(context.Cause(key.Context()), lookupclient.ErrStopTimeout)
+			if key.LeaseLeft() <= 0 && !requestTimedOut {
+				return nil // it is not this member's
 			}
 			return h.drop(key, true)
 		})

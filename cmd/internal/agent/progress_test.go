@@ -103,6 +103,7 @@ func TestProgress_HungServiceIsKilled(t *testing.T) {
 				return http.StatusOK
 			}
 			a.start().placeKeys(1)
+			time.Sleep(100 * time.Millisecond) // for the start hook
 			hung.Store(true)
 			for range limit / time.Second {
 				if hasRequests {
@@ -285,4 +286,30 @@ func TestProgress_SlowExitIsNotKilled(t *testing.T) {
 			l.wantCount("a1 SIGKILL", 0)
 		})
 	}
+}
+
+func TestProgress_RescueSavesKeyWithHangingRequest(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.MaxHooks = 1
+		a.handle = func(ctx context.Context, what, key string) int {
+			delay("POST", time.Hour)(ctx, what, key)
+			return respond("deactivate 1", 500)(ctx, what, key)
+		}
+		a.start().placeKeys(2)
+		go l.request("POST", "http://a1:8080/docs/0")
+		l.move("1", l.newAgent("a2").start())
+		l.wantOrder("a1 deactivate 0", "a1 SIGKILL")
+	})
+}
+
+func TestProgress_StartHookWaitsBehindRequests(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.handle = delay("start", 15*time.Second)
+		defer a.start().load(1)()
+		time.Sleep(20 * time.Second)
+		l.wantCount("a1 deactivate", 0)
+		l.wantCount("a1 start", 1)
+	})
 }

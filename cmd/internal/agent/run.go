@@ -17,20 +17,28 @@ import (
 //	State        Event                                                Next state
 //	starting     the service passes a health check                    joining
 //	starting     the agent shuts down                                 terminating
+//	starting     the start timeout passes                             ended
+//	joining      the cluster rejects the member                       ended
 //	joining      the cluster accepts the member                       serving
 //	joining      the agent shuts down, or the service is retired      terminating
 //	serving      the agent shuts down                                 lingering
 //	serving      the service is retired                               leaving
+//	serving      the member stops by itself                           ended, with a kill
 //	lingering    the linger ends, or the service is idle or retired   leaving
 //	leaving      each key is released, or held without requests       terminating
 //	leaving      a deactivate hook has failed for good                rescuing
 //	rescuing     the other keys are saved                             ended, with a kill
-//	terminating  the processes have exited after SIGTERM              releasing
+//	terminating  the processes exit, or the stop timeout kills them   releasing
+//	terminating  the processes survive SIGKILL                        ended
 //	releasing    the member has released the held keys, and has left  ended
 //	any          the service is killed                                ended
 //
+// A service is retired if it needs a graceful restart: after failed health checks, or a stuck key.
+// From leaving on, the leave timeout kills the service unless the member has left.
+//
 // A kill never waits for the state machine. The goroutine that sees a failure calls service.kill,
-// which sends SIGKILL and closes the member. A lost lease goes through [service.killForLostLease].
+// which cancels service.ctx. SIGKILL and Member.Close follow concurrently, and the remaining states
+// pass without waiting. A lost lease goes through [service.killForLostLease].
 type runState int
 
 const (
@@ -66,8 +74,8 @@ type run struct {
 	hooks    *hooks               // used only with --hooks
 	hold     *keyHold             // used only without
 
-	leaveOnce sync.Once
-	left      *event // Member.Leave has returned
+	leaveOnce     sync.Once
+	leaveReturned *event
 
 	// tasks, such as the health checks, run until the service gets a signal.
 	tasks     sync.WaitGroup
@@ -76,7 +84,7 @@ type run struct {
 }
 
 func newRun(shutdown context.Context, s *supervisor, svc *service) *run {
-	r := &run{supervisor: s, shutdown: shutdown, service: svc, hooks: newHooks(svc), left: newEvent()}
+	r := &run{supervisor: s, shutdown: shutdown, service: svc, hooks: newHooks(svc), leaveReturned: newEvent()}
 	r.hold = &keyHold{service: svc, polls: s.front.polls, began: newEvent(), ended: newEvent()}
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.ctx)
 	r.proxy = newServiceProxy(s.upstream, s.config.ResponseTimeout, s.report)
@@ -91,7 +99,7 @@ func (r *run) execute() error {
 		stateStarting:    r.start,
 		stateJoining:     r.join,
 		stateServing:     r.serve,
-		stateLingering:   r.awaitIdle,
+		stateLingering:   r.cordonAndLinger,
 		stateLeaving:     r.leave,
 		stateRescuing:    r.rescue,
 		stateTerminating: r.terminate,
@@ -164,7 +172,7 @@ func (r *run) memberConfig() lookupclient.MemberConfig {
 	config := r.config.Member
 	config.Address = r.address
 	config.Linger = lookupclient.LingerMax // the run ends it
-	config.NoRejoin = true
+	config.NoRejoin = true                 // A3: no new incarnation while these processes live
 	config.OnLeaseLost = r.service.killForLostLease
 	config.Kinds = map[string]lookupclient.Kind{}
 	for _, route := range r.front.table.routes {
@@ -194,7 +202,7 @@ func (r *run) serve() (runState, error) {
 	select {
 	case <-r.shutdown.Done():
 		return stateLingering, nil
-	case <-r.service.retired.Done():
+	case <-r.service.retired.Done(): // also at each kill
 		if r.service.ctx.Err() == nil {
 			return stateLeaving, nil
 		}
@@ -208,14 +216,14 @@ func (r *run) serve() (runState, error) {
 	return stateEnded, context.Cause(r.service.ctx)
 }
 
-// awaitIdle lets keys and requests finish by themselves, for the time of --linger.
-func (r *run) awaitIdle() (runState, error) {
+// cordonAndLinger takes no new keys, and lets keys and requests finish within --linger.
+func (r *run) cordonAndLinger() (runState, error) {
 	r.front.creator.stop(r.service.ctx)
 	r.report.log.Info("leaving the cluster", "keys", r.member.State().Held, "linger", r.linger.limit)
 	if r.linger.limit > 0 {
 		r.beginLeave()
 		r.awaitUntil(time.Now().Add(r.linger.limit), func() bool {
-			isIdle := r.left.hasFired() && r.hasNoKeylessRequest()
+			isIdle := r.leaveReturned.hasFired() && r.hasNoKeylessRequest()
 			return isIdle || r.linger.ctx.Err() != nil || r.service.retired.Err() != nil
 		})
 	}
@@ -226,7 +234,7 @@ func (r *run) awaitIdle() (runState, error) {
 func (r *run) leave() (runState, error) {
 	begin, timeout := time.Now(), r.config.LeaveTimeout
 	r.after(timeout, func() {
-		if !r.left.hasFired() { // the remaining keys get new owners when the lease expires
+		if !r.leaveReturned.hasFired() { // the remaining keys get new owners when the lease expires
 			r.service.kill(fmt.Errorf("--leave-timeout %v has passed", timeout))
 		}
 	})
@@ -236,7 +244,7 @@ func (r *run) leave() (runState, error) {
 	}
 	r.member.EndLinger()
 	r.beginLeave()
-	r.await(func() bool { return r.left.hasFired() || r.hold.holdsAll() || r.hooks.stuck.hasFired() })
+	r.await(func() bool { return r.leaveReturned.hasFired() || r.hold.holdsAll() || r.hooks.stuck.hasFired() })
 	if r.hooks.stuck.hasFired() {
 		return stateRescuing, nil
 	}
@@ -248,7 +256,7 @@ func (r *run) leave() (runState, error) {
 func (r *run) holdKeys() {
 	timeout := r.config.LeaveTimeout
 	r.after(timeout-min(releaseTime, timeout/2), func() {
-		if !r.hold.ended.hasFired() && !r.left.hasFired() {
+		if !r.hold.ended.hasFired() && !r.leaveReturned.hasFired() {
 			r.report.log.Warn("releasing the keys before the service has exited; raise --leave-timeout")
 		}
 		r.hold.ended.fire()
@@ -281,7 +289,7 @@ func (r *run) terminate() (runState, error) {
 func (r *run) release() (runState, error) {
 	r.hold.ended.fire()
 	if r.member != nil {
-		r.await(r.left.hasFired)
+		r.await(r.leaveReturned.hasFired)
 	}
 	return stateEnded, r.stopResult()
 }
@@ -301,7 +309,7 @@ func (r *run) stopResult() error {
 func (r *run) beginLeave() {
 	r.leaveOnce.Do(func() {
 		go func() {
-			defer r.left.fire()
+			defer r.leaveReturned.fire()
 			if err := r.member.Leave(context.Background()); err != nil {
 				r.service.kill(err)
 			}

@@ -42,7 +42,8 @@ type service struct {
 	// ctx is canceled by kill, with the reason. That kills all processes of the service.
 	ctx  context.Context
 	kill context.CancelCauseFunc
-	// retired is canceled by retire, which requests a graceful restart, and also by kill.
+	// retired is canceled by retire, which requests a graceful restart, and also by kill. The agent
+	// restarts the service only if the first cause is a serviceFailure.
 	retired context.Context
 	retire  context.CancelCauseFunc
 }
