@@ -151,12 +151,10 @@ func (t *activationTable) unreleased() []placement.Identity {
 	return ids
 }
 
-// remaining returns, in sorted order, the identities that are unreleased or still have a callback
-// running, including callbacks of an earlier incarnation.
+// remaining returns the identities that are unreleased or still have a callback running, including
+// callbacks of an earlier incarnation. It may repeat an identity.
 func (t *activationTable) remaining() []placement.Identity {
-	ids := slices.AppendSeq(t.unreleased(), maps.Keys(t.orphans))
-	slices.SortFunc(ids, placement.Identity.Compare)
-	return slices.Compact(ids)
+	return slices.AppendSeq(t.unreleased(), maps.Keys(t.orphans))
 }
 
 func keyOf(a *Activation) reports.Key { return reports.Key{Identity: a.Identity, Epoch: a.Epoch} }

@@ -284,7 +284,7 @@ func (m *Member) Close() {
 type LeaveError struct {
 	// Left holds the identities in ascending order.
 	Left []placement.Identity
-	// Err is the context's cause, or [ErrLeaseLost].
+	// Err is the context's cause or [ErrLeaseLost], or wraps both.
 	Err error
 }
 

@@ -3,6 +3,7 @@ package lookupclient
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -51,7 +52,7 @@ func (l *memberLoop) leaveStep() bool {
 	unfinished := l.state.isJoined() || n.orphans > 0
 	switch {
 	case canceled && unfinished:
-		l.finishLeave(&LeaveError{l.table.remaining(), context.Cause(l.leave.ctx)})
+		l.finishLeave(l.leave.contextError(l.table.remaining()))
 	case l.state == memberExiting && l.connecting && !canceled:
 		l.stopSearch.Store(true) // a Join may be in flight: wait for it, since its incarnation must leave too
 	case !unfinished:
@@ -66,6 +67,17 @@ func (l *memberLoop) leaveStep() bool {
 		l.stream.SendPeriodically("leave", l.m.config.Now(), &apiv1.FromMember{Message: leave})
 	}
 	return l.m.ctx.Err() != nil
+}
+
+// contextError returns the result of a Leave whose context is done before remaining have stopped.
+func (x *leaveOp) contextError(remaining []placement.Identity) error {
+	cause := context.Cause(x.ctx)
+	if len(x.unreleased) > 0 {
+		cause = fmt.Errorf("%w; %w", ErrLeaseLost, cause)
+	}
+	left := slices.Concat(remaining, x.unreleased)
+	slices.SortFunc(left, placement.Identity.Compare)
+	return &LeaveError{slices.Compact(left), cause}
 }
 
 // leaseError returns the result of a Leave whose incarnation has ended: an error if the lease

@@ -163,3 +163,36 @@ func TestDeclareStopped_GivesUp(t *testing.T) {
 		}
 	})
 }
+
+// The cluster ends an incarnation whose Leave has released nothing yet.
+func TestLeaseLost_DuringLeave(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		var notices atomic.Int32
+		release := make(chan struct{})
+		defer close(release)
+		m := w.member("a", func(c *lookupclient.MemberConfig) {
+			c.OnLeaseLost = func() { notices.Add(1) }
+			c.Now = func() time.Duration { return time.Hour } // only the leader notices the expiry
+			c.LeaveRate = 1
+			c.Kinds["cart"] = lookupclient.Kind{Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
+				<-d.Context().Done()
+				if a.Identity == cart(1) {
+					<-release
+				}
+			}}
+		})
+		if _, err := w.client("client").PlaceAll(t.Context(), []placement.Identity{cart(1), cart(2)}); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second)
+		defer cancel()
+		err := m.Leave(ctx)
+		e, ok := errors.AsType[*lookupclient.LeaveError](err)
+		if !ok || len(e.Left) != 2 || !errors.Is(err, lookupclient.ErrLeaseLost) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Leave: got %v, want both carts and both causes", err)
+		}
+		if notices.Load() != 1 {
+			t.Errorf("%d notices, want 1", notices.Load())
+		}
+	})
+}

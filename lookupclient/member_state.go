@@ -88,7 +88,8 @@ func (l *memberLoop) handleGone() {
 	if !l.state.isJoined() {
 		return
 	}
-	id, expected := l.incarnation.Incarnation(), l.state.isStopping()
+	id := l.incarnation.Incarnation()
+	expected := l.state.isStopping() && l.table.counts().activations == 0 // the end of a Leave
 	l.endIncarnation(ErrLeaseLost)
 	if !expected {
 		l.onLeaseLost(id, false)
