@@ -204,7 +204,8 @@ func (a *Activation) Fail(err error) {
 // LeaseLeft returns how long this member is certain to remain the only owner if the lease is not
 // renewed. It stays positive during a graceful stop, so that handlers, [Kind.Run] and
 // [Kind.Deactivate] can save state. It is zero before the confirmation, after the activation ends,
-// and while a handler or Deactivate runs past [Kind.StopTimeout].
+// and while a handler or Deactivate runs past [Kind.StopTimeout]. If such a handler returns before
+// the member gives up on it, LeaseLeft is positive again during Deactivate.
 func (a *Activation) LeaseLeft() time.Duration {
 	if !a.owner.Load() {
 		return 0
@@ -220,7 +221,8 @@ func (a *Activation) LeaseLeft() time.Duration {
 type Deactivation struct {
 	// Cause is the first reason for the stop: [ErrStopRequested], [ErrLeaving], [ErrIdle],
 	// [ErrEvicted], [ErrStopped], a [*PanicError], [ErrNotOwner], [ErrLeaseLost], or the reason why
-	// the member has stopped, such as [ErrClosed]. A panic replaces an earlier reason.
+	// the member has stopped, such as [ErrClosed]. A panic replaces an earlier reason. A lease that
+	// is lost during a stop shows only in LeaseHeld, MaySave and Context.
 	Cause error
 	// MaySave reports whether Deactivate may save state: the lease is held, and no handler has
 	// panicked, which may have left a change half made. If not, it must only free resources.
@@ -234,8 +236,8 @@ type Deactivation struct {
 }
 
 // Context returns the context for saving state. It is canceled if the lease is lost, and after
-// [Kind.StopTimeout]. If LeaseHeld is false, it is canceled already. The activation's own context
-// is always canceled before Deactivate is called.
+// [Kind.DeactivateTimeout]. If LeaseHeld is false, it is canceled already. The activation's own
+// context is always canceled before Deactivate is called.
 func (d Deactivation) Context() context.Context {
 	if d.ctx == nil {
 		return context.Background()

@@ -14,8 +14,10 @@ import (
 //
 //	state         event                                function            next state
 //	starting      Kind.Activate succeeds               onActivateReturned  confirming
-//	starting      Kind.Activate fails                  onStartFailed       stopped
+//	starting      Kind.Activate fails                  onStartAborted      stopped
+//	starting      it succeeds after a stop             onStartAborted      stopping, as an orphan
 //	confirming    the cluster accepts                  onConfirmed         active
+//	confirming    the cluster accepts after a stop     onConfirmed         stopping
 //	confirming    the cluster rejects                  discard             stopping, as an orphan
 //	active        a graceful stop begins               stopActivation      stopping
 //	active        Kind.Run returns                     onRunReturned       stopping
@@ -23,8 +25,9 @@ import (
 //	awaitingSlot  the kind has a free slot             beginDeactivate     deactivating
 //	deactivating  Kind.Deactivate returns              onDeactivated       stopped
 //
-// Without a Kind.Deactivate, stopping leads directly to stopped. So does a callback that outlasts
-// Kind.StopTimeout and the lease; see checkStopWaits. onStopped then releases the identity.
+// Without a Kind.Deactivate, stopping leads directly to stopped. The member also gives up on a
+// handler or Kind.Deactivate that outlasts its timeout and the lease, but never on Kind.Run; see
+// checkStopWaits. In each case, onStopped releases the identity.
 //
 // A graceful stop comes from the cluster or Member.Leave (both through scheduleStop), from a limit
 // of the kind (passivate), or from the application (requestStop).
@@ -57,14 +60,14 @@ func (t *activationTable) onActivateReturned(a *Activation, err error) {
 	case !t.isCurrent(a):
 		t.discard(a, ErrNotOwner)
 	case err != nil:
-		t.onStartFailed(a, err)
+		t.onStartAborted(a, err)
 	default:
 		t.reports.Add(keyOf(a), reports.Ready, "")
 	}
 }
 
-// onStartFailed reports and discards an activation that failed or was stopped during Kind.Activate.
-func (t *activationTable) onStartFailed(a *Activation, err error) {
+// onStartAborted reports and discards an activation that failed or was stopped during Kind.Activate.
+func (t *activationTable) onStartAborted(a *Activation, err error) {
 	cause := a.stopCause()
 	a.closeGate(ErrNotOwner)
 	a.endSpan(err)
@@ -90,7 +93,7 @@ func (t *activationTable) onConfirmed(a *Activation) {
 	a.endSpan(nil)
 	a.setState(stateActive)
 	a.activeSince = t.m.config.Now()
-	if t.leaving {
+	if t.stoppingAll {
 		a.closeGate(ErrLeaving)
 	}
 	a.kind.recent.add(a)

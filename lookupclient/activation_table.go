@@ -21,7 +21,7 @@ type activationTable struct {
 	send        func(*apiv1.FromMember) // drops the message if there is no stream
 	kinds       map[string]*hostedKind  // never changes
 	incarnation *leaseclock.Lease       // owns new activations; nil while the member is not joined
-	leaving     bool                    // a Leave is stopping everything, so no activation may start
+	stoppingAll bool                    // a Leave is stopping everything, so no activation may start
 
 	// activations are those of incarnation, in any state. The loop holds mu to change the map, and
 	// other goroutines to read it.
@@ -61,7 +61,7 @@ func (t *activationTable) beginIncarnation(l *leaseclock.Lease) { t.incarnation 
 
 // beginDrain keeps activations from starting, and returns those that exist.
 func (t *activationTable) beginDrain() []*Activation {
-	t.leaving = true
+	t.stoppingAll = true
 	return slices.Collect(maps.Values(t.activations))
 }
 
@@ -188,7 +188,7 @@ func (t *activationTable) activate(h *apiv1.Held) {
 		t.deferOrder(h)
 		return
 	}
-	if t.leaving {
+	if t.stoppingAll {
 		t.reject(p, ErrLeaving)
 		return
 	}
@@ -291,7 +291,7 @@ func (t *activationTable) handleStop(h *apiv1.Held) (first bool) {
 		return false
 	}
 	first, cause := !a.stopRequested, ErrStopRequested
-	if t.leaving {
+	if t.stoppingAll {
 		cause = ErrLeaving
 	}
 	t.scheduleStop(a, cause)

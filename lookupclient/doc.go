@@ -141,7 +141,8 @@
 //   - A Member has an event loop that owns its state, one goroutine that enforces the lease expiry,
 //     two for its stream to the leader, and one for each running [Kind] callback. Close waits for
 //     all of them, except for a Deactivate that has run past [Kind.StopTimeout]. So does Leave,
-//     until its context is done.
+//     until its context is done. Files member_state.go and activation_state.go have the states
+//     and transitions.
 //   - A Session has one goroutine that renews the lease and one that enforces its expiry. Close
 //     waits for both.
 //

@@ -55,10 +55,11 @@ type MemberConfig struct {
 	// OnLeaseLost, if not nil, is called each time the member loses its lease, or the cluster ends
 	// its incarnation. By then no activation may act, but their callbacks may still be running. It
 	// runs on its own goroutine, for which Close does not wait, and may call the member's methods.
-	// Once it and those callbacks have returned, the member lets the cluster free the identities.
+	// If the member rejoins, it lets the cluster free the identities once this call and those
+	// callbacks have returned.
 	OnLeaseLost func()
 	// NoRejoin makes the member stop in those cases instead of joining again. [Member.Done] then
-	// closes, and [Member.Err] returns [ErrLeaseLost].
+	// closes, and [Member.Err] returns [ErrLeaseLost]. During a Leave, Leave reports the loss instead.
 	NoRejoin bool
 	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
 	Now func() time.Duration
@@ -93,21 +94,21 @@ func (c *MemberConfig) validate() error {
 // activations before another member can be chosen, and rejoins as a new incarnation. It is safe for
 // concurrent use.
 type Member struct {
-	client     *Client
-	config     MemberConfig // never changes
-	bootClock  bool         // config.Now is BootClock
-	loop       *memberLoop
-	table      *activationTable
-	ctx        context.Context // canceled, with the reason, when the member begins to stop
-	cancel     context.CancelCauseFunc
-	tasks      sync.WaitGroup          // the goroutines that Close waits for
-	joined     chan struct{}           // closed at the first Welcome
-	done       chan struct{}           // closed when the loop has exited
-	eventsDone chan struct{}           // closed when the loop no longer handles events
-	leave      chan *leaveOp           // passes calls of Leave to the loop
-	events     chan func()             // functions to run on the loop; see post
-	firstLeave atomic.Pointer[leaveOp] // nil before Leave is called
-	endLinger  atomic.Bool             // see EndLinger
+	client             *Client
+	config             MemberConfig // never changes
+	bootClock          bool         // config.Now is BootClock
+	loop               *memberLoop
+	table              *activationTable
+	ctx                context.Context // canceled, with the reason, when the member begins to stop
+	cancel             context.CancelCauseFunc
+	tasks              sync.WaitGroup          // the goroutines that Close waits for
+	joined             chan struct{}           // closed at the first Welcome
+	done               chan struct{}           // closed when the loop has exited
+	eventsDone         chan struct{}           // closed when the loop no longer handles events
+	leave              chan *leaveOp           // passes calls of Leave to the loop
+	events             chan func()             // functions to run on the loop; see post
+	firstLeave         atomic.Pointer[leaveOp] // nil before Leave is called
+	endLingerRequested atomic.Bool             // see EndLinger
 
 	mu          sync.Mutex
 	state       MemberState       // as the loop last published it
@@ -231,7 +232,8 @@ func (m *Member) Err() error {
 // through [Activation.Stop] or [Kind.IdleTimeout], or until Linger has passed. If ctx has a deadline,
 // this wait ends early enough to stop the rest. [Member.EndLinger] ends it immediately.
 //
-// If ctx is done first, Leave returns a [*LeaveError] that lists the remaining identities. They
+// If ctx is done first, the member stops as in [Member.Close], which cancels any saves in progress,
+// and Leave returns a [*LeaveError] that lists the remaining identities. They
 // become free when the lease expires. Their callbacks may still be running; [Member.Close] waits
 // for them. If the lease expires before everything is released, the *LeaveError wraps
 // [ErrLeaseLost].

@@ -17,7 +17,7 @@ import (
 // enqueue replaces the activations that Leave has yet to stop, and restarts the count of LeaveRate.
 func (x *leaveOp) enqueue(list []*Activation, now time.Duration) {
 	x.queue = list
-	x.start, x.stopped = now, 0
+	x.rateStart, x.stopped = now, 0
 }
 
 // stopsPerStep is how many activations Leave stops before the loop handles other events again, so
@@ -30,7 +30,7 @@ const stopsPerStep = 1000
 func (l *memberLoop) stopSome(x *leaveOp) {
 	budget := l.table.counts().activations
 	if rate := l.m.config.LeaveRate; rate != 0 {
-		seconds, rest := (l.m.config.Now()-x.start)/time.Second, (l.m.config.Now()-x.start)%time.Second
+		seconds, rest := (l.m.config.Now()-x.rateStart)/time.Second, (l.m.config.Now()-x.rateStart)%time.Second
 		budget = int(int64(seconds)*int64(rate)+int64(rest)*int64(rate)/int64(time.Second)) - x.stopped
 	}
 	for n := min(budget, stopsPerStep); n > 0 && len(x.queue) > 0; {
@@ -90,20 +90,15 @@ func (x *leaveOp) leaseError() error {
 	return &LeaveError{slices.Compact(x.unreleased), ErrLeaseLost}
 }
 
-func (l *memberLoop) finishLeave(err error) {
-	l.leave.finish(err)
-	l.m.cancel(ErrClosed)
-}
-
 // leaveOp is the state of one call to Member.Leave.
 type leaveOp struct {
-	ctx     context.Context
-	began   time.Time     // never changes
-	active  chan *leaveOp // receives the operation in progress: this one, or an earlier one
-	done    chan struct{} // closed when the operation has finished
-	err     error         // its result
-	start   time.Duration // by the member's clock
-	stopped int           // activations stopped so far, by the member or the cluster
+	ctx       context.Context
+	began     time.Time     // never changes
+	active    chan *leaveOp // receives the operation in progress: this one, or an earlier one
+	done      chan struct{} // closed when the operation has finished
+	err       error         // its result
+	rateStart time.Duration // when the count of LeaveRate began, by the member's clock
+	stopped   int           // activations stopped so far, by the member or the cluster
 
 	queue      []*Activation        // activations that Leave has yet to stop
 	more       bool                 // the loop should stop more of them without waiting for an event
@@ -124,7 +119,7 @@ const LingerMax = 24 * time.Hour
 
 // EndLinger ends the wait of [MemberConfig.Linger], so that Leave stops the remaining activations
 // gracefully now. If Leave has not been called yet, it will not wait. EndLinger does not block.
-func (m *Member) EndLinger() { m.endLinger.Store(true) }
+func (m *Member) EndLinger() { m.endLingerRequested.Store(true) }
 
 // keptScanInterval is how often a lingering member searches for always-on activations. An identity
 // can become always-on while it runs.
@@ -173,7 +168,7 @@ func (g *linger) expired(now time.Time, n int, rate uint32) bool {
 func (l *memberLoop) lingerStep() {
 	g, now := l.linger, time.Now()
 	n := l.table.counts().activations
-	interrupted := l.leave.ctx.Err() != nil || l.m.endLinger.Load()
+	interrupted := l.leave.ctx.Err() != nil || l.m.endLingerRequested.Load()
 	if n == 0 || interrupted || g.expired(now, n, l.m.config.LeaveRate) {
 		l.endLinger()
 		return

@@ -39,7 +39,7 @@ type memberLoop struct {
 
 	// The lease.
 	incarnation  *leaseclock.Lease     // set while state.isJoined
-	fenced       <-chan struct{}       // closed when the incarnation ends
+	leaseEnded   <-chan struct{}       // closed when the incarnation ends
 	ttl          time.Duration         // of the latest grant
 	keepalives   lease.Asking          // matches a response with the time of its request
 	load         loadProbe             // supplies the figure in each keepalive
@@ -136,7 +136,7 @@ func (l *memberLoop) run() {
 			l.onStreamDown(err)
 		case address := <-l.watch.Successor:
 			l.onLeaderChanged(address)
-		case <-l.fenced:
+		case <-l.leaseEnded:
 			l.onLeaseExpired()
 		case <-ticker.C:
 			l.tick()

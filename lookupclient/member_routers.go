@@ -19,7 +19,7 @@ func (h routerHost) IsSerial(kind string) bool { return h.m.config.Kinds[kind].S
 
 func (h routerHost) IsLingering() bool {
 	leave := h.m.firstLeave.Load()
-	return leave != nil && !h.m.endLinger.Load() && time.Since(leave.began) < h.m.config.Linger
+	return leave != nil && !h.m.endLingerRequested.Load() && time.Since(leave.began) < h.m.config.Linger
 }
 
 func (h routerHost) Stopping(ctx context.Context, id placement.Identity, epoch placement.Epoch) (<-chan struct{}, error) {

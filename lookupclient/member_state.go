@@ -18,16 +18,20 @@ import (
 //	joining    Leave is called              beginLeave        exiting
 //	serving    the lease is lost            endIncarnation    joining
 //	serving    Leave is called              beginLeave        lingering
-//	lingering  the linger has expired       endLinger         draining
+//	lingering  the linger ends              endLinger         draining
 //	draining   the leader accepts Drain     onDrainAccepted   leaving
 //	lingering  the lease is lost            endIncarnation    exiting
 //	draining   the lease is lost            endIncarnation    exiting
 //	leaving    the lease is lost            endIncarnation    exiting
 //	exiting    an earlier Join succeeds     beginIncarnation  draining
+//	leaving    the leader sends Left        finishLeave       closed
+//	exiting    no orphan or search is left  finishLeave       closed
 //	any        the member's context ends    close             closed
 //
-// Close, the end of a Leave and a permanent error end that context. The stream to the leader is no
-// part of the state: a member that is disconnected keeps serving until its lease expires.
+// Close, finishLeave, a permanent error and a lost lease with NoRejoin end that context. The linger
+// ends when no activation is left, at EndLinger, near the deadline of Leave, or after
+// MemberConfig.Linger, which may be zero. The stream to the leader is no part of the state: a
+// member that is disconnected keeps serving until its lease expires.
 //
 // A lease is lost in these steps:
 //
@@ -35,8 +39,10 @@ import (
 //     Activation.Check fail. At an expiry, package leaseclock does that without the loop, and the
 //     loop follows in onLeaseExpired. If the leader reports the end first, handleGone does it.
 //  2. endIncarnation makes all activations orphans, which stop without saving or releasing.
-//  3. onLeaseLost notifies the application, and the member joins again.
+//  3. notifyLeaseLost notifies the application, and the member joins again.
 //  4. After an expiry, sendDeclarations frees the identities as soon as the orphans have stopped.
+//
+// With NoRejoin or during a Leave, the member neither joins again nor declares anything.
 type memberPhase uint8
 
 const (
@@ -63,7 +69,7 @@ func (l *memberLoop) beginIncarnation(id placement.Incarnation, requestedAt, ttl
 		l.state = memberServing
 	}
 	inc := leaseclock.New(l.m.ctx, id, l.m.config.Now, requestedAt, ttl)
-	l.incarnation, l.fenced = inc, inc.Context().Done()
+	l.incarnation, l.leaseEnded = inc, inc.Context().Done()
 	l.join = nil
 	l.table.beginIncarnation(inc)
 	l.m.tasks.Go(func() { l.m.client.leases.Enforce(inc, l.m.bootClock) })
@@ -71,13 +77,13 @@ func (l *memberLoop) beginIncarnation(id placement.Incarnation, requestedAt, ttl
 
 // onLeaseExpired ends the incarnation after its lease has expired locally, and rejoins.
 func (l *memberLoop) onLeaseExpired() {
-	l.fenced = nil
+	l.leaseEnded = nil
 	if l.m.ctx.Err() != nil {
 		return // the lease has ended because the member is closing
 	}
 	id, held := l.incarnation.Incarnation(), l.table.counts().held
 	l.endIncarnation(ErrLeaseLost)
-	l.onLeaseLost(id, true)
+	l.notifyLeaseLost(id, true)
 	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
 	l.closeStream()
 	l.connect()
@@ -92,14 +98,14 @@ func (l *memberLoop) handleGone() {
 	expected := l.state.isStopping() && l.table.counts().activations == 0 // the end of a Leave
 	l.endIncarnation(ErrLeaseLost)
 	if !expected {
-		l.onLeaseLost(id, false)
+		l.notifyLeaseLost(id, false)
 	}
 }
 
 // endIncarnation ends the incarnation and discards its state.
 func (l *memberLoop) endIncarnation(cause error) {
 	l.incarnation.End(cause)
-	l.endLinger()
+	l.endLinger() // lingering becomes draining, so isStopping covers it
 	if l.state.isStopping() {
 		l.state = memberExiting
 		l.leave.queue = nil
@@ -107,14 +113,14 @@ func (l *memberLoop) endIncarnation(cause error) {
 	} else {
 		l.state = memberJoining
 	}
-	l.incarnation, l.fenced = nil, nil
+	l.incarnation, l.leaseEnded = nil, nil
 	l.table.endIncarnation(cause)
 }
 
-// onLeaseLost notifies the application that inc has ended without a Leave, and stops the member
+// notifyLeaseLost tells the application that inc has ended unexpectedly, and stops the member
 // if it must not rejoin. If the lease has expired locally, the cluster may not know that yet, so the
 // member declares inc stopped once the application has reacted.
-func (l *memberLoop) onLeaseLost(inc placement.Incarnation, expired bool) {
+func (l *memberLoop) notifyLeaseLost(inc placement.Incarnation, expired bool) {
 	l.lost, l.previous = l.lost+1, inc
 	l.publish()
 	if l.m.config.NoRejoin && !l.state.isStopping() {
@@ -185,9 +191,15 @@ func (l *memberLoop) onDrainAccepted() {
 	}
 }
 
+// finishLeave ends the Leave with err, and makes the loop close.
+func (l *memberLoop) finishLeave(err error) {
+	l.leave.finish(err)
+	l.m.cancel(ErrClosed)
+}
+
 // close ends the incarnation and the stream immediately.
 func (l *memberLoop) close() {
-	l.endLinger()
+	l.endLinger() // lingering becomes draining, so isStopping covers it
 	if l.state.isStopping() {
 		l.leave.finish(context.Cause(l.m.ctx))
 	}

@@ -51,7 +51,8 @@ func (l *Lease) Remaining() time.Duration {
 func (l *Lease) kept() lease.Kept { return lease.Kept{Expiry: lease.Instant(l.expiry.Load())} }
 
 // Extend applies a renewal. The lease runs from the time of the request, not of the response. A
-// lease that has ended is not extended.
+// lease that has ended is not extended. One whose expiry EndIfExpired has not noticed is: the
+// leader has granted the time.
 func (l *Lease) Extend(requestedAt, ttl time.Duration) {
 	if l.ctx.Err() != nil {
 		return
