@@ -12,6 +12,7 @@ import (
 
 	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/internal/bootclock"
+	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
@@ -109,6 +110,7 @@ type Member struct {
 	events             chan func()             // functions to run on the loop; see post
 	firstLeave         atomic.Pointer[leaveOp] // nil before Leave is called
 	endLingerRequested atomic.Bool             // see EndLinger
+	busy               busiest.Keys            // counts the calls of Do
 
 	mu          sync.Mutex
 	state       MemberState       // as the loop last published it

@@ -57,6 +57,7 @@ func (m *Member) Do(ctx context.Context, id placement.Identity, epoch placement.
 	if err != nil {
 		return err
 	}
+	m.busy.Observe(id)
 	return a.serve(ctx, modeCall, handler)
 }
 

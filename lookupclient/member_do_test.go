@@ -432,3 +432,15 @@ func BenchmarkDo(b *testing.B) {
 		b.Fatal(err)
 	}
 }
+
+func TestMember_BusiestKeys(t *testing.T) {
+	hostCarts(t, lookupclient.Kind{}, func(t *testing.T, h *cartHost) {
+		a, err := h.Activate(t.Context(), cart(1))
+		for i := 0; err == nil && i < 3000; i++ {
+			err = h.Do(t.Context(), a.Identity, a.Epoch, func(context.Context, *lookupclient.Activation) error { return nil })
+		}
+		if top := h.BusiestKeys(); err != nil || len(top) != 1 || top[0].Key != cart(1).Key {
+			t.Errorf("got %v (%v), want only %v", top, err, cart(1))
+		}
+	})
+}

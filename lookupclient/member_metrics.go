@@ -7,6 +7,8 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
+
+	"github.com/berth/berth/internal/busiest"
 )
 
 // kindMetrics records the metrics of one kind on one member. A nil *kindMetrics records nothing.
@@ -156,3 +158,10 @@ func (t *requestTimer) finished(ctx context.Context, err error, panicked bool) {
 		k.handlers.Record(ctx, time.Since(t.since).Seconds(), k.outcomes["ok"])
 	}
 }
+
+// KeyRate has an identity's Kind and Key, and its estimated requests PerSecond.
+type KeyRate = busiest.KeyRate
+
+// BusiestKeys returns up to 20 identities with the most calls of [Member.Do] in the past 30 to 60
+// seconds, busiest first. It samples one call in 64, so rates below 50 a second are rough.
+func (m *Member) BusiestKeys() []KeyRate { return m.busy.Top() }

@@ -135,6 +135,9 @@ type Config struct {
 	RequireRoles bool
 	// Insecure allows the server to listen on non-loopback addresses without TLS.
 	Insecure bool
+	// HistoryMiB is the disk space for a record of how placements ended, which extends the history
+	// of an identity. The default, 0, records nothing.
+	HistoryMiB int
 	// Pprof serves /debug/pprof/ on the HTTP port to callers with the role admin. If it is nil, that
 	// path is not found.
 	Pprof http.Handler
@@ -286,6 +289,9 @@ func (c Config) Validate() error {
 	errs = append(errs, tlsFieldErrors(c.TLS.Validate())...)
 	if c.CRLFile != "" && c.TLS == (TLSFiles{}) {
 		invalid("TLS.CRL", c.CRLFile, "requires TLS: pass --tls-cert, --tls-key and --tls-ca")
+	}
+	if c.HistoryMiB < 0 || c.HistoryMiB > historyMiBMax {
+		invalid("HistoryMiB", c.HistoryMiB, "must be between 0 and %d", historyMiBMax)
 	}
 	if c.BackupAgeMax < 0 {
 		invalid("BackupAgeMax", c.BackupAgeMax, "must not be negative")

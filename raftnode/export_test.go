@@ -82,3 +82,6 @@ func (n *Node) PeerConnections() int { return n.peers.Len() }
 
 // Gateway returns the connection over which the HTTP port calls the API.
 func (n *Node) Gateway() grpc.ClientConnInterface { return n.servers.gateway }
+
+// ForgetEvents discards the events in memory.
+func (n *Node) ForgetEvents() { n.group().Events().Begin(n.group().View()) }

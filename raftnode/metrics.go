@@ -85,8 +85,13 @@ func (m *metrics) observeWrite(what string, took time.Duration) {
 	m.writes.WithLabelValues(what).Observe(took.Seconds())
 }
 
-// observeUnary is a gRPC interceptor that records the duration of each unary API call.
+// observeUnary is a gRPC interceptor that records the caller and duration of each unary API call.
 func (m *metrics) observeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	items := 1
+	if batch, ok := req.(interface{ GetIdentities() []*apiv1.Identity }); ok {
+		items = max(1, len(batch.GetIdentities()))
+	}
+	m.node.monitor.ObserveCaller(ctx, info.FullMethod, items)
 	begin := time.Now()
 	resp, err := handler(ctx, req)
 	m.observe(info.FullMethod, resp, err, time.Since(begin), 1)

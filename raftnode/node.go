@@ -86,10 +86,12 @@ func Open(c Config) (*Node, error) {
 	n.tracing = newTracing(c.TracerProvider)
 	n.security = newSecurity(&n.config, &n.addresses)
 	n.api = api.New(backend{n}, n.tracing.tracer)
+	n.api.Stops = n.config.stopLog()
 	if err := n.open(); err != nil {
 		n.cancel(err)
 		return nil, errors.Join(err, n.closeComponents(context.Background()))
 	}
+	n.logSettings()
 	n.monitorCertificate()
 	n.tasks.Go(func() { n.loopback.run(n.ctx, &n.config) })
 	n.tasks.Go(func() { n.bootstrap.Discover(n.ctx) })
@@ -308,6 +310,7 @@ func (n *Node) run() error {
 	n.tasks.Go(n.logGeneration)
 	n.tasks.Go(n.logFeatureLevel)
 	n.tasks.Go(n.compareReplicas)
+	n.tasks.Go(n.recordStops)
 	return n.bootstrap.KeepRegistered(n.ctx, n.group(), bootstrap.Registration{
 		Record: n.record(), Local: n.peerService, Conn: n.peers.Conn,
 	})

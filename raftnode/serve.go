@@ -143,6 +143,7 @@ func (n *Node) initHTTP(s *servers) (err error) {
 		Name: n.config.Name, Cluster: n.Cluster, API: n.api, Guard: n.guard, Conn: s.gateway, MuxOptions: n.tracing.gatewayOptions(),
 		Livez: http.HandlerFunc(serveLivez), Readyz: http.HandlerFunc(n.serveReadyz), Metrics: n.metrics.handler(),
 		Browsers: httpapi.NewBrowserCheck(n.httpHosts()), Pprof: n.config.Pprof, Console: n.consoleHandler(),
+		Report: http.HandlerFunc(n.serveReport),
 	})
 	if err != nil {
 		return err

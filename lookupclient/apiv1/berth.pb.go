@@ -586,7 +586,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136, 0}
 }
 
 type SnapshotChange_Type int32
@@ -644,7 +644,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -711,7 +711,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141, 0}
 }
 
 type PlacementEvent_Type int32
@@ -774,7 +774,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144, 0}
 }
 
 type WatchReset_Why int32
@@ -834,7 +834,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148, 0}
 }
 
 type Event_Type int32
@@ -986,7 +986,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150, 0}
 }
 
 type Identity struct {
@@ -9201,6 +9201,8 @@ type StatusResponse struct {
 	FeatureLevel uint32 `protobuf:"varint,70,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// Set if some server supports a higher feature level than the cluster's.
 	PendingUpgrade *PendingUpgrade `protobuf:"bytes,71,opt,name=pending_upgrade,json=pendingUpgrade,proto3" json:"pending_upgrade,omitempty"`
+	// The 20 highest rates of the past 30 to 60 seconds on the reachable servers, highest first.
+	BusiestCallers []*CallerRate `protobuf:"bytes,57,rep,name=busiest_callers,json=busiestCallers,proto3" json:"busiest_callers,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -9399,6 +9401,13 @@ func (x *StatusResponse) GetFeatureLevel() uint32 {
 func (x *StatusResponse) GetPendingUpgrade() *PendingUpgrade {
 	if x != nil {
 		return x.PendingUpgrade
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetBusiestCallers() []*CallerRate {
+	if x != nil {
+		return x.BusiestCallers
 	}
 	return nil
 }
@@ -9608,6 +9617,69 @@ func (x *Warning) GetServer() string {
 	return ""
 }
 
+// CallerRate estimates how often a caller uses a method. Each item of a batch counts.
+type CallerRate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name in the caller's certificate or, without TLS, its IP address.
+	Caller string `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The method without its service, such as Place.
+	Method        string  `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
+	PerSecond     float64 `protobuf:"fixed64,3,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerRate) Reset() {
+	*x = CallerRate{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerRate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerRate) ProtoMessage() {}
+
+func (x *CallerRate) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
+func (*CallerRate) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *CallerRate) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *CallerRate) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *CallerRate) GetPerSecond() float64 {
+	if x != nil {
+		return x.PerSecond
+	}
+	return 0
+}
+
 // RequestFailures counts requests that the cluster could not serve. Each item of a batch counts.
 type RequestFailures struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9623,7 +9695,7 @@ type RequestFailures struct {
 
 func (x *RequestFailures) Reset() {
 	*x = RequestFailures{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9635,7 +9707,7 @@ func (x *RequestFailures) String() string {
 func (*RequestFailures) ProtoMessage() {}
 
 func (x *RequestFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9648,7 +9720,7 @@ func (x *RequestFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestFailures.ProtoReflect.Descriptor instead.
 func (*RequestFailures) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RequestFailures) GetMethod() string {
@@ -9707,7 +9779,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9719,7 +9791,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9732,7 +9804,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -9829,7 +9901,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9841,7 +9913,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9854,7 +9926,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ServerStatusRequest) GetListServers() bool {
@@ -9902,7 +9974,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9914,7 +9986,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9927,7 +9999,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -10085,7 +10157,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10097,7 +10169,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10110,7 +10182,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 type DiscoverResponse struct {
@@ -10123,7 +10195,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10135,7 +10207,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10148,7 +10220,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -10171,7 +10243,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10183,7 +10255,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10196,7 +10268,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -10221,7 +10293,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10233,7 +10305,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10246,7 +10318,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 type WatchLeaderResponse struct {
@@ -10264,7 +10336,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10276,7 +10348,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10289,7 +10361,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -10329,7 +10401,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10341,7 +10413,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10354,7 +10426,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -10373,7 +10445,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10385,7 +10457,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10398,7 +10470,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -10418,7 +10490,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10430,7 +10502,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10443,7 +10515,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -10462,7 +10534,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10474,7 +10546,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10487,7 +10559,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -10505,7 +10577,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10517,7 +10589,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10530,7 +10602,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -10548,7 +10620,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10560,7 +10632,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10573,7 +10645,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -10621,7 +10693,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10633,7 +10705,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10646,7 +10718,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -10679,7 +10751,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10691,7 +10763,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10704,7 +10776,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -10756,7 +10828,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10768,7 +10840,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10781,7 +10853,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -10978,7 +11050,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10990,7 +11062,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11003,7 +11075,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -11089,7 +11161,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11101,7 +11173,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11114,7 +11186,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -11223,7 +11295,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11235,7 +11307,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11248,7 +11320,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -11301,7 +11373,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11313,7 +11385,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11326,7 +11398,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -11421,7 +11493,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11433,7 +11505,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11446,7 +11518,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Plan) GetCluster() string {
@@ -11523,7 +11595,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11535,7 +11607,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11548,7 +11620,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -11621,7 +11693,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11633,7 +11705,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11646,7 +11718,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -11755,7 +11827,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11767,7 +11839,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11780,7 +11852,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -11851,14 +11923,16 @@ type HistoryRequest struct {
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// The number of most recent events to return. The default is 50 and the maximum 1,000.
-	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Also search the files of --history-mib, which record how placements ended. This can take seconds.
+	FromDisk      bool `protobuf:"varint,4,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11870,7 +11944,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11883,7 +11957,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -11907,6 +11981,13 @@ func (x *HistoryRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *HistoryRequest) GetFromDisk() bool {
+	if x != nil {
+		return x.FromDisk
+	}
+	return false
+}
+
 type HistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The events in log order.
@@ -11915,15 +11996,17 @@ type HistoryResponse struct {
 	// the history does not show that the placement ended with its member.
 	AfterIndex uint64 `protobuf:"varint,2,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
 	// Whether older events are retained but were omitted because of the limit.
-	More          bool  `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
-	Read          *Read `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
+	More bool  `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	Read *Read `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
+	// The files were searched, so there may be events at or before after_index.
+	FromDisk      bool `protobuf:"varint,5,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11935,7 +12018,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11948,7 +12031,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -11979,6 +12062,13 @@ func (x *HistoryResponse) GetRead() *Read {
 	return nil
 }
 
+func (x *HistoryResponse) GetFromDisk() bool {
+	if x != nil {
+		return x.FromDisk
+	}
+	return false
+}
+
 // PlacementEvent is one event in the history of a placement.
 type PlacementEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11997,7 +12087,8 @@ type PlacementEvent struct {
 	// The request ID of the command, if any, as a ULID. For a UUID, it is the first half of the
 	// SHA-256 hash of the UUID's 16 bytes.
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// For PLACED, how the owner was chosen.
+	// For PLACED, how the owner was chosen. For STOPPING, and REMOVED of a pending placement: remove,
+	// block, move, rebalancer, member drain, member block, member replaced or member died.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
 	// For FAILED, the reason for the failure.
 	Failure string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
@@ -12009,7 +12100,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12021,7 +12112,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12034,7 +12125,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -12155,7 +12246,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12167,7 +12258,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12180,7 +12271,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -12259,7 +12350,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12271,7 +12362,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12284,7 +12375,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -12339,7 +12430,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12351,7 +12442,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12364,7 +12455,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -12414,7 +12505,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12426,7 +12517,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12439,7 +12530,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -12472,7 +12563,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12484,7 +12575,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12497,7 +12588,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -12565,7 +12656,7 @@ type Event struct {
 	// SHA-256 hash of the UUID's 16 bytes.
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// For PLACED and MOVED, how the owner was chosen. For BLOCK_ADDED and RETRY_THROTTLED, the reason
-	// for the block. For LOCK_LOST, how the lock was lost.
+	// for the block. For LOCK_LOST, how the lock was lost. For a stop, as in PlacementEvent.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
 	// For FAILED, the reason for the failure. For RETRY_THROTTLED, the reason for the last crash.
 	Failure string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
@@ -12598,7 +12689,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12610,7 +12701,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12623,7 +12714,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -12809,7 +12900,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12821,7 +12912,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12834,7 +12925,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -12888,7 +12979,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12900,7 +12991,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12913,7 +13004,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -12984,7 +13075,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12996,7 +13087,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13009,7 +13100,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *Call) GetId() uint64 {
@@ -13081,7 +13172,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13093,7 +13184,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13106,7 +13197,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -13165,7 +13256,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13177,7 +13268,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13190,7 +13281,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -13234,7 +13325,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13246,7 +13337,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13259,7 +13350,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -13324,7 +13415,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13336,7 +13427,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13349,7 +13440,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -13433,7 +13524,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13445,7 +13536,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13536,7 +13627,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13548,7 +13639,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13617,7 +13708,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13629,7 +13720,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13642,7 +13733,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -13686,7 +13777,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13698,7 +13789,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13711,7 +13802,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -13774,7 +13865,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13786,7 +13877,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13799,7 +13890,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -13833,7 +13924,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13845,7 +13936,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13858,7 +13949,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -13912,7 +14003,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13924,7 +14015,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13937,7 +14028,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -14001,7 +14092,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14013,7 +14104,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14026,7 +14117,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -14091,7 +14182,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14103,7 +14194,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14116,7 +14207,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -14156,7 +14247,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14168,7 +14259,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14181,7 +14272,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -14227,7 +14318,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14239,7 +14330,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14252,7 +14343,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -14996,7 +15087,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06Cordon\",\n" +
 	"\bCordoned\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\tR\vunsupported\"\x0f\n" +
-	"\rStatusRequest\"\x8c\a\n" +
+	"\rStatusRequest\"\xcb\a\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -15026,7 +15117,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"lastBackup\x125\n" +
 	"\bfailures\x188 \x03(\v2\x19.berth.v1.RequestFailuresR\bfailures\x12#\n" +
 	"\rfeature_level\x18F \x01(\rR\ffeatureLevel\x12A\n" +
-	"\x0fpending_upgrade\x18G \x01(\v2\x18.berth.v1.PendingUpgradeR\x0ependingUpgradeB\r\n" +
+	"\x0fpending_upgrade\x18G \x01(\v2\x18.berth.v1.PendingUpgradeR\x0ependingUpgrade\x12=\n" +
+	"\x0fbusiest_callers\x189 \x03(\v2\x14.berth.v1.CallerRateR\x0ebusiestCallersB\r\n" +
 	"\v_generation\"r\n" +
 	"\bKeptWait\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
@@ -15059,7 +15151,13 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\fSLOW_NETWORK\x10\x15\x12\x0e\n" +
 	"\n" +
 	"CLOCK_SKEW\x10\x16\x12\x17\n" +
-	"\x13REPLICATION_STALLED\x10\x17\"k\n" +
+	"\x13REPLICATION_STALLED\x10\x17\"[\n" +
+	"\n" +
+	"CallerRate\x12\x16\n" +
+	"\x06caller\x18\x01 \x01(\tR\x06caller\x12\x16\n" +
+	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1d\n" +
+	"\n" +
+	"per_second\x18\x03 \x01(\x01R\tperSecond\"k\n" +
 	"\x0fRequestFailures\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
@@ -15335,17 +15433,19 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\tOVERTAKEN\x10\x04\x12\x0e\n" +
 	"\n" +
 	"UNFINISHED\x10\x05\x12\v\n" +
-	"\aREFUSED\x10\x06\"L\n" +
+	"\aREFUSED\x10\x06\"i\n" +
 	"\x0eHistoryRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x9c\x01\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x1b\n" +
+	"\tfrom_disk\x18\x04 \x01(\bR\bfromDisk\"\xb9\x01\n" +
 	"\x0fHistoryResponse\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.berth.v1.PlacementEventR\x06events\x12\x1f\n" +
 	"\vafter_index\x18\x02 \x01(\x04R\n" +
 	"afterIndex\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\"\n" +
-	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xd7\x03\n" +
+	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12\x1b\n" +
+	"\tfrom_disk\x18\x05 \x01(\bR\bfromDisk\"\xd7\x03\n" +
 	"\x0ePlacementEvent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x121\n" +
@@ -15598,7 +15698,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 176)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 177)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -15729,98 +15829,99 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*KeptWait)(nil),                   // 126: berth.v1.KeptWait
 	(*PendingUpgrade)(nil),             // 127: berth.v1.PendingUpgrade
 	(*Warning)(nil),                    // 128: berth.v1.Warning
-	(*RequestFailures)(nil),            // 129: berth.v1.RequestFailures
-	(*ServerInfo)(nil),                 // 130: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 131: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 132: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 133: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 134: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 135: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 136: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 137: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 138: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 139: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 140: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 141: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 142: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 143: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 144: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 145: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 146: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 147: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 148: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 149: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 150: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 151: berth.v1.Plan
-	(*PlanMove)(nil),                   // 152: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 153: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 154: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 155: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 156: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 157: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 158: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 159: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 160: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 161: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 162: berth.v1.WatchRecord
-	(*Event)(nil),                      // 163: berth.v1.Event
-	(*CallBatch)(nil),                  // 164: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 165: berth.v1.CallGroup
-	(*Call)(nil),                       // 166: berth.v1.Call
-	(*ResultBatch)(nil),                // 167: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 168: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 169: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 170: berth.v1.CallResult
-	nil,                                // 171: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 172: berth.v1.Explanation.Candidate
-	nil,                                // 173: berth.v1.Member.LabelsEntry
-	nil,                                // 174: berth.v1.Kind.RequireEntry
-	nil,                                // 175: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 176: berth.v1.KindBalance.Member
-	nil,                                // 177: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 178: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 179: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 180: berth.v1.Resume.IdleTimeoutMsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 181: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 182: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 183: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 184: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 185: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 186: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 187: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 188: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 189: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 190: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 191: google.protobuf.Duration
+	(*CallerRate)(nil),                 // 129: berth.v1.CallerRate
+	(*RequestFailures)(nil),            // 130: berth.v1.RequestFailures
+	(*ServerInfo)(nil),                 // 131: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 132: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 133: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 134: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 135: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 136: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 137: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 138: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 139: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 140: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 141: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 142: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 143: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 144: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 145: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 146: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 147: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 148: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 149: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 150: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 151: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 152: berth.v1.Plan
+	(*PlanMove)(nil),                   // 153: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 154: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 155: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 156: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 157: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 158: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 159: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 160: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 161: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 162: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 163: berth.v1.WatchRecord
+	(*Event)(nil),                      // 164: berth.v1.Event
+	(*CallBatch)(nil),                  // 165: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 166: berth.v1.CallGroup
+	(*Call)(nil),                       // 167: berth.v1.Call
+	(*ResultBatch)(nil),                // 168: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 169: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 170: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 171: berth.v1.CallResult
+	nil,                                // 172: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 173: berth.v1.Explanation.Candidate
+	nil,                                // 174: berth.v1.Member.LabelsEntry
+	nil,                                // 175: berth.v1.Kind.RequireEntry
+	nil,                                // 176: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 177: berth.v1.KindBalance.Member
+	nil,                                // 178: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 179: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 180: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 181: berth.v1.Resume.IdleTimeoutMsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 182: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 183: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 184: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 185: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 186: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 187: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 188: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 189: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 190: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 191: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 192: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	190, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	191, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	191, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	191, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	171, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	191, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	192, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	192, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	172, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	192, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	191, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	192, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	15,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	18,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	22,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	190, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	190, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	190, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	190, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	172, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	190, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	191, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	191, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	191, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	191, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	173, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	191, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	23,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	40,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
-	191, // 21: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	191, // 22: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	191, // 23: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	192, // 21: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	192, // 22: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	192, // 23: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	14,  // 24: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 25: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	191, // 26: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	192, // 26: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	26,  // 27: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	18,  // 28: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	15,  // 29: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -15834,15 +15935,15 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 37: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	33,  // 38: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	18,  // 39: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	169, // 40: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	170, // 40: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
 	15,  // 41: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	19,  // 42: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	27,  // 43: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	191, // 44: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	192, // 44: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	15,  // 45: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	18,  // 46: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	27,  // 47: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	191, // 48: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	192, // 48: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	15,  // 49: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	18,  // 50: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 51: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -15851,12 +15952,12 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	23,  // 54: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
 	15,  // 55: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	28,  // 56: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	190, // 57: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	191, // 57: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	40,  // 58: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	18,  // 59: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	173, // 60: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	174, // 60: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 61: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	191, // 62: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	192, // 62: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	43,  // 63: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	18,  // 64: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
 	27,  // 65: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
@@ -15865,45 +15966,45 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	27,  // 68: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	43,  // 69: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	18,  // 70: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	191, // 71: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	192, // 71: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	18,  // 72: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
-	190, // 73: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	190, // 74: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	191, // 73: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	191, // 74: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	52,  // 75: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	18,  // 76: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	191, // 77: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	192, // 77: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	27,  // 78: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	52,  // 79: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	15,  // 80: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
 	18,  // 81: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
 	27,  // 82: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	18,  // 83: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	174, // 84: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	191, // 85: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	175, // 84: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	192, // 85: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	59,  // 86: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	18,  // 87: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	27,  // 88: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	175, // 89: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	191, // 90: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	176, // 89: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	192, // 90: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	59,  // 91: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	18,  // 92: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	191, // 93: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	192, // 93: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
 	64,  // 94: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	67,  // 95: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
 	18,  // 96: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
 	4,   // 97: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	176, // 98: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	191, // 99: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	177, // 98: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	192, // 99: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
 	27,  // 100: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
 	64,  // 101: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	18,  // 102: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	191, // 103: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	191, // 104: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	191, // 105: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	192, // 103: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	192, // 104: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	192, // 105: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	27,  // 106: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	70,  // 107: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	18,  // 108: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	191, // 109: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	192, // 109: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	75,  // 110: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	27,  // 111: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	18,  // 112: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -15912,22 +16013,22 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	82,  // 115: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	5,   // 116: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	6,   // 117: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	191, // 118: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	190, // 119: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	192, // 118: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	191, // 119: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
 	5,   // 120: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	191, // 121: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	191, // 122: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	192, // 121: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	192, // 122: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	27,  // 123: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	191, // 124: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	191, // 125: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	192, // 124: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	192, // 125: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	18,  // 126: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	191, // 127: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	192, // 127: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	75,  // 128: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	27,  // 129: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	18,  // 130: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	27,  // 131: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	81,  // 132: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	191, // 133: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	192, // 133: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	18,  // 134: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	81,  // 135: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
 	18,  // 136: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
@@ -15948,10 +16049,10 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	109, // 151: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
 	43,  // 152: berth.v1.Join.member:type_name -> berth.v1.Member
 	27,  // 153: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	177, // 154: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	178, // 155: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	179, // 156: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	180, // 157: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	178, // 154: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	179, // 155: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	180, // 156: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	181, // 157: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
 	95,  // 158: berth.v1.Confirm.held:type_name -> berth.v1.Held
 	102, // 159: berth.v1.Failed.failures:type_name -> berth.v1.Failure
 	95,  // 160: berth.v1.Failure.held:type_name -> berth.v1.Held
@@ -15971,190 +16072,191 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	123, // 174: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
 	110, // 175: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
 	116, // 176: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
-	191, // 177: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	191, // 178: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	135, // 179: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	192, // 177: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	192, // 178: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	136, // 179: berth.v1.Alive.servers:type_name -> berth.v1.Servers
 	95,  // 180: berth.v1.Activate.held:type_name -> berth.v1.Held
 	95,  // 181: berth.v1.Owned.held:type_name -> berth.v1.Held
 	95,  // 182: berth.v1.Stop.held:type_name -> berth.v1.Held
 	119, // 183: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
 	95,  // 184: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	130, // 185: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	131, // 185: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
 	18,  // 186: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
 	23,  // 187: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
 	126, // 188: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
 	128, // 189: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	190, // 190: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	129, // 191: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	191, // 190: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	130, // 191: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
 	127, // 192: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	7,   // 193: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 194: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	191, // 195: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 196: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	190, // 197: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	191, // 198: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	191, // 199: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	130, // 200: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	135, // 201: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	18,  // 202: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	18,  // 203: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	181, // 204: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	43,  // 205: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	59,  // 206: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	146, // 207: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	146, // 208: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	146, // 209: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	182, // 210: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	182, // 211: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	183, // 212: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	184, // 213: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	149, // 214: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	8,   // 215: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	82,  // 216: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	82,  // 217: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	9,   // 218: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	15,  // 219: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	15,  // 220: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	149, // 221: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	183, // 222: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	184, // 223: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	185, // 224: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	186, // 225: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	187, // 226: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	188, // 227: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	154, // 228: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	10,  // 229: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	19,  // 230: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	157, // 231: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	18,  // 232: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	190, // 233: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	11,  // 234: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	13,  // 235: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	161, // 236: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	162, // 237: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	163, // 238: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	160, // 239: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	190, // 240: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	12,  // 241: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	15,  // 242: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	43,  // 243: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	81,  // 244: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	70,  // 245: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	59,  // 246: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	52,  // 247: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	190, // 248: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	13,  // 249: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	43,  // 250: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 251: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	52,  // 252: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	190, // 253: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	166, // 254: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	165, // 255: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	166, // 256: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	20,  // 257: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	29,  // 258: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	83,  // 259: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	87,  // 260: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	170, // 261: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	18,  // 262: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	169, // 263: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	168, // 264: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	15,  // 265: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	19,  // 266: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	21,  // 267: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	30,  // 268: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	84,  // 269: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	88,  // 270: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	59,  // 271: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	59,  // 272: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	189, // 273: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	20,  // 274: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	24,  // 275: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	29,  // 276: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	31,  // 277: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	34,  // 278: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	36,  // 279: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	38,  // 280: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	41,  // 281: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	155, // 282: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	158, // 283: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	44,  // 284: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	46,  // 285: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	48,  // 286: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	50,  // 287: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	96,  // 288: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	53,  // 289: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	55,  // 290: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	57,  // 291: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	60,  // 292: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	62,  // 293: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	65,  // 294: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	68,  // 295: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	71,  // 296: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	73,  // 297: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	76,  // 298: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	78,  // 299: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	83,  // 300: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	85,  // 301: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	87,  // 302: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	89,  // 303: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	91,  // 304: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	93,  // 305: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	124, // 306: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	131, // 307: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	133, // 308: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	136, // 309: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	138, // 310: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	140, // 311: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	142, // 312: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	144, // 313: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	164, // 314: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	21,  // 315: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	25,  // 316: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	30,  // 317: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	32,  // 318: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	35,  // 319: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	37,  // 320: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	39,  // 321: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	42,  // 322: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	156, // 323: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	159, // 324: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	45,  // 325: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	47,  // 326: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	49,  // 327: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	51,  // 328: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	111, // 329: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	54,  // 330: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	56,  // 331: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	58,  // 332: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	61,  // 333: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	63,  // 334: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	66,  // 335: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	69,  // 336: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	72,  // 337: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	74,  // 338: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	77,  // 339: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	79,  // 340: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	84,  // 341: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	86,  // 342: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	88,  // 343: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	90,  // 344: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	92,  // 345: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	94,  // 346: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	125, // 347: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	132, // 348: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	134, // 349: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	137, // 350: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	139, // 351: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	141, // 352: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	143, // 353: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	145, // 354: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	167, // 355: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	315, // [315:356] is the sub-list for method output_type
-	274, // [274:315] is the sub-list for method input_type
-	274, // [274:274] is the sub-list for extension type_name
-	274, // [274:274] is the sub-list for extension extendee
-	0,   // [0:274] is the sub-list for field type_name
+	129, // 193: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	7,   // 194: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 195: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	192, // 196: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 197: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	191, // 198: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	192, // 199: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	192, // 200: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	131, // 201: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	136, // 202: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	18,  // 203: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	18,  // 204: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	182, // 205: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	43,  // 206: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	59,  // 207: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	147, // 208: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	147, // 209: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	147, // 210: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	183, // 211: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	183, // 212: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	184, // 213: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	185, // 214: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	150, // 215: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	8,   // 216: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	82,  // 217: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	82,  // 218: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	9,   // 219: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	15,  // 220: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	15,  // 221: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	150, // 222: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	184, // 223: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	185, // 224: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	186, // 225: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	187, // 226: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	188, // 227: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	189, // 228: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	155, // 229: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	10,  // 230: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	19,  // 231: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	158, // 232: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	18,  // 233: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	191, // 234: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	11,  // 235: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	13,  // 236: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	162, // 237: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	163, // 238: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	164, // 239: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	161, // 240: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	191, // 241: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	12,  // 242: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	15,  // 243: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	43,  // 244: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	81,  // 245: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	70,  // 246: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	59,  // 247: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	52,  // 248: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	191, // 249: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	13,  // 250: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	43,  // 251: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 252: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	52,  // 253: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	191, // 254: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	167, // 255: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	166, // 256: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	167, // 257: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	20,  // 258: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	29,  // 259: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	83,  // 260: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	87,  // 261: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	171, // 262: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	18,  // 263: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	170, // 264: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	169, // 265: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	15,  // 266: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	19,  // 267: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	21,  // 268: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	30,  // 269: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	84,  // 270: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	88,  // 271: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	59,  // 272: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	59,  // 273: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	190, // 274: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	20,  // 275: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	24,  // 276: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	29,  // 277: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	31,  // 278: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	34,  // 279: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	36,  // 280: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	38,  // 281: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	41,  // 282: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	156, // 283: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	159, // 284: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	44,  // 285: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	46,  // 286: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	48,  // 287: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	50,  // 288: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	96,  // 289: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	53,  // 290: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	55,  // 291: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	57,  // 292: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	60,  // 293: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	62,  // 294: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	65,  // 295: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	68,  // 296: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	71,  // 297: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	73,  // 298: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	76,  // 299: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	78,  // 300: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	83,  // 301: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	85,  // 302: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	87,  // 303: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	89,  // 304: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	91,  // 305: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	93,  // 306: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	124, // 307: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	132, // 308: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	134, // 309: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	137, // 310: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	139, // 311: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	141, // 312: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	143, // 313: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	145, // 314: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	165, // 315: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	21,  // 316: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	25,  // 317: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	30,  // 318: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	32,  // 319: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	35,  // 320: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	37,  // 321: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	39,  // 322: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	42,  // 323: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	157, // 324: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	160, // 325: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	45,  // 326: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	47,  // 327: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	49,  // 328: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	51,  // 329: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	111, // 330: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	54,  // 331: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	56,  // 332: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	58,  // 333: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	61,  // 334: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	63,  // 335: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	66,  // 336: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	69,  // 337: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	72,  // 338: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	74,  // 339: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	77,  // 340: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	79,  // 341: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	84,  // 342: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	86,  // 343: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	88,  // 344: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	90,  // 345: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	92,  // 346: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	94,  // 347: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	125, // 348: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	133, // 349: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	135, // 350: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	138, // 351: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	140, // 352: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	142, // 353: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	144, // 354: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	146, // 355: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	168, // 356: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	316, // [316:357] is the sub-list for method output_type
+	275, // [275:316] is the sub-list for method input_type
+	275, // [275:275] is the sub-list for extension type_name
+	275, // [275:275] is the sub-list for extension extendee
+	0,   // [0:275] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -16194,16 +16296,16 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_Owned)(nil),
 	}
 	file_lookupclient_apiv1_berth_proto_msgTypes[111].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[118].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[144].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[162].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[119].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[145].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[163].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   176,
+			NumMessages:   177,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

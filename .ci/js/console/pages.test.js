@@ -27,7 +27,8 @@ test("overview", async () => {
   await sees(".verdict", /Healthy s\d leads 3 servers/);
   await sees(".tile", /Settled placements150/);
   await sees(".tile", /Live members3/);
-  assert.equal(await page.locator("tbody tr").count(), 3);
+  assert.equal(await page.locator("[aria-label=Servers] tbody tr").count(), 3);
+  await sees("[aria-label='Busiest callers']", /127\.0\.0\.1Status/);
   let round = 0;
   await until(async () => {
     await place(server, "file", [`f${round++}`]);

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,21 +13,18 @@ import (
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/consoleproxy"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 // consoleCmd implements berth console.
 type consoleCmd struct {
-	*cli.App
-	port      uint16
-	upstreams []string
+	httpPorts
+	port uint16
 }
 
 // Console returns the command berth console.
 func Console(a *cli.App) *cobra.Command {
-	cmd := &consoleCmd{App: a}
+	cmd := &consoleCmd{httpPorts: httpPorts{App: a}}
 	c := cli.NewCommand("console", "Serve the web console on this machine", cobra.NoArgs, func(ctx context.Context, _ []string) error {
 		return a.WithClient(func(c *lookupclient.Client) error { return cmd.run(ctx, c) })
 	})
@@ -38,25 +34,12 @@ servers with your certificate, so the browser needs none. It runs until you inte
 The address contains a secret that is new for each run. On Linux, the command also rejects the
 connections of other users. It forwards only reads, whatever your certificate allows.`
 	c.Flags().Uint16Var(&cmd.port, "listen-port", 0, "port on 127.0.0.1 (default: a free one)")
-	c.Flags().StringSliceVar(&cmd.upstreams, "http-server", nil, "HTTP addresses of the servers, if you cannot reach the ones that they advertise")
-	cli.SetSyntax(c.Flags(), cli.Address, "http-server")
-	a.AddClientFlags(c)
+	cmd.addFlags(c)
 	return c
 }
 
 func (cmd *consoleCmd) run(ctx context.Context, c *lookupclient.Client) error {
-	for _, address := range cmd.upstreams {
-		if host, port, err := net.SplitHostPort(address); err != nil || host == "" || port == "" {
-			return cli.Usagef("invalid --http-server %q: must be HOST:PORT, the HTTP address of a server", address)
-		}
-	}
-	if len(cmd.upstreams) == 0 {
-		if err := cmd.discover(ctx, c); err != nil {
-			return err
-		}
-	}
-	_, files := cmd.Endpoints()
-	keys, err := mtls.Open(files)
+	keys, err := cmd.resolve(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -74,26 +57,6 @@ func (cmd *consoleCmd) run(ctx context.Context, c *lookupclient.Client) error {
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	if err := server.Serve(consoleproxy.OwnUserOnly(l)); !errors.Is(err, http.ErrServerClosed) {
 		return err
-	}
-	return nil
-}
-
-// discover finds the HTTP addresses, that of the responding server first if it knows a leader.
-func (cmd *consoleCmd) discover(ctx context.Context, c *lookupclient.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
-	defer cancel()
-	s, err := apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, &apiv1.ServerStatusRequest{ListServers: true})
-	if err != nil {
-		return err
-	}
-	cmd.upstreams = []string{s.HttpAddress}
-	for _, other := range s.Servers {
-		if other.HttpAddress != "" && !slices.Contains(cmd.upstreams, other.HttpAddress) {
-			cmd.upstreams = append(cmd.upstreams, other.HttpAddress)
-		}
-	}
-	if s.Leader == "" {
-		slices.Reverse(cmd.upstreams)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 // statusCmd implements berth status and berth server list.
 type statusCmd struct {
 	*cli.App
-	strict bool
+	strict, callers bool
 }
 
 // Status returns the command berth status.
@@ -37,13 +37,14 @@ The exit status is 4 if no server responds, or if a majority responds but has no
 only a minority responds, or if the servers have any other problem.
 
 Warnings name what else makes requests fail or puts data at risk: a full cluster, a kind without
-members, a high share of errors, blocks that berth set, unusable TLS files and an old backup. They
-affect neither the exit status nor --wait, unless you pass --strict.
+members, a high share of errors, blocks that berth set, unusable or expiring certificates, servers
+that differ and an old backup. They affect neither the exit status nor --wait without --strict.
 
 READ LEASE is how much longer a server may serve lookups locally. "-" is normal for a server that
 has had no recent lookups.`
 	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the cluster to become healthy")
 	c.Flags().BoolVar(&cmd.strict, "strict", false, "treat warnings as problems")
+	c.Flags().BoolVar(&cmd.callers, "callers", false, "also show the busiest callers of the past minute")
 	a.AddClientFlags(c)
 	return c
 }
@@ -66,7 +67,7 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 				return cmd.Printer.Print(resp, table)
 			})
 		}
-		if err := cmd.Printer.Print(resp, func(r *output.Rows) { statusTable(r, resp) }); err != nil {
+		if err := cmd.Printer.Print(resp, func(r *output.Rows) { cmd.table(r, resp) }); err != nil {
 			return err
 		}
 		if !good {
@@ -163,6 +164,18 @@ func (cmd *statusCmd) serverStatus(ctx context.Context, address string, files lo
 		return nil
 	}
 	return s
+}
+
+func (cmd *statusCmd) table(r *output.Rows, s *apiv1.StatusResponse) {
+	statusTable(r, s)
+	if !cmd.callers {
+		return
+	}
+	r.Line("")
+	r.Row("CALLER", "METHOD", "PER SECOND")
+	for _, c := range s.BusiestCallers {
+		r.Row(c.Caller, c.Method, fmt.Sprintf("%.1f", c.PerSecond))
+	}
 }
 
 func statusTable(r *output.Rows, s *apiv1.StatusResponse) {

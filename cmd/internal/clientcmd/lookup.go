@@ -60,8 +60,8 @@ would be chosen), and why a member is not eligible. It works in every phase, and
 status as a plain lookup.
 
 --history shows the recent events of one identity, newest first: when it was placed, settled and
-removed, on which member, and by which command. Servers retain events only in memory, so the output
-also says where the history begins.`
+removed, on which member, and why. The output also says where the history begins. A server with
+--history-mib retains for longer how placements ended.`
 	c.Example = `  berth lookup cart/42
   berth lookup cart/42 --explain
   berth lookup cart/42 --history

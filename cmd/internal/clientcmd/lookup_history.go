@@ -17,7 +17,7 @@ import (
 func (l *lookupCmd) history(ctx context.Context, id placement.Identity, limit uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, l.Timeout)
 	defer cancel()
-	resp, err := l.api.History(ctx, &apiv1.HistoryRequest{Kind: id.Kind, Key: id.Key, Limit: limit})
+	resp, err := l.api.History(ctx, &apiv1.HistoryRequest{Kind: id.Kind, Key: id.Key, Limit: limit, FromDisk: true})
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,9 @@ func (l *lookupCmd) history(ctx context.Context, id placement.Identity, limit ui
 	case resp.More:
 		l.Logf("older events exist, but at most %d can be shown", n)
 	}
-	if resp.AfterIndex > 0 {
+	if resp.AfterIndex > 0 && resp.FromDisk {
+		l.Logf("up to index %s, %s retains only how placements ended", humanize.Comma(int64(resp.AfterIndex)), resp.Read.GetServedBy())
+	} else if resp.AfterIndex > 0 {
 		l.Logf("history up to index %s is not retained by %s", humanize.Comma(int64(resp.AfterIndex)), resp.Read.GetServedBy())
 	}
 	return nil
@@ -61,6 +63,8 @@ func causeText(e *apiv1.PlacementEvent) string {
 		text = e.Failure
 	case e.Type == apiv1.PlacementEvent_PLACED && e.Reason == "moved":
 		text = "moved: " + e.Cause
+	case e.Type != apiv1.PlacementEvent_PLACED && e.Reason != "":
+		text = e.Reason
 	}
 	if e.Caller != "" {
 		text += ", by " + e.Caller

@@ -27,7 +27,7 @@ func New(a *cli.App) *cobra.Command {
 		inGroup("cluster",
 			admincmd.Status(a), admincmd.Member(a), admincmd.Kind(a), admincmd.Plan(a),
 			admincmd.Rebalance(a), admincmd.Rebalancer(a), admincmd.Server(a), admincmd.Upgrade(a), admincmd.Snapshot(a),
-			admincmd.Bench(a), admincmd.Explain(a), admincmd.Console(a), admincmd.Context(a)),
+			admincmd.Bench(a), admincmd.Explain(a), admincmd.Console(a), admincmd.Debug(a), admincmd.Context(a)),
 		inGroup("running",
 			servecmd.Dev(a), servecmd.Demo(a), servecmd.Serve(a), servecmd.Agent(a), servecmd.Host(a),
 			admincmd.Certs(a), admincmd.Version(a), faultcmd.Fault(a), faultcmd.Check(a)),

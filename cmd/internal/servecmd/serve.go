@@ -99,6 +99,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	f.DurationVar(&s.config.ActivationTimeout, "activation-timeout", raftnode.ActivationTimeoutDefault, "time for a member to confirm an activation")
 	f.IntVar(&s.config.PlacementsMax, "max-placements", raftnode.PlacementsMaxDefault, "maximum number of placements, enforced by the leader; use the same value on all servers")
 	f.DurationVar(&s.config.BackupAgeMax, "max-backup-age", 36*time.Hour, "age at which the status and the alerts report the newest backup as too old; 0 for never")
+	f.IntVar(&s.config.HistoryMiB, "history-mib", 0, "disk space in MiB, up to 8192, to record how placements ended, for berth lookup --history (default: none)")
 	f.IntVar(&s.config.ConnectionsMax, "max-connections", 0, "maximum number of gRPC and HTTP connections (default and at most: the open-file limit less a reserve)")
 	f.DurationVar(&s.config.ReadLease, "read-lease", raftnode.ReadLeaseDefault, "duration of the read lease under which a server serves lookups locally")
 	f.StringVar(&s.leases, "read-leases", "on", "on or off; if off, every lookup goes to the leader; use off if pausing a machine can stop its clock")

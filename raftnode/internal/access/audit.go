@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -54,8 +53,7 @@ func (g *Guard) audit(o *Origin, method string, req any, err error, more ...any)
 }
 
 func (g *Guard) logRefusal(o *Origin, method string, err error) {
-	host, _, _ := net.SplitHostPort(o.Address)
-	if g.refusals.Allow(refusalKey{cmp.Or(o.ID, host), method}) {
+	if g.refusals.Allow(refusalKey{o.name(), method}) {
 		g.config.Logger.Warn("refused", append(o.logFields(method), "error", status.Convert(err).Message())...)
 	}
 }

@@ -10,10 +10,12 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
+	"net"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -65,6 +67,17 @@ func originOf(ctx context.Context) *Origin {
 // CallerOf returns the client that made a call, also if the call came through the HTTP gateway or
 // another server. It does not allocate.
 func CallerOf(ctx context.Context) Caller { return originOf(ctx).Caller }
+
+// NameOf returns the ID of a call's caller, or its host if it has none.
+func NameOf(ctx context.Context) string { return originOf(ctx).name() }
+
+func (o *Origin) name() string {
+	if o.ID != "" {
+		return o.ID
+	}
+	host, _, _ := net.SplitHostPort(o.Address)
+	return cmp.Or(host, o.Address)
+}
 
 // nameOf returns the first of these that a certificate has: a SPIFFE ID, a common name, a DNS name,
 // another URI, an email address, an IP address, a subject, and a hash of its public key.

@@ -19,6 +19,9 @@ const MetricsMethod = "/metrics"
 // PprofMethod stands for /debug/pprof/ on the HTTP port.
 const PprofMethod = "/debug/pprof"
 
+// ReportMethod stands for /debug/report/ on the HTTP port.
+const ReportMethod = "/debug/report"
+
 // ConsoleMethod stands for the web console's own paths on the HTTP port.
 const ConsoleMethod = "/console"
 
@@ -76,7 +79,8 @@ var needs = map[string]role.Role{
 	apiv1.Rebalancer_GetRebalancer_FullMethodName: role.Reader,
 	apiv1.Rebalancer_SetRebalancer_FullMethodName: role.Operator,
 
-	PprofMethod: role.Admin,
+	PprofMethod:  role.Admin,
+	ReportMethod: role.Admin,
 	apiv1.Cluster_FinalizeUpgrade_FullMethodName:    role.Admin,
 	apiv1.Cluster_RemoveServer_FullMethodName:       role.Admin,
 	apiv1.Cluster_TransferLeadership_FullMethodName: role.Admin,

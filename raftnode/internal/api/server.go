@@ -10,6 +10,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/admission"
 	"github.com/berth/berth/raftnode/internal/intake"
 	"github.com/berth/berth/raftnode/internal/serving"
+	"github.com/berth/berth/raftnode/internal/stoplog"
 	"github.com/berth/berth/raftnode/internal/watch"
 )
 
@@ -19,6 +20,9 @@ type Server struct {
 	*serving.Base
 	memberService
 	snapshotService
+
+	// Stops holds older events for History. It may be nil, and must be set before the first call.
+	Stops *stoplog.Log
 
 	locks     lockService        // also serves the lock calls of pipelines
 	pins      listPins           // the views of lists that are being read

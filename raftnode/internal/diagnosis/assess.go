@@ -54,6 +54,7 @@ func (m *Monitor) Assess(status *apiv1.StatusResponse, v *snapshot.View, reports
 			a.warn(apiv1.Warning_TLS_FILES, "%s has a problem with its TLS files: %s", name, problem).Server = name
 		}
 	}
+	status.BusiestCallers = busiestCallers(reports)
 	a.checkSettings(reports)
 	a.checkExpiries(reports)
 	a.checkReplicas(m.divergedServers())

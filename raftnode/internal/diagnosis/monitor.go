@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/peerv1"
@@ -43,6 +44,7 @@ type Config struct {
 type Monitor struct {
 	config   Config
 	requests *requestLog
+	callers  busiest.Counter[callerKey]
 	saving   sync.Mutex // orders the calls of SaveBackupTime
 
 	mu         sync.Mutex
@@ -93,7 +95,7 @@ func (m *Monitor) backupDue(lastUnixMs int64) time.Time {
 
 // Report returns what the leader needs from this server for [Monitor.Assess].
 func (m *Monitor) Report() *peerv1.Report {
-	r := &peerv1.Report{Requests: m.requests.recent(), LastBackupUnixMs: m.backupUnixMs()}
+	r := &peerv1.Report{Requests: m.requests.recent(), Callers: m.callerRates(), LastBackupUnixMs: m.backupUnixMs()}
 	if m.config.TLSProblem != nil {
 		r.TlsProblem = m.config.TLSProblem()
 	}

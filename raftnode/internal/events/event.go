@@ -80,6 +80,8 @@ type Event struct {
 	Time     uint64
 	Position int
 	Type     Type
+	// Stop is set for Stopping, and for Removed if the cluster ended a pending placement.
+	Stop Stop
 	// Cause is the command that caused the event. Request is its request ID, or zero.
 	Cause   fsm.Cause
 	Request snapshot.RequestID
@@ -185,6 +187,7 @@ func (e *Event) setEnded(out *fsm.Output, c *fsm.Change) {
 	e.setOrigin(out, c)
 	e.setMember(c.Former)
 	e.Type, e.Epoch, e.Was = Removed, c.Before.Epoch, c.Before.Phase
+	e.Stop = stopOf(c, c.Former)
 	if c.Cause == fsm.CauseFail {
 		e.Type = Failed
 	}
@@ -213,6 +216,9 @@ func (e *Event) setOwned(t Type, out *fsm.Output, c *fsm.Change) {
 	e.setOrigin(out, c)
 	e.setMember(c.Member)
 	e.Type, e.Epoch = t, c.Entry.Epoch
+	if t == Stopping {
+		e.Stop = stopOf(c, c.Member)
+	}
 	if t != Placed {
 		return
 	}

@@ -59,6 +59,8 @@ type Config struct {
 	Livez, Readyz, Metrics http.Handler
 	// Console serves /console and the paths below it.
 	Console http.Handler
+	// Report serves /debug/report/.
+	Report http.Handler
 	// Pprof serves /debug/pprof/. It may be nil.
 	Pprof http.Handler
 	// Browsers checks the host and origin of each request.
@@ -130,6 +132,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveGuarded(w, r, access.MetricsMethod, h.config.Metrics)
 	case path == "/console" || strings.HasPrefix(path, "/console/"):
 		h.serveGuarded(w, r, access.ConsoleMethod, h.config.Console)
+	case strings.HasPrefix(path, "/debug/report/"):
+		h.serveGuarded(w, r, access.ReportMethod, h.config.Report)
 	case path == "/debug/pprof" || strings.HasPrefix(path, "/debug/pprof/"):
 		h.servePprof(w, r)
 	case path == "/v1/snapshot" && r.Method == http.MethodGet:

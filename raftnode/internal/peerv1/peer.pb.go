@@ -301,7 +301,9 @@ type Report struct {
 	// The values that must be equal on all servers, by flag.
 	Settings map[string]string `protobuf:"bytes,10,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The certificates that are due for renewal first.
-	Expiries      []*Expiry `protobuf:"bytes,11,rep,name=expiries,proto3" json:"expiries,omitempty"`
+	Expiries []*Expiry `protobuf:"bytes,11,rep,name=expiries,proto3" json:"expiries,omitempty"`
+	// The busiest callers of this server.
+	Callers       []*CallerRate `protobuf:"bytes,12,rep,name=callers,proto3" json:"callers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -371,6 +373,73 @@ func (x *Report) GetExpiries() []*Expiry {
 	return nil
 }
 
+func (x *Report) GetCallers() []*CallerRate {
+	if x != nil {
+		return x.Callers
+	}
+	return nil
+}
+
+type CallerRate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Caller        string                 `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	Method        string                 `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
+	PerSecond     float64                `protobuf:"fixed64,3,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerRate) Reset() {
+	*x = CallerRate{}
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerRate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerRate) ProtoMessage() {}
+
+func (x *CallerRate) ProtoReflect() protoreflect.Message {
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
+func (*CallerRate) Descriptor() ([]byte, []int) {
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *CallerRate) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *CallerRate) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *CallerRate) GetPerSecond() float64 {
+	if x != nil {
+		return x.PerSecond
+	}
+	return 0
+}
+
 // Expiry says when a caller's certificate should be renewed, and when it expires.
 type Expiry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -383,7 +452,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[5]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -395,7 +464,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[5]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -408,7 +477,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{5}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Expiry) GetCaller() string {
@@ -445,7 +514,7 @@ type RequestCount struct {
 
 func (x *RequestCount) Reset() {
 	*x = RequestCount{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[6]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -457,7 +526,7 @@ func (x *RequestCount) String() string {
 func (*RequestCount) ProtoMessage() {}
 
 func (x *RequestCount) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[6]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -470,7 +539,7 @@ func (x *RequestCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCount.ProtoReflect.Descriptor instead.
 func (*RequestCount) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{6}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RequestCount) GetMethod() string {
@@ -518,7 +587,7 @@ type RegisterRequest struct {
 
 func (x *RegisterRequest) Reset() {
 	*x = RegisterRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[7]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +599,7 @@ func (x *RegisterRequest) String() string {
 func (*RegisterRequest) ProtoMessage() {}
 
 func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[7]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +612,7 @@ func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterRequest.ProtoReflect.Descriptor instead.
 func (*RegisterRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{7}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RegisterRequest) GetName() string {
@@ -610,7 +679,7 @@ type RegisterResponse struct {
 
 func (x *RegisterResponse) Reset() {
 	*x = RegisterResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -622,7 +691,7 @@ func (x *RegisterResponse) String() string {
 func (*RegisterResponse) ProtoMessage() {}
 
 func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -635,7 +704,7 @@ func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterResponse.ProtoReflect.Descriptor instead.
 func (*RegisterResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{8}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 type LeaseRequest struct {
@@ -652,7 +721,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -664,7 +733,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -677,7 +746,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{9}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LeaseRequest) GetHolder() uint64 {
@@ -726,7 +795,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +807,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +820,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{10}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LeaseResponse) GetNonce() uint64 {
@@ -806,7 +875,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +887,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +900,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{11}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AckRequest) GetHolder() uint64 {
@@ -856,7 +925,7 @@ type AckResponse struct {
 
 func (x *AckResponse) Reset() {
 	*x = AckResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -868,7 +937,7 @@ func (x *AckResponse) String() string {
 func (*AckResponse) ProtoMessage() {}
 
 func (x *AckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -881,7 +950,7 @@ func (x *AckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckResponse.ProtoReflect.Descriptor instead.
 func (*AckResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{12}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 type OpinionRequest struct {
@@ -894,7 +963,7 @@ type OpinionRequest struct {
 
 func (x *OpinionRequest) Reset() {
 	*x = OpinionRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +975,7 @@ func (x *OpinionRequest) String() string {
 func (*OpinionRequest) ProtoMessage() {}
 
 func (x *OpinionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +988,7 @@ func (x *OpinionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpinionRequest.ProtoReflect.Descriptor instead.
 func (*OpinionRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{13}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OpinionRequest) GetTerm() uint64 {
@@ -941,7 +1010,7 @@ type OpinionResponse struct {
 
 func (x *OpinionResponse) Reset() {
 	*x = OpinionResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1022,7 @@ func (x *OpinionResponse) String() string {
 func (*OpinionResponse) ProtoMessage() {}
 
 func (x *OpinionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1035,7 @@ func (x *OpinionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpinionResponse.ProtoReflect.Descriptor instead.
 func (*OpinionResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{14}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *OpinionResponse) GetSuspects() bool {
@@ -998,7 +1067,7 @@ type ProbeDiskRequest struct {
 
 func (x *ProbeDiskRequest) Reset() {
 	*x = ProbeDiskRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1079,7 @@ func (x *ProbeDiskRequest) String() string {
 func (*ProbeDiskRequest) ProtoMessage() {}
 
 func (x *ProbeDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1092,7 @@ func (x *ProbeDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeDiskRequest.ProtoReflect.Descriptor instead.
 func (*ProbeDiskRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{15}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 type ProbeDiskResponse struct {
@@ -1034,7 +1103,7 @@ type ProbeDiskResponse struct {
 
 func (x *ProbeDiskResponse) Reset() {
 	*x = ProbeDiskResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1046,7 +1115,7 @@ func (x *ProbeDiskResponse) String() string {
 func (*ProbeDiskResponse) ProtoMessage() {}
 
 func (x *ProbeDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1059,7 +1128,7 @@ func (x *ProbeDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeDiskResponse.ProtoReflect.Descriptor instead.
 func (*ProbeDiskResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{16}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 var File_raftnode_internal_peerv1_peer_proto protoreflect.FileDescriptor
@@ -1085,7 +1154,7 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\aproblem\x18d \x01(\tR\aproblem\x12+\n" +
 	"\x12wall_clock_unix_ms\x18e \x01(\x03R\x0fwallClockUnixMs\x12.\n" +
 	"\x13could_not_replicate\x18f \x01(\bR\x11couldNotReplicate\x12-\n" +
-	"\x06report\x182 \x01(\v2\x15.berth.peer.v1.ReportR\x06report\"\xc2\x02\n" +
+	"\x06report\x182 \x01(\v2\x15.berth.peer.v1.ReportR\x06report\"\xf7\x02\n" +
 	"\x06Report\x127\n" +
 	"\brequests\x18\x01 \x03(\v2\x1b.berth.peer.v1.RequestCountR\brequests\x12\x1f\n" +
 	"\vtls_problem\x18\x02 \x01(\tR\n" +
@@ -1093,10 +1162,17 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\x13last_backup_unix_ms\x18\x03 \x01(\x03R\x10lastBackupUnixMs\x12?\n" +
 	"\bsettings\x18\n" +
 	" \x03(\v2#.berth.peer.v1.Report.SettingsEntryR\bsettings\x121\n" +
-	"\bexpiries\x18\v \x03(\v2\x15.berth.peer.v1.ExpiryR\bexpiries\x1a;\n" +
+	"\bexpiries\x18\v \x03(\v2\x15.berth.peer.v1.ExpiryR\bexpiries\x123\n" +
+	"\acallers\x18\f \x03(\v2\x19.berth.peer.v1.CallerRateR\acallers\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"V\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"[\n" +
+	"\n" +
+	"CallerRate\x12\x16\n" +
+	"\x06caller\x18\x01 \x01(\tR\x06caller\x12\x16\n" +
+	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1d\n" +
+	"\n" +
+	"per_second\x18\x03 \x01(\x01R\tperSecond\"V\n" +
 	"\x06Expiry\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\tR\x06caller\x12\x19\n" +
 	"\bdue_unix\x18\x02 \x01(\x03R\adueUnix\x12\x19\n" +
@@ -1164,51 +1240,53 @@ func file_raftnode_internal_peerv1_peer_proto_rawDescGZIP() []byte {
 	return file_raftnode_internal_peerv1_peer_proto_rawDescData
 }
 
-var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_raftnode_internal_peerv1_peer_proto_goTypes = []any{
 	(*ReadIndexRequest)(nil),  // 0: berth.peer.v1.ReadIndexRequest
 	(*ReadIndexResponse)(nil), // 1: berth.peer.v1.ReadIndexResponse
 	(*ProgressRequest)(nil),   // 2: berth.peer.v1.ProgressRequest
 	(*ProgressResponse)(nil),  // 3: berth.peer.v1.ProgressResponse
 	(*Report)(nil),            // 4: berth.peer.v1.Report
-	(*Expiry)(nil),            // 5: berth.peer.v1.Expiry
-	(*RequestCount)(nil),      // 6: berth.peer.v1.RequestCount
-	(*RegisterRequest)(nil),   // 7: berth.peer.v1.RegisterRequest
-	(*RegisterResponse)(nil),  // 8: berth.peer.v1.RegisterResponse
-	(*LeaseRequest)(nil),      // 9: berth.peer.v1.LeaseRequest
-	(*LeaseResponse)(nil),     // 10: berth.peer.v1.LeaseResponse
-	(*AckRequest)(nil),        // 11: berth.peer.v1.AckRequest
-	(*AckResponse)(nil),       // 12: berth.peer.v1.AckResponse
-	(*OpinionRequest)(nil),    // 13: berth.peer.v1.OpinionRequest
-	(*OpinionResponse)(nil),   // 14: berth.peer.v1.OpinionResponse
-	(*ProbeDiskRequest)(nil),  // 15: berth.peer.v1.ProbeDiskRequest
-	(*ProbeDiskResponse)(nil), // 16: berth.peer.v1.ProbeDiskResponse
-	nil,                       // 17: berth.peer.v1.Report.SettingsEntry
+	(*CallerRate)(nil),        // 5: berth.peer.v1.CallerRate
+	(*Expiry)(nil),            // 6: berth.peer.v1.Expiry
+	(*RequestCount)(nil),      // 7: berth.peer.v1.RequestCount
+	(*RegisterRequest)(nil),   // 8: berth.peer.v1.RegisterRequest
+	(*RegisterResponse)(nil),  // 9: berth.peer.v1.RegisterResponse
+	(*LeaseRequest)(nil),      // 10: berth.peer.v1.LeaseRequest
+	(*LeaseResponse)(nil),     // 11: berth.peer.v1.LeaseResponse
+	(*AckRequest)(nil),        // 12: berth.peer.v1.AckRequest
+	(*AckResponse)(nil),       // 13: berth.peer.v1.AckResponse
+	(*OpinionRequest)(nil),    // 14: berth.peer.v1.OpinionRequest
+	(*OpinionResponse)(nil),   // 15: berth.peer.v1.OpinionResponse
+	(*ProbeDiskRequest)(nil),  // 16: berth.peer.v1.ProbeDiskRequest
+	(*ProbeDiskResponse)(nil), // 17: berth.peer.v1.ProbeDiskResponse
+	nil,                       // 18: berth.peer.v1.Report.SettingsEntry
 }
 var file_raftnode_internal_peerv1_peer_proto_depIdxs = []int32{
 	4,  // 0: berth.peer.v1.ProgressResponse.report:type_name -> berth.peer.v1.Report
-	6,  // 1: berth.peer.v1.Report.requests:type_name -> berth.peer.v1.RequestCount
-	17, // 2: berth.peer.v1.Report.settings:type_name -> berth.peer.v1.Report.SettingsEntry
-	5,  // 3: berth.peer.v1.Report.expiries:type_name -> berth.peer.v1.Expiry
-	0,  // 4: berth.peer.v1.Peer.ReadIndex:input_type -> berth.peer.v1.ReadIndexRequest
-	2,  // 5: berth.peer.v1.Peer.Progress:input_type -> berth.peer.v1.ProgressRequest
-	9,  // 6: berth.peer.v1.Peer.Lease:input_type -> berth.peer.v1.LeaseRequest
-	11, // 7: berth.peer.v1.Peer.Ack:input_type -> berth.peer.v1.AckRequest
-	7,  // 8: berth.peer.v1.Peer.Register:input_type -> berth.peer.v1.RegisterRequest
-	13, // 9: berth.peer.v1.Peer.Opinion:input_type -> berth.peer.v1.OpinionRequest
-	15, // 10: berth.peer.v1.Peer.ProbeDisk:input_type -> berth.peer.v1.ProbeDiskRequest
-	1,  // 11: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
-	3,  // 12: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
-	10, // 13: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
-	12, // 14: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
-	8,  // 15: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
-	14, // 16: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
-	16, // 17: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
-	11, // [11:18] is the sub-list for method output_type
-	4,  // [4:11] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	7,  // 1: berth.peer.v1.Report.requests:type_name -> berth.peer.v1.RequestCount
+	18, // 2: berth.peer.v1.Report.settings:type_name -> berth.peer.v1.Report.SettingsEntry
+	6,  // 3: berth.peer.v1.Report.expiries:type_name -> berth.peer.v1.Expiry
+	5,  // 4: berth.peer.v1.Report.callers:type_name -> berth.peer.v1.CallerRate
+	0,  // 5: berth.peer.v1.Peer.ReadIndex:input_type -> berth.peer.v1.ReadIndexRequest
+	2,  // 6: berth.peer.v1.Peer.Progress:input_type -> berth.peer.v1.ProgressRequest
+	10, // 7: berth.peer.v1.Peer.Lease:input_type -> berth.peer.v1.LeaseRequest
+	12, // 8: berth.peer.v1.Peer.Ack:input_type -> berth.peer.v1.AckRequest
+	8,  // 9: berth.peer.v1.Peer.Register:input_type -> berth.peer.v1.RegisterRequest
+	14, // 10: berth.peer.v1.Peer.Opinion:input_type -> berth.peer.v1.OpinionRequest
+	16, // 11: berth.peer.v1.Peer.ProbeDisk:input_type -> berth.peer.v1.ProbeDiskRequest
+	1,  // 12: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
+	3,  // 13: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
+	11, // 14: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
+	13, // 15: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
+	9,  // 16: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
+	15, // 17: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
+	17, // 18: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
+	12, // [12:19] is the sub-list for method output_type
+	5,  // [5:12] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_raftnode_internal_peerv1_peer_proto_init() }
@@ -1222,7 +1300,7 @@ func file_raftnode_internal_peerv1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftnode_internal_peerv1_peer_proto_rawDesc), len(file_raftnode_internal_peerv1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

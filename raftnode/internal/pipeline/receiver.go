@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -70,6 +71,7 @@ func (r *receiver) handle(m *apiv1.CallBatch, cost int) error {
 	if err := r.open(m); err != nil {
 		return err
 	}
+	r.countCalls()
 	for i := range r.received {
 		r.sort(&r.received[i])
 	}
@@ -82,6 +84,21 @@ func (r *receiver) handle(m *apiv1.CallBatch, cost int) error {
 	}
 	r.cancel(m.Cancel)
 	return nil
+}
+
+// countCalls attributes the message's calls to the caller, once for each run of one method.
+func (r *receiver) countCalls() {
+	methodAt := func(i int) string {
+		method, _ := callgroup.Request(r.received[i].Common)
+		return method
+	}
+	for i := 0; i < len(r.received); {
+		method, n := methodAt(i), 0
+		for ; i < len(r.received) && methodAt(i) == method; i++ {
+			n += r.received[i].Len()
+		}
+		r.Server.Backend.Monitor().ObserveCaller(r.ctx, cmp.Or(method, apiv1.Pipeline_Exchange_FullMethodName), n)
+	}
 }
 
 // open checks the form of a whole message before any of its calls is started.

@@ -69,6 +69,7 @@ func watchMessage(e *events.Event, t apiv1.Event_Type) *apiv1.Event {
 	out := &apiv1.Event{
 		Index: e.Index, Time: apimsg.Timestamp(e.Time), Type: t, Kind: e.Identity.Kind, Key: e.Identity.Key,
 		Member: string(e.Member), Incarnation: uint64(e.Incarnation), Epoch: uint64(e.Epoch), Cause: e.Cause.String(), Caller: e.Caller,
+		Reason: e.Stop.String(),
 	}
 	if e.Request != (snapshot.RequestID{}) {
 		out.RequestId = ulid.ULID(e.Request).String()

@@ -39,9 +39,11 @@
  * @property {string} [placementsMax]
  * @property {string} [lastBackup]
  * @property {Failures[]} [failures]
+ * @property {CallerRate[]} [busiestCallers]
  * @property {Read} read
  */
 
+/** @typedef {{caller?: string, method: string, perSecond: number}} CallerRate */
 /** @typedef {{method: string, reason: string, kind?: string, count: string}} Failures */
 /** @typedef {{member?: string, kind?: string, key?: string, reason?: string, by?: string, caller?: string, since?: string, until?: string}} Block */
 

@@ -1,4 +1,4 @@
-// The overview: a verdict, totals, the servers and plots.
+// The overview: a verdict, totals, the servers, plots and the busiest callers.
 
 import { serverName } from "../api.js";
 import { h, patch } from "../dom.js";
@@ -8,7 +8,7 @@ import { drawPlot } from "../plot.js";
 import { badge, card, consoleLink, href, muted, note, table, userText } from "../widgets.js";
 
 /** @import {Context, Page} from "../main.js" */
-/** @import {Server, Status} from "../types.js" */
+/** @import {CallerRate, Server, Status} from "../types.js" */
 
 // A removal normally waits for at most one read lease, which is 3 s by default.
 const slowRemovalSeconds = 10;
@@ -30,7 +30,8 @@ export function openOverview({ root, status, ownView, metrics }) {
       const s = status.value;
       const fallback = status.error && !isStale(ownView) && ownView.value;
       patch(own, fallback && card(["Servers ", muted(`as ${serverName} sees them`)], serverTable(fallback, `From ${serverName}`)));
-      patch(body, s && warnings(s), s && totals(s), s && !fallback && servers(s), h("div", { class: "plots" }, plots().map((plot) => drawPlot(plot, points))));
+      const drawn = h("div", { class: "plots" }, plots().map((plot) => drawPlot(plot, points)));
+      patch(body, s && warnings(s), s && totals(s), s && !fallback && servers(s), drawn, s && !fallback && callers(s));
     },
   };
 }
@@ -135,4 +136,15 @@ function featureLevel({ featureLevel: level, pendingUpgrade: pending }) {
     ? `Level ${pending.featureLevel} waits for an upgrade of ${pending.waitsFor.join(", ")}.`
     : `The command "berth upgrade finalize" raises it to ${pending.featureLevel} and rules out a downgrade.`;
   return ` Feature level ${level}. ${next}${pending.enables?.length ? ` Finalizing would enable: ${pending.enables.join(", ")}.` : ""}`;
+}
+
+/** @param {Status} s */
+function callers({ busiestCallers: list }) {
+  /** @type {import("../widgets.js").Column<CallerRate>[]} */
+  const columns = [
+    ["Caller", (x) => userText(x.caller)],
+    ["Method", (x) => x.method],
+    ["Requests per second", (x) => x.perSecond.toFixed(1), "number"],
+  ];
+  return list && card("Busiest callers", table("Busiest callers", columns, list), note("On all servers, in the past minute."));
 }
