@@ -91,7 +91,6 @@ func TestChart(t *testing.T) {
 
 // testMissing names objects that do not exist.
 func testMissing(t *testing.T) {
-	must(t, kubectl("wait --for=create serviceaccount/default --timeout 1m"))
 	for values, want := range map[string]string{
 		"tls.crl.configMapName=a":                                    `tls.crl: there is no ConfigMap "a"`,
 		"tls.caBundle.secretName=a":                                  `tls.caBundle: there is no Secret "a"`,
