@@ -29,7 +29,10 @@ func inMiddleware(x exchange, p path, framework string) bool {
 
 var exceptions = []exception{
 	{"Connection", isRelayed, []string{"request protocol", "request header Proxy-Authorization", "response header Connection"}},
-	{"Framing", func(x exchange, p path) bool { return p.relayed && !x.declareLength }, []string{"response header Content-Length"}},
+	{"Framing", func(x exchange, p path) bool {
+		declared := x.declareLength && x.header.Get("Accept-Encoding") == "" // compression removes the header
+		return p.relayed && !declared
+	}, []string{"response header Content-Length"}},
 	{"Framing", func(x exchange, p path) bool { return p.relayed && x.size == 0 }, []string{"request header Content-Length"}},
 	{"Informational responses", func(x exchange, p path) bool {
 		return (p.relayed || x.site.serial) && x.reading == readsNever
