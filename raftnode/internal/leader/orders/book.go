@@ -42,7 +42,7 @@ type memberOrders struct {
 	reportsStarts bool
 	queues        []*activationQueue
 	byKind        map[string]*activationQueue // the shared queue has the empty key
-	stops         list.List                   // Of *Pending, oldest first
+	stops         list.List                   // of *Pending, oldest first
 }
 
 // activationQueue holds the activations that share one concurrency limit on a member, and measures
@@ -50,7 +50,7 @@ type memberOrders struct {
 type activationQueue struct {
 	limit    int
 	retries  int           // orders that are retries
-	orders   list.List     // Of *Pending, oldest first
+	orders   list.List     // of *Pending, oldest first
 	lastDone lease.Instant // when the member last completed one
 
 	// Up to the time measured, the member spent busy on its last done activations. Both decay together.
