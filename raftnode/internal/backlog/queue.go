@@ -1,5 +1,6 @@
 // Package backlog holds the calls that wait for a leader, so that an outage does not prolong itself.
 // A waiting call uses no CPU, and a new leader gets the calls about as fast as it responds.
+// Each call takes a [Ticket] from a [Queue], and waits with it after every failed attempt.
 package backlog
 
 import (
@@ -32,6 +33,7 @@ type Queue struct {
 	once     sync.Once
 	waiting  atomic.Int64
 	first    chan struct{} // semaphore of size one, held by the first call in the queue
+	again    chan struct{} // like first, for the calls that have left the queue before
 	inFlight chan struct{} // semaphore of size window
 }
 
@@ -50,6 +52,7 @@ func (t *Ticket) Wait(ctx context.Context, backoff time.Duration, hasLeader func
 	q := t.queue
 	q.once.Do(func() {
 		q.first = make(chan struct{}, 1)
+		q.again = make(chan struct{}, 1)
 		q.inFlight = make(chan struct{}, window)
 	})
 	defer q.waiting.Add(-1)
@@ -62,10 +65,16 @@ func (t *Ticket) Wait(ctx context.Context, backoff time.Duration, hasLeader func
 		return ctx.Err()
 	}
 	t.Done()
-	if !acquire(ctx, q.first) {
+	// The oldest calls leave first, often just before the new leader is reachable. They would time
+	// out behind all the others.
+	turn := q.first
+	if t.hold != nil {
+		turn = q.again
+	}
+	if !acquire(ctx, turn) {
 		return ctx.Err()
 	}
-	defer func() { <-q.first }()
+	defer func() { <-turn }()
 	for !hasLeader() {
 		if !ctxtime.Wait(ctx, checkInterval) {
 			return ctx.Err()

@@ -66,3 +66,27 @@ func TestQueue_Full(t *testing.T) {
 		wait(t.Context(), true, nil)
 	})
 }
+
+func TestQueue_FailedRetryStaysAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var q Queue
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		wait := func(ticket *Ticket) {
+			if err := ticket.Wait(t.Context(), 0, func() bool { return true }); err != nil {
+				t.Error(err)
+			}
+		}
+		oldest := q.Ticket()
+		wait(&oldest)
+		for range 5 * window {
+			calls.Go(func() { wait(new(q.Ticket())) })
+		}
+		synctest.Wait()
+		begin := time.Now()
+		wait(&oldest)
+		if took := time.Since(begin); took > holdMax {
+			t.Errorf("the oldest call waited for %v, want at most %v", took, holdMax)
+		}
+	})
+}
