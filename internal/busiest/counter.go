@@ -1,4 +1,8 @@
-// Package busiest finds the most frequent of any number of items, in bounded memory.
+// Package busiest finds the most frequent of any number of items, in bounded memory. Callers and
+// keys are too many for the labels of a metric.
+//
+// A [Counter] sees every occurrence, and takes a lock for each call. [Keys] passes only a sample of
+// the requests to one, and so suits the path of every request. Neither has a goroutine.
 package busiest
 
 import (
