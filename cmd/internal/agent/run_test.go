@@ -183,3 +183,20 @@ func TestRun_HookRefusesKey(t *testing.T) {
 		l.wantCount("a1 deactivate", 0)
 	})
 }
+
+// An incarnation that the cluster ends during a stop must not save any more.
+func TestRun_ExpiredDuringStop(t *testing.T) {
+	for _, hooks := range []string{"", "/berth"} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.config.Hooks = hooks
+			a.handle, a.exitTime = delay("deactivate", 9*time.Second), 9*time.Second
+			other := l.startPair(a)
+			a.shutDown()
+			time.Sleep(500 * time.Millisecond)
+			l.cluster.ExpireMember("a1")
+			other.want(200, "PUT", "/docs/1")
+			l.wantOrder("a1 SIGKILL", "a2 activate 1")
+		})
+	}
+}
