@@ -107,6 +107,7 @@ func TestSave_Keep(t *testing.T) {
 		"deletes the oldest": {state, "2", 0, []string{oldest, older, partial}, []string{older, saved}},
 		"keeps other files":  {state, "1", 0, []string{other, older, "before.berth"}, []string{other, saved, "before.berth"}},
 		"clock was set back": {state, "1", 0, []string{future}, []string{saved}},
+		"name is taken":      {state, "1", 0, []string{"20000101T000000.000Z-old.berth"}, []string{saved}},
 		"failed backup":      {state[:50], "1", cli.ExitCheckFailed, []string{oldest, older}, []string{oldest, older}},
 		"keep nothing":       {state, "0", cli.ExitUsage, []string{older}, []string{older}},
 	} {

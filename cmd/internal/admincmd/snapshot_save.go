@@ -120,6 +120,9 @@ func (cmd *saveCmd) toBackupDir(ctx context.Context, dir backupDir) error {
 	})
 }
 
+// namingAttempts is how many names a save tries in a directory of backups.
+const namingAttempts = 20
+
 // fill writes the state to the temporary file f, verifies it, and moves it to the path that target
 // returns. It always closes and removes f.
 func (cmd *saveCmd) fill(ctx context.Context, f *os.File, target func(*apiv1.SnapshotInfo) string) (_ *apiv1.SnapshotInfo, err error) {
@@ -137,9 +140,16 @@ func (cmd *saveCmd) fill(ctx context.Context, f *os.File, target func(*apiv1.Sna
 	if err != nil {
 		return nil, err
 	}
-	info.File = target(info)
-	if err := linkOrRename(f.Name(), info.File, cmd.force); err != nil {
-		return nil, err
+	for attempt := 1; ; attempt++ {
+		info.File = target(info)
+		err := linkOrRename(f.Name(), info.File, cmd.force)
+		if err == nil {
+			break
+		}
+		if cmd.keep == 0 || attempt == namingAttempts {
+			return nil, err
+		}
+		time.Sleep(time.Millisecond) // a concurrent save may have taken this millisecond's name
 	}
 	if err := syncDir(filepath.Dir(info.File)); err != nil {
 		return nil, err
