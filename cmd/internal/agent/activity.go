@@ -18,6 +18,7 @@ type activity struct {
 	begin    time.Time
 	lastRead atomic.Int64 // a duration since begin
 	waiting  atomic.Int64 // connections on which the agent was the last to send
+	requests requestSet
 }
 
 // dial returns a watched connection to the service.
@@ -34,7 +35,7 @@ func (a *activity) lastSent() time.Time { return a.begin.Add(time.Duration(a.las
 func (a *activity) hasSentSince(t time.Time) bool { return !a.lastSent().Before(t) }
 
 // hasWork reports whether the service may be working on a request.
-func (a *activity) hasWork() bool { return a.waiting.Load() > 0 }
+func (a *activity) hasWork() bool { return a.waiting.Load() > 0 || !a.requests.isEmpty() }
 
 // withSilenceLimit returns a context that is canceled once the service has sent nothing for limit.
 // If other requests than the caller's are waiting, a long one may be ahead, so it adds extra.

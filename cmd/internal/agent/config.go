@@ -63,6 +63,9 @@ type Config struct {
 	LeaveTimeout    time.Duration // for releasing all keys
 	ShutdownDelay   time.Duration // from the start of a shutdown until the ports may close
 	RepeatGetAfter  time.Duration // until a GET that blocks a stop moves; zero means never
+
+	// ExtendExit lets a service that saves on SIGTERM exceed StopTimeout, within LeaveTimeout.
+	ExtendExit bool
 }
 
 func invalid(flag string, value any, rule string, args ...any) error {

@@ -33,6 +33,7 @@ type creator struct {
 	prepared sync.Map      // the kinds that are known to have the right settings
 	held     sync.Map      // the activations that hold has subscribed to
 	pending  atomic.Int64  // admitted requests whose keys are not placed yet
+	keyed    atomic.Int64  // requests that have a key, and whose responses may have a new one
 	stopped  chan struct{} // closed when the agent begins to shut down
 }
 
@@ -61,13 +62,28 @@ func (c *creator) admit(ctx context.Context, member *lookupclient.Member, kind s
 	return nil
 }
 
+// expect makes stop wait for a request that has a key and may get another, as at a login. The caller
+// must call finish as for admit.
+func (c *creator) expect() (finish func()) {
+	select {
+	case <-c.stopped:
+		return func() {}
+	default:
+		c.keyed.Add(1)
+		return sync.OnceFunc(func() { c.keyed.Add(-1) })
+	}
+}
+
 // stop admits no more requests, waits for the pending ones, and lets created keys become idle. Call
-// it once, before the member leaves.
-func (c *creator) stop(ctx context.Context) {
+// it once, before the member leaves. Until linger is done, admitted requests have no timeout.
+func (c *creator) stop(ctx, linger context.Context) {
 	close(c.stopped)
-	ctx, cancel := context.WithTimeout(ctx, min(c.config.StopTimeout, c.config.LeaveTimeout))
+	limited, cancel := context.WithTimeout(ctx, min(c.config.StopTimeout, c.config.LeaveTimeout))
 	defer cancel()
-	for c.pending.Load() > 0 && ctx.Err() == nil {
+	for c.pending.Load()+c.keyed.Load() > 0 && limited.Err() == nil {
+		ctxtime.Wait(limited, creationPollInterval)
+	}
+	for c.pending.Load() > 0 && linger.Err() == nil && ctx.Err() == nil {
 		ctxtime.Wait(ctx, creationPollInterval)
 	}
 }

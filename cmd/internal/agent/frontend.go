@@ -150,7 +150,13 @@ func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to target) {
 func (f *frontend) serveOwned(b *backend, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
 	leftState := true // unless a response shows otherwise
 	defer func() { f.usage.record(a, leftState) }()
+	finish := func() {}
+	if accessOf(req).target.creation != nil {
+		finish = f.creator.expect()
+		defer finish()
+	}
 	f.callService(b, w, req, a, func(resp *http.Response) {
+		finish()
 		ended := accessOf(req).target.releases && isSuccess(resp.StatusCode)
 		if ended || strings.EqualFold(resp.Header.Get(headerRelease), "true") {
 			f.usage.release(a, releaseService)

@@ -49,6 +49,7 @@ func (s *service) watchHealth(ctx context.Context) {
 	defer ticker.Stop()
 	var failures, timeouts int // consecutive ones; a timeout is also a failure
 	var hadWork bool           // during those failures
+	var firstFailure time.Time // when the first of those checks began
 	lastAlive := time.Now()
 	for {
 		select {
@@ -66,6 +67,9 @@ func (s *service) watchHealth(ctx context.Context) {
 			lastAlive = time.Now()
 			continue
 		}
+		if failures == 0 {
+			firstFailure = begin
+		}
 		failures++
 		failure := serviceFailure{reasonUnhealthy, fmt.Errorf("the service failed %d health checks: %w", failures, err)}
 		if !isTimeout(err) {
@@ -77,7 +81,10 @@ func (s *service) watchHealth(ctx context.Context) {
 		}
 		timeouts++
 		// A service with one thread responds to nothing else while it works on a long request.
-		mayBeWorking := hadWork && time.Since(lastAlive) < s.config.ResponseTimeout+s.config.HealthInterval
+		// Only an upload that preceded the failed checks can have caused them.
+		lastUpload := s.activity.requests.lastUpload(firstFailure)
+		silence := min(time.Since(lastAlive), time.Since(lastUpload))
+		mayBeWorking := hadWork && silence < s.config.ResponseTimeout+s.config.HealthInterval
 		if timeouts >= healthFailuresMax && !mayBeWorking {
 			s.kill(failure)
 		}

@@ -5,6 +5,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -312,4 +313,80 @@ func TestProgress_StartHookWaitsBehindRequests(t *testing.T) {
 		l.wantCount("a1 deactivate", 0)
 		l.wantCount("a1 start", 1)
 	})
+}
+
+// A service with one thread responds to no health check during a request.
+func TestProgress_TransferBlocksHealthChecks(t *testing.T) {
+	for name, test := range map[string]struct {
+		upload, pause time.Duration
+		wantKills     int
+	}{
+		"a long upload":           {upload: time.Minute},
+		"a pause in the response": {pause: 20 * time.Second},
+		"a hang in the response":  {pause: time.Minute, wantKills: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, func(l *lab) {
+				a := l.newAgent("a1")
+				a.config.Hooks = ""
+				var busy atomic.Bool
+				a.handle = func(context.Context, string, string) int {
+					if busy.Load() {
+						time.Sleep(2 * a.config.HealthInterval)
+					}
+					return http.StatusOK
+				}
+				a.serve = func(w http.ResponseWriter, req *http.Request) {
+					busy.Store(true)
+					defer busy.Store(false)
+					_, _ = io.Copy(io.Discard, req.Body)
+					_ = http.NewResponseController(w).Flush()
+					ctxtime.Wait(req.Context(), test.pause)
+				}
+				conn, err := l.dialFrom("user")(l.Context(), "", a.start().config.Listen)
+				if err != nil {
+					l.Fatal(err)
+				}
+				defer func() { _ = conn.Close() }()
+				go func() { _, _ = io.Copy(io.Discard, conn) }()
+				size := int(test.upload / time.Second)
+				_, _ = fmt.Fprintf(conn, "PUT /docs/1 HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n", size)
+				for range size {
+					time.Sleep(time.Second)
+					_, _ = io.WriteString(conn, "x")
+				}
+				time.Sleep(test.pause)
+				l.wantCount("a1 SIGKILL", test.wantKills)
+			})
+		})
+	}
+}
+
+func TestProgress_StopWaitsForNewKeys(t *testing.T) {
+	for path, linger := range map[string]time.Duration{"/docs?wait=20s": time.Minute, "/docs/old?wait=3s": 0} {
+		runLab(t, func(l *lab) {
+			a := l.newScriptedAgent("a1")
+			a.config.Create = []string{"doc=POST /{path...} Id:{key}"}
+			a.config.Member.Linger = linger
+			l.startPair(a)
+			a.want(200, "POST", "/docs?id=old")
+			time.AfterFunc(time.Second, a.shutDown)
+			a.want(200, "POST", path+"&id=new")
+		})
+	}
+}
+
+func TestProgress_LongSaveOnSIGTERM(t *testing.T) {
+	for exitTime, kills := range map[time.Duration]int{25 * time.Second: 0, time.Hour: 1} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.config.Hooks, a.exitTime = "", exitTime
+			a.config.ExtendExit = true
+			end := l.startPair(a).load(2)
+			a.stop()
+			end()
+			l.wantOrder("a1 SIGTERM", "a1 exit", "a2 activate 1")
+			l.wantCount("a1 SIGKILL", kills)
+		})
+	}
 }

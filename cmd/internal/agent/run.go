@@ -28,7 +28,7 @@ import (
 //	leaving      each key is released, or held without requests       terminating
 //	leaving      a deactivate hook has failed for good                rescuing
 //	rescuing     the other keys are saved                             ended, with a kill
-//	terminating  the processes exit, or the stop timeout kills them   releasing
+//	terminating  the processes exit, or a timeout kills them          releasing
 //	terminating  the processes survive SIGKILL                        ended
 //	releasing    the member has released the held keys, and has left  ended
 //	any          the service is killed                                ended
@@ -58,6 +58,8 @@ const (
 	requestMargin = 500 * time.Millisecond
 	// releaseTime is the part of the leave timeout that is reserved for releasing held keys.
 	releaseTime = 2 * time.Second
+	// exitMargin is the time between the kill of a service that does not exit, and that release.
+	exitMargin = time.Second
 	// workerStartTime is how long the other workers of a ready service get to start.
 	workerStartTime = 3 * time.Second
 	// stopPollInterval is how often a stopping run counts its keys and requests.
@@ -76,6 +78,7 @@ type run struct {
 
 	leaveOnce     sync.Once
 	leaveReturned *event
+	exitDeadline  time.Time // if not zero, the service may save on SIGTERM at least until then
 
 	// tasks, such as the health checks, run until the service gets a signal.
 	tasks     sync.WaitGroup
@@ -89,6 +92,7 @@ func newRun(shutdown context.Context, s *supervisor, svc *service) *run {
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.ctx)
 	r.proxy = newServiceProxy(s.upstream, s.config.ResponseTimeout, s.report)
 	r.proxy.transport.DialContext = svc.activity.dial
+	r.proxy.requests = &svc.activity.requests
 	return r
 }
 
@@ -218,7 +222,7 @@ func (r *run) serve() (runState, error) {
 
 // cordonAndLinger takes no new keys, and lets keys and requests finish within --linger.
 func (r *run) cordonAndLinger() (runState, error) {
-	r.front.creator.stop(r.service.ctx)
+	r.front.creator.stop(r.service.retired, r.linger.ctx)
 	r.report.log.Info("leaving the cluster", "keys", r.member.State().Held, "linger", r.linger.limit)
 	if r.linger.limit > 0 {
 		r.beginLeave()
@@ -255,7 +259,11 @@ func (r *run) leave() (runState, error) {
 // holdKeys makes the member keep its keys until the service has exited, or the leave timeout is near.
 func (r *run) holdKeys() {
 	timeout := r.config.LeaveTimeout
-	r.after(timeout-min(releaseTime, timeout/2), func() {
+	holdTime := timeout - min(releaseTime, timeout/2)
+	if r.config.ExtendExit {
+		r.exitDeadline = time.Now().Add(holdTime - exitMargin)
+	}
+	r.after(holdTime, func() {
 		if !r.hold.ended.hasFired() && !r.leaveReturned.hasFired() {
 			r.report.log.Warn("releasing the keys before the service has exited; raise --leave-timeout")
 		}
@@ -279,7 +287,8 @@ func (r *run) terminate() (runState, error) {
 		return stateEnded, r.stopResult()
 	}
 	r.detach()
-	if err := r.service.terminate(); err != nil {
+	limit := max(r.config.StopTimeout, time.Until(r.exitDeadline))
+	if err := r.service.terminate(limit); err != nil {
 		return stateEnded, err
 	}
 	return stateReleasing, nil

@@ -73,11 +73,11 @@ func (s *service) fail(reason string, err error) { s.kill(serviceFailure{reason,
 // killForLostLease kills the service, because another member may soon own its keys.
 func (s *service) killForLostLease() { s.fail(reasonLeaseLost, lookupclient.ErrLeaseLost) }
 
-// terminate sends SIGTERM, and SIGKILL after the stop timeout. It waits for the processes.
-func (s *service) terminate() error {
+// terminate sends SIGTERM, and SIGKILL after limit. It waits for the processes.
+func (s *service) terminate(limit time.Duration) error {
 	s.process.terminate()
-	timeout := time.AfterFunc(s.config.StopTimeout, func() {
-		s.report.log.Warn("killing the service, because it has not exited within --stop-timeout of SIGTERM")
+	timeout := time.AfterFunc(limit, func() {
+		s.report.log.Warn("killing the service, because it has not exited within --stop-timeout of SIGTERM", "waited", limit.Round(time.Millisecond))
 		s.process.kill()
 	})
 	defer timeout.Stop()

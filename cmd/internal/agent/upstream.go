@@ -67,11 +67,12 @@ type serviceProxy struct {
 	address   upstreamAddress
 	transport *http.Transport
 	report    *reporter
+	requests  *requestSet
 	keyless   atomic.Int64 // running requests without a key; the member counts the others
 }
 
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
-	return &serviceProxy{address: address, report: report, transport: &http.Transport{
+	return &serviceProxy{address: address, report: report, requests: &requestSet{}, transport: &http.Transport{
 		DialContext:           address.dial,
 		ResponseHeaderTimeout: responseTimeout,
 		ExpectContinueTimeout: time.Second,
@@ -94,11 +95,19 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 		p.keyless.Add(1)
 		defer p.keyless.Add(-1)
 	}
+	running := &runningRequest{begin: time.Now()}
+	if req.Header["Upgrade"] == nil { // an open WebSocket is not work
+		p.requests.add(running)
+		defer p.requests.remove(running)
+	}
 	proxy := relay.Proxy{
 		Transport: uploadTransport{p.transport},
-		Rewrite:   func(out *http.Request) { p.rewrite(out, a) },
-		Fail:      p.report.serviceError,
-		Inspect:   inspect,
+		Rewrite: func(out *http.Request) {
+			p.rewrite(out, a)
+			running.watchBody(out)
+		},
+		Fail:    p.report.serviceError,
+		Inspect: inspect,
 	}
 	if poll := pollOf(req); poll != nil {
 		poll.serve(proxy, w, req, a)

@@ -37,6 +37,7 @@ func Agent(a *cli.App) *cobra.Command {
 	}
 	c = cli.NewCommand("agent --route KIND=PATTERN [-- COMMAND...]", "Run an HTTP or WebSocket service as a member", afterDash, func(ctx context.Context, args []string) error {
 		g.config.Command = args
+		g.config.ExtendExit = !c.Flags().Changed("stop-timeout")
 		err := cli.RejectZero(c.Flags(), "weight")
 		if err == nil {
 			err = g.run(ctx, c.Flags())
