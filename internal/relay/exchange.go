@@ -61,7 +61,7 @@ func (x *exchange) inspect(resp *http.Response) error {
 			x.header[name] = nil // net/http must not add it if the response has none
 		}
 	}
-	x.trailer = resp.Trailer
+	x.keepTrailer(resp)
 	if resp.Body != http.NoBody && resp.StatusCode != http.StatusSwitchingProtocols {
 		x.length = resp.ContentLength
 	}
@@ -82,6 +82,16 @@ func (x *exchange) dropRepeatedHeaders(response http.Header) {
 		} else if repeated {
 			x.header[name] = slices.DeleteFunc(slices.Clone(own), func(v string) bool { return slices.Contains(values, v) })
 		}
+	}
+}
+
+// keepTrailer removes the length of a response with trailers for an HTTP/1.1 client. HTTP/2 allows
+// both, but HTTP/1.1 has trailers only after a chunked body.
+func (x *exchange) keepTrailer(resp *http.Response) {
+	x.trailer = resp.Trailer
+	if len(resp.Trailer) > 0 && x.in.ProtoMajor == 1 && x.in.Method != http.MethodHead {
+		delete(resp.Header, "Content-Length")
+		resp.ContentLength = -1
 	}
 }
 

@@ -1,0 +1,38 @@
+package relay
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+// An HTTP/2 server adds Content-Length to a short response, even if the response has trailers.
+func TestProxy_TrailerFromHTTP2(t *testing.T) {
+	t.Parallel()
+	owner := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Trailer", "Checksum")
+		_, _ = io.WriteString(w, r.URL.RawQuery)
+		w.Header().Set("Checksum", "abc")
+	}))
+	owner.EnableHTTP2 = true
+	owner.StartTLS()
+	defer owner.Close()
+	forwarder := httptest.NewServer(&Proxy{
+		Transport: owner.Client().Transport,
+		Rewrite:   func(out *http.Request) { out.URL.Scheme, out.URL.Host = "https", owner.Listener.Addr().String() },
+		Fail:      func(_ http.ResponseWriter, _ *http.Request, err error) { t.Error(err) },
+	})
+	defer forwarder.Close()
+	for _, want := range []string{"figs", ""} {
+		resp, err := forwarder.Client().Get(forwarder.URL + "?" + want)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(resp.Body)
+		_ = resp.Body.Close()
+		if string(body) != want || resp.Trailer.Get("Checksum") != "abc" {
+			t.Errorf("got %q with the trailer %v, %v; want %q with a checksum", body, resp.Trailer, err, want)
+		}
+	}
+}
