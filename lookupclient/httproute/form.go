@@ -20,6 +20,20 @@ func hasParsedForm(req *http.Request) bool {
 	return req.Body != nil && (hasFiles || len(req.PostForm) > 0)
 }
 
+// isOverriddenPost reports whether middleware has parsed the encoded form of a POST, and has then
+// changed the method to one for which net/http parses no such form, such as DELETE.
+func isOverriddenPost(req *http.Request) bool {
+	switch req.Method {
+	case http.MethodPost, http.MethodPut, http.MethodPatch:
+		return false
+	}
+	if len(req.PostForm) == 0 || req.MultipartForm != nil {
+		return false
+	}
+	return strings.EqualFold(req.Form.Get("_method"), req.Method) ||
+		strings.EqualFold(req.Header.Get("X-HTTP-Method-Override"), req.Method)
+}
+
 // restoreForm gives req a body with its parsed form again. The caller must close that body.
 func restoreForm(req *http.Request) {
 	body := bufio.NewReader(req.Body)

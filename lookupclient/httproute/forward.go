@@ -57,6 +57,9 @@ func (fw *forwarder) forward(w http.ResponseWriter, req *http.Request, id placem
 func (f *forwarding) rewrite(out *http.Request) {
 	out.URL = f.target()
 	out.Trailer = out.Trailer.Clone() // each attempt reads the names, while the body fills the original
+	if f.peer && isOverriddenPost(f.in) {
+		out.Method = http.MethodPost // the owner's middleware changes it again
+	}
 	if f.peer && variesByEncoding(f.w.Header()) {
 		// Middleware here will compress the response, perhaps even if the owner's has done so.
 		delete(out.Header, "Accept-Encoding")

@@ -3,6 +3,7 @@ package httproute_test
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"log"
@@ -239,6 +240,38 @@ func TestForward_FailedWriteIsNotAcknowledged(t *testing.T) {
 		req.Header = header
 		if got, err := read(gateway.Client().Do(req)); got.status != http.StatusInternalServerError {
 			t.Errorf("after status %d: got %d %q, %v; want 500", status, got.status, got.body, err)
+		}
+	}
+}
+
+func TestForward_MethodOverride(t *testing.T) {
+	t.Parallel()
+	s := newService(t, lookupclient.Kind{}, echo)
+	_, owner, other := s.place(t, "1")
+	for _, m := range []member{owner, other} {
+		next := m.router.Handler(httproute.PathValue("cart", "key"), func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) {
+			fmt.Fprint(w, r.Method, " ", r.FormValue("item"))
+		})
+		m.mux.HandleFunc("/override/{key}", func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				r.Method = cmp.Or(r.FormValue("_method"), r.Header.Get("X-HTTP-Method-Override"))
+			} else {
+				_ = r.ParseForm()
+			}
+			next.ServeHTTP(w, r)
+		})
+	}
+	for _, c := range []struct{ method, field, header, want string }{
+		{"POST", "DELETE", "", "DELETE figs"},
+		{"POST", "", "DELETE", "DELETE figs"},
+		{"POST", "PUT", "", "PUT figs"},
+		{"PUT", "DELETE", "PUT", "PUT figs"},
+	} {
+		req, _ := http.NewRequest(c.method, other.server.URL+"/override/1", strings.NewReader("item=figs&_method="+c.field))
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		req.Header.Set("X-HTTP-Method-Override", c.header)
+		if got, err := read(other.server.Client().Do(req)); got.body != c.want {
+			t.Errorf("%+v: got %q, %v", c, got.body, err)
 		}
 	}
 }
