@@ -72,6 +72,13 @@ func TestRetry(t *testing.T) {
 	}
 	defer ports.Close()
 	dead, wrong := fmt.Sprint("127.0.0.1:", ports.First), other.server.Listener.Addr().String()
+	// An early rejection can arrive before the body has passed the limit, and the retry then succeeds.
+	rejectsLate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		other.mux.ServeHTTP(w, r)
+	}))
+	defer rejectsLate.Close()
+	late := rejectsLate.Listener.Addr().String()
 	text := strings.Repeat("0123456789", 10_000)
 	for _, tt := range []struct {
 		name, host string
@@ -82,9 +89,9 @@ func TestRetry(t *testing.T) {
 		{"no connection", dead, false, -1, nil},
 		{"GetBody", wrong, true, -1, nil},
 		{"retained", wrong, false, 0, nil},
-		{"at the limit", wrong, false, len(text), nil},
-		{"past the limit", wrong, false, len(text) - 1, httproute.ErrBodyNotReplayable},
-		{"nothing retained", wrong, false, -1, httproute.ErrBodyNotReplayable},
+		{"at the limit", late, false, len(text), nil},
+		{"past the limit", late, false, len(text) - 1, httproute.ErrBodyNotReplayable},
+		{"nothing retained", late, false, -1, httproute.ErrBodyNotReplayable},
 		{"past the limit, no retry", "", false, 10, nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
