@@ -19,10 +19,30 @@ var ErrRevoked = errors.New("is revoked")
 // revocations holds the contents of a CRL file. It is immutable.
 type revocations struct {
 	revoked    map[revocationKey]crlVersion // with the version of the list that has the entry
-	summary    string                       // of revoked
-	nextUpdate time.Time                    // the earliest of the lists, or zero if none states one
-	ignored    error                        // reports lists that no known CA has signed
-	retained   error                        // reports entries that only an earlier file had
+	unverified []unverifiedList
+	summary    string    // of revoked and unverified
+	nextUpdate time.Time // the earliest of the lists, or zero if none states one
+	unknownCA  error     // reports lists that no known CA has signed
+	retained   error     // reports entries that only an earlier file had
+}
+
+// unverifiedList is a list that no known CA has signed. Its signer may be an intermediate CA that
+// only peers present, so the list is verified against each peer's chain.
+type unverifiedList struct {
+	list    *x509.RevocationList
+	serials map[string]bool
+}
+
+func newUnverifiedList(list *x509.RevocationList) unverifiedList {
+	u := unverifiedList{list, map[string]bool{}}
+	for _, entry := range list.RevokedCertificateEntries {
+		u.serials[entry.SerialNumber.Text(16)] = true
+	}
+	return u
+}
+
+func signedBy(list *x509.RevocationList, issuer *x509.Certificate) bool {
+	return string(issuer.RawSubject) == string(list.RawIssuer) && list.CheckSignatureFrom(issuer) == nil
 }
 
 // crlVersion orders the lists of one CA.
@@ -46,8 +66,8 @@ func keyOf(issuer *x509.Certificate, serial *big.Int) revocationKey {
 	return revocationKey{string(issuer.RawSubjectPublicKeyInfo), serial.Text(16)}
 }
 
-// loadRevocations reads a CRL file, and keeps the lists that one of the issuers has signed. It
-// fails if there is none. Its error is a [*FileError].
+// loadRevocations reads a CRL file. It fails unless one of the issuers has signed one of the lists.
+// Its error is a [*FileError].
 //
 // It also keeps the entries of previous, which may be nil, unless the file has a newer list of their
 // CA. Otherwise an old copy of the file would silently let revoked certificates back in.
@@ -62,11 +82,10 @@ func loadRevocations(path string, issuers []*x509.Certificate, previous *revocat
 		versions[string(c.RawSubjectPublicKeyInfo)] = nil
 	}
 	for n, list := range lists {
-		i := slices.IndexFunc(issuers, func(c *x509.Certificate) bool {
-			return string(c.RawSubject) == string(list.RawIssuer) && list.CheckSignatureFrom(c) == nil
-		})
+		i := slices.IndexFunc(issuers, func(c *x509.Certificate) bool { return signedBy(list, c) })
 		if i < 0 {
-			r.ignored = &FileError{"CRL", path, fmt.Errorf("no CA in the CA file has signed list %d of %d, from %q: remove the list, or add its CA", n+1, len(lists), list.Issuer)}
+			r.unverified = append(r.unverified, newUnverifiedList(list))
+			r.unknownCA = &FileError{"CRL", path, fmt.Errorf("no CA in the CA file has signed list %d of %d, from %q: add that CA if it is in use, or else remove the list", n+1, len(lists), list.Issuer)}
 			continue
 		}
 		signed++
@@ -80,7 +99,7 @@ func loadRevocations(path string, issuers []*x509.Certificate, previous *revocat
 		}
 	}
 	if signed == 0 {
-		return nil, r.ignored
+		return nil, r.unknownCA
 	}
 	if n := r.retain(previous, versions); n > 0 {
 		r.retained = &FileError{"CRL", path, fmt.Errorf("the file lacks %d of the earlier revocations, and has no newer list of their CA; they stay in force only until a restart: install the newest list", n)}
@@ -88,6 +107,11 @@ func loadRevocations(path string, issuers []*x509.Certificate, previous *revocat
 	var entries []string
 	for key := range r.revoked {
 		entries = append(entries, key.issuerKey+key.serial)
+	}
+	for _, u := range r.unverified {
+		for serial := range u.serials {
+			entries = append(entries, string(u.list.Signature)+serial)
+		}
 	}
 	r.summary = summarize(entries, "revoked")
 	return r, nil
@@ -114,11 +138,22 @@ func (r *revocations) retain(previous *revocations, versions map[string][]crlVer
 // Its prefix makes [Failed] report it.
 func (r *revocations) check(chain []*x509.Certificate) error {
 	for i, c := range chain[:len(chain)-1] {
-		if _, ok := r.revoked[keyOf(chain[i+1], c.SerialNumber)]; ok {
+		if r.has(chain[i+1], c.SerialNumber) {
 			return fmt.Errorf("tls: the certificate %q with the serial number %X %w", c.Subject, c.SerialNumber.Bytes(), ErrRevoked)
 		}
 	}
 	return nil
+}
+
+// has reports whether the issuer has revoked the serial number.
+func (r *revocations) has(issuer *x509.Certificate, serial *big.Int) bool {
+	key := keyOf(issuer, serial)
+	if _, ok := r.revoked[key]; ok {
+		return true
+	}
+	return slices.ContainsFunc(r.unverified, func(u unverifiedList) bool {
+		return u.serials[key.serial] && signedBy(u.list, issuer)
+	})
 }
 
 // incomplete returns why the lists may lack revocations, or nil. An outdated list stays in force:
@@ -128,9 +163,9 @@ func (r *revocations) incomplete() error {
 	case r == nil:
 		return nil
 	case !r.nextUpdate.IsZero() && time.Now().After(r.nextUpdate):
-		return errors.Join(r.ignored, r.retained, fmt.Errorf("a newer CRL was due at %s", r.nextUpdate.Format(time.RFC3339)))
+		return errors.Join(r.unknownCA, r.retained, fmt.Errorf("a newer CRL was due at %s", r.nextUpdate.Format(time.RFC3339)))
 	}
-	return errors.Join(r.ignored, r.retained)
+	return errors.Join(r.unknownCA, r.retained)
 }
 
 // readCRLs reads one list in DER, or any number in PEM. It fails if it cannot read all of them.

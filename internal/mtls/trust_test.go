@@ -159,9 +159,12 @@ func (l *trustLab) list(by *issued, revoked ...*issued) string {
 
 // Every port applies the same trust, to new and to open connections.
 func TestTrust_Changes(t *testing.T) {
-	knowsIssuer := func(s chainShape) bool { return s.inBundle || !s.sent }
 	hasBothCAs := func(s chainShape) bool { return (s.sent || s.inBundle) && !s.withoutRoot }
-	revoke := func(l *trustLab) { l.write(l.judge.crl, l.list(l.issuer, l.leaf)) }
+	revoke := func(l *trustLab) { l.write(l.judge.crl, l.list(l.own)+l.list(l.issuer, l.leaf)) }
+	forge := func(l *trustLab) {
+		namesake := issue(l.T, nil, l.issuer.cert.Subject.CommonName, time.Hour)
+		l.write(l.judge.crl, l.list(l.own)+l.list(namesake, l.leaf))
+	}
 	renew := func(l *trustLab) { l.install(l.peer.files, time.Minute) }
 	expire := func(*trustLab) { time.Sleep(leafValidity) }
 	for change, tt := range map[string]struct {
@@ -171,14 +174,15 @@ func TestTrust_Changes(t *testing.T) {
 		reconnects  bool // a client closes its connection to a server
 	}{
 		"same serial of another CA": {apply: func(l *trustLab) { l.write(l.judge.crl, l.list(l.own, l.leaf)) }, open: true, fresh: true},
+		"forged list":               {apply: forge, open: true, fresh: true},
 		"CA file unreadable":        {apply: func(l *trustLab) { l.write(l.judge.files.CA, "") }, open: true, fresh: true},
 		"CA removed":                {apply: func(l *trustLab) { l.write(l.judge.files.CA, l.own.certPEM) }},
 		"intermediate revoked":      {apply: func(l *trustLab) { l.write(l.judge.crl, l.list(l.root, l.issuer)) }, only: hasBothCAs},
-		"revoked":                   {apply: revoke, only: knowsIssuer},
+		"revoked":                   {apply: revoke},
 		"expired":                   {apply: expire},
 		"renewed":                   {apply: renew, open: true, fresh: true, reconnects: true},
 		"renewed badly":             {apply: func(l *trustLab) { l.install(l.peer.files, -time.Second) }, open: true},
-		"renewed and revoked":       {apply: func(l *trustLab) { renew(l); revoke(l) }, only: knowsIssuer, fresh: true},
+		"renewed and revoked":       {apply: func(l *trustLab) { renew(l); revoke(l) }, fresh: true},
 		"renewed and expired":       {apply: func(l *trustLab) { renew(l); expire(l) }, fresh: true},
 	} {
 		for name, shape := range chainShapes {
