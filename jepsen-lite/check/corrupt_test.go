@@ -606,6 +606,10 @@ var corruptions = []struct {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Place })
 		s.log.Requests["01ARZ3NDEKTSV4RRFFQ69G5FAV"] = []replay.Carried{{Index: 7, Placed: s.ops[i].Identity}}
 	}},
+	{"an activation settles after its removal", "evictions", func(s *corruptible) {
+		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.Answer.Phase == history.Settled })
+		s.log.Evictions[s.ops[i].Identity] = []replay.Eviction{{Index: 1, Epoch: s.ops[i].Answer.Epoch + 1}}
+	}},
 	{"nothing is ever removed", "progress", func(s *corruptible) {
 		for i := range s.ops {
 			if s.ops[i].F == history.Remove && s.ops[i].Outcome == history.OutcomeOK {

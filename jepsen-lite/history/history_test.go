@@ -206,7 +206,7 @@ func TestRead_ErrorNamesLine(t *testing.T) {
 		{"a torn first line", head[:20], 1, ErrEmpty},
 		{"no JSON", "hello\n", 1, ErrNotAHistory},
 		{"no run", `{"at":0,"phase":{"name":"final"}}` + "\n", 1, ErrNotAHistory},
-		{"newer", `{"at":0,"run":{"format":10,"what":1}}` + "\n", 1, ErrNewerFormat},
+		{"newer", `{"at":0,"run":{"format":1000,"what":1}}` + "\n", 1, ErrNewerFormat},
 		{"two runs", head + head, 2, ErrBadLine},
 		{"a torn line in the middle", head + head[:20] + "\n" + head, 2, ErrBadLine},
 		{"an unknown field", head + `{"at":0,"phase":{"name":"final","x":1}}` + "\n", 2, ErrBadLine},
