@@ -42,6 +42,9 @@ type MemberConfig struct {
 	// Linger is how long Leave lets running activations finish before it stops them, at most
 	// [LingerMax]. Zero stops them immediately. See [Member.Leave].
 	Linger time.Duration
+	// LingerKept lets always-on activations run during Linger too. They never finish, so call
+	// [Member.EndLinger] once the others have.
+	LingerKept bool
 	// Load, if not nil, returns how busy the member is, for the kinds that the leader rebalances.
 	// All members must use the same unit, such as requests per second or bytes of state. The default
 	// is the number of placements.

@@ -176,7 +176,8 @@ func (l *memberLoop) lingerStep() {
 	if !g.cordoned && l.stream != nil {
 		l.requestCordon(now)
 	}
-	if len(l.leave.queue) == 0 && !now.Before(g.nextScan) {
+	scanDue := len(l.leave.queue) == 0 && !now.Before(g.nextScan)
+	if scanDue && !l.m.config.LingerKept {
 		l.leave.enqueue(l.table.kept(), l.m.config.Now())
 		g.nextScan = now.Add(keptScanInterval)
 	}

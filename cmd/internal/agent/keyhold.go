@@ -1,7 +1,7 @@
 package agent
 
 import (
-	"sync/atomic"
+	"sync"
 
 	"github.com/berth/berth/lookupclient"
 )
@@ -12,14 +12,14 @@ type keyHold struct {
 	service      *service
 	polls        *pollMover
 	began, ended *event
-	serving      atomic.Int64 // keys that may have requests
+	serving      sync.Map // the set of each *lookupclient.Activation that may have requests
 }
 
 // run implements [lookupclient.Kind.Run]. The member releases a key only after it has returned.
 func (h *keyHold) run(a *lookupclient.Activation) {
-	h.serving.Add(1)
+	h.serving.Store(a, nil)
 	<-a.Context().Done() // follows the key's last request
-	h.serving.Add(-1)
+	h.serving.Delete(a)
 	if h.began.hasFired() {
 		_, end := h.polls.watch(a.Identity, true)
 		defer end()
@@ -32,4 +32,20 @@ func (h *keyHold) run(a *lookupclient.Activation) {
 }
 
 // holdsAll reports whether the hold is all that keeps the member from releasing its keys.
-func (h *keyHold) holdsAll() bool { return h.began.hasFired() && h.serving.Load() == 0 }
+func (h *keyHold) holdsAll() bool {
+	for range h.serving.Range {
+		return false
+	}
+	return h.began.hasFired()
+}
+
+// servesOnlyAlwaysOn reports whether keys are left, and none of them will finish by itself.
+func (h *keyHold) servesOnlyAlwaysOn() (found bool) {
+	for a := range h.serving.Range {
+		if !a.(*lookupclient.Activation).Kept() {
+			return false
+		}
+		found = true
+	}
+	return found
+}

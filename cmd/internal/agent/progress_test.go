@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
 )
 
 // This file tests the rule in the package's documentation: the agent kills no service that makes
@@ -389,4 +391,26 @@ func TestProgress_LongSaveOnSIGTERM(t *testing.T) {
 			l.wantCount("a1 SIGKILL", kills)
 		})
 	}
+}
+
+// An always-on key never finishes, so it must neither move before the save nor prolong the linger.
+func TestProgress_LingerSavesAlwaysOnKey(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Hooks, a.exitTime = "", 3*time.Second
+		a.config.Member.Linger = time.Hour
+		a.start()
+		id := placement.Identity{Kind: "doc", Key: "1"}
+		if _, _, err := l.cluster.Client().PlaceWith(l.Context(), id, lookupclient.PlaceOptions{Keep: true}); err != nil {
+			l.Fatal(err)
+		}
+		other := l.newAgent("a2").start()
+		begin := time.Now()
+		a.stop()
+		if took := time.Since(begin); took > time.Minute {
+			l.Errorf("the shutdown took %v, want less than a minute", took)
+		}
+		other.want(200, "PUT", "/docs/1")
+		l.wantOrder("a1 SIGTERM", "a1 exit", "a2 activate 1")
+	})
 }

@@ -176,7 +176,8 @@ func (r *run) memberConfig() lookupclient.MemberConfig {
 	config := r.config.Member
 	config.Address = r.address
 	config.Linger = lookupclient.LingerMax // the run ends it
-	config.NoRejoin = true                 // A3: no new incarnation while these processes live
+	config.LingerKept = r.savesOnExit()
+	config.NoRejoin = true // A3: no new incarnation while these processes live
 	config.OnLeaseLost = r.service.killForLostLease
 	config.Kinds = map[string]lookupclient.Kind{}
 	for _, route := range r.front.table.routes {
@@ -227,7 +228,8 @@ func (r *run) cordonAndLinger() (runState, error) {
 	if r.linger.limit > 0 {
 		r.beginLeave()
 		r.awaitUntil(time.Now().Add(r.linger.limit), func() bool {
-			isIdle := r.leaveReturned.hasFired() && r.hasNoKeylessRequest()
+			keysFinished := r.leaveReturned.hasFired() || r.hold.servesOnlyAlwaysOn()
+			isIdle := keysFinished && r.hasNoKeylessRequest()
 			return isIdle || r.linger.ctx.Err() != nil || r.service.retired.Err() != nil
 		})
 	}
@@ -242,8 +244,7 @@ func (r *run) leave() (runState, error) {
 			r.service.kill(fmt.Errorf("--leave-timeout %v has passed", timeout))
 		}
 	})
-	// --leave-rate promises a gradual release, and held keys are released together.
-	if r.config.Hooks == "" && r.config.Member.LeaveRate == 0 {
+	if r.savesOnExit() {
 		r.holdKeys()
 	}
 	r.member.EndLinger()
@@ -255,6 +256,10 @@ func (r *run) leave() (runState, error) {
 	r.finishKeylessRequests(r.config.StopTimeout - time.Since(begin))
 	return stateTerminating, nil
 }
+
+// savesOnExit reports whether the keys wait for the service's exit. --leave-rate promises a gradual
+// release, and held keys are released together.
+func (r *run) savesOnExit() bool { return r.config.Hooks == "" && r.config.Member.LeaveRate == 0 }
 
 // holdKeys makes the member keep its keys until the service has exited, or the leave timeout is near.
 func (r *run) holdKeys() {
