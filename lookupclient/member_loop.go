@@ -41,6 +41,7 @@ type memberLoop struct {
 	incarnation  *leaseclock.Lease     // set while state.isJoined
 	leaseEnded   <-chan struct{}       // closed when the incarnation ends
 	ttl          time.Duration         // of the latest grant
+	renewalTook  time.Duration         // from the request of the latest renewal to its response
 	keepalives   lease.Asking          // matches a response with the time of its request
 	load         loadProbe             // supplies the figure in each keepalive
 	lost         int                   // leases that were lost
@@ -180,9 +181,8 @@ func (l *memberLoop) tick() {
 	case !l.keepalives.Outstanding() && now >= requestedAt+l.ttl/4:
 		nonce, _ := l.keepalives.Ask(lease.Instant(now)) // record the time before sending
 		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce, Load: l.load.take()}}})
-	case l.keepalives.Outstanding() && now >= requestedAt+l.ttl/2:
-		// This server is probably unable to confirm its leadership. Another one may be the leader
-		// now.
+	case l.keepalives.Outstanding() && now >= requestedAt+l.keepaliveTimeout():
+		// The path to this server has failed, or it is unable to confirm its leadership.
 		l.onStreamDown(errors.New("keepalive timed out"))
 		return
 	}
@@ -191,6 +191,13 @@ func (l *memberLoop) tick() {
 		l.table.sendOwnershipQuery(l.unverified[0])
 		l.unverified = l.unverified[1:]
 	}
+}
+
+// keepaliveTimeout returns how long a keepalive may wait for its response. The rest of the lease
+// must cover a search that meets several unreachable servers before it finds a relay.
+// A leader that was already slow gets longer, because reconnecting would add to its load.
+func (l *memberLoop) keepaliveTimeout() time.Duration {
+	return min(max(l.ttl/3, 2*l.renewalTook), l.ttl/2)
 }
 
 // drainEvents runs the events that are already queued.
@@ -227,6 +234,7 @@ func (l *memberLoop) publish() {
 // blocked. The cluster then orders it to stop its activations, and the incarnation ends when they
 // are released or the lease expires.
 func (l *memberLoop) renewLease(requestedAt, ttl time.Duration) {
+	l.renewalTook = l.m.config.Now() - requestedAt
 	if ttl <= 0 {
 		return
 	}

@@ -258,3 +258,84 @@ func TestRelay_Requests(t *testing.T) {
 		}
 	})
 }
+
+// Members keep their leases if their packets to all servers but one follower are dropped, wherever
+// that follower is in their lists.
+func TestRelay_OnlyOnePathLeft(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, w *world) {
+		followers := w.c.Others(w.c.Leader(nil))
+		time.Sleep(3 * time.Second) // all servers register
+		var members []*lookupclient.Member
+		for _, follower := range followers {
+			name := "via-" + follower.Host
+			members = append(members, w.member(name, nil))
+			w.c.Network.Delay(name, follower.Host, 20*time.Millisecond)
+			w.c.Network.Delay(follower.Host, name, 20*time.Millisecond)
+			for _, s := range w.c.Others(follower) {
+				w.c.Network.Isolate(name, true, s.Host)
+			}
+		}
+		time.Sleep(7 * time.Second) // longer than a lease
+		for i, m := range members {
+			if s := m.State(); s.Lost != 0 {
+				t.Errorf("member that reaches %s: %+v, want no lost lease", followers[i].Host, s)
+			}
+		}
+	})
+}
+
+// A member keeps its lease if the leader's machine dies while the balancer has connected the two,
+// and the balancer is slow to choose another server.
+func TestRelay_LeaderBehindBalancerDies(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		leader := w.c.Leader(nil)
+		time.Sleep(3 * time.Second) // all servers register
+		var backend atomic.Pointer[raftnodetest.Server]
+		backend.Store(leader)
+		m := w.behindBalancer(&backend, "dropped")
+		time.Sleep(2 * time.Second) // a keepalive discovers the servers
+		leader.Isolate(true)
+		w.c.Network.Isolate("m", true, leader.Host)
+		time.Sleep(1500 * time.Millisecond)
+		follower := w.c.Others(leader, w.c.Leader(leader))[0]
+		w.c.Network.Delay("m", follower.Host, 100*time.Millisecond)
+		backend.Store(follower)
+		time.Sleep(7 * time.Second) // longer than a lease
+		if s := m.State(); s.Lost != 0 {
+			t.Errorf("%+v, want no lost lease", s)
+		}
+	})
+}
+
+// A member whose only configured server has lost the cluster resumes at one that it has discovered.
+func TestMember_ConfiguredServerIsPartitioned(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		follower := w.anyFollower().Load()
+		time.Sleep(3 * time.Second) // all servers register
+		m := w.memberOf(w.clientWith("m", func(c *lookupclient.Config) { c.Servers = []string{follower.Host + ":7420"} }), "m", nil)
+		for _, s := range w.c.Others(follower) {
+			w.c.Network.Isolate(follower.Host, true, s.Host)
+		}
+		time.Sleep(3 * time.Second)
+		w.c.Network.Break("m")
+		time.Sleep(7 * time.Second) // longer than a lease
+		if s := m.State(); s.Lost != 0 {
+			t.Errorf("%+v, want no lost lease", s)
+		}
+	})
+}
+
+// A member tries the discovered servers while the attempt on its only configured one still hangs.
+func TestMember_ConfiguredServerIsSilent(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		leader := w.c.Leader(nil)
+		time.Sleep(3 * time.Second) // all servers register
+		m := w.memberOf(w.clientWith("m", func(c *lookupclient.Config) { c.Servers = []string{leader.Host + ":7420"} }), "m", nil)
+		time.Sleep(2 * time.Second) // a keepalive discovers the servers
+		w.c.Network.Isolate("m", true, leader.Host)
+		time.Sleep(7 * time.Second) // longer than a lease
+		if s := m.State(); s.Lost != 0 {
+			t.Errorf("%+v, want no lost lease", s)
+		}
+	})
+}

@@ -35,6 +35,12 @@ func (x *leaderSearch) considerRelay(res dialResult) {
 	// While leadership moves, a relay and its leader can name each other's leader. Following them
 	// without a pause would be a busy loop.
 	if next := (route{res.address, res.leaderName}); res.leaderName != "" && res.leaderName != res.relayTo && time.Since(x.relayFailedAt[next]) >= dialStagger {
+		if !slices.ContainsFunc(x.relays, func(r route) bool { return r.relayTo == next.relayTo }) {
+			x.relayBy = time.Now().Add(relayDelay)
+			if direct, ok := x.pending[route{address: res.leader}]; ok {
+				x.relayBy = direct.started.Add(relayDelay)
+			}
+		}
 		x.relays = slices.DeleteFunc(x.relays, func(r route) bool { return r.address == res.address })
 		x.relays = append(x.relays, next)
 	}
@@ -53,11 +59,16 @@ func (x *leaderSearch) considerRelay(res dialResult) {
 }
 
 // nextRelay returns how long to wait before the first of x.relays is tried. ok is false if there is
-// none to try.
-func (x *leaderSearch) nextRelay() (wait time.Duration, ok bool) {
+// none to try. Direct attempts come first, including untried ones, but only until x.relayBy: waiting
+// for each unreachable server would outlast the lease.
+func (x *leaderSearch) nextRelay(untried int) (wait time.Duration, ok bool) {
+	if untried > 0 {
+		wait = relayDelay
+	}
 	for _, a := range x.pending {
 		wait = max(wait, relayDelay-time.Since(a.started))
 	}
+	wait = min(wait, max(0, time.Until(x.relayBy)))
 	return wait, len(x.relays) > 0 && !x.leaderRefused
 }
 

@@ -31,7 +31,7 @@ func testConsiderRelay(t *testing.T) {
 			}
 			x.considerRelay(d)
 		}
-		if _, got := x.nextRelay(); got != tt.want {
+		if _, got := x.nextRelay(0); got != tt.want {
 			t.Errorf("%s: got relay %t, want %t", tt.name, got, tt.want)
 		}
 	}

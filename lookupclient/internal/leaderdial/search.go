@@ -60,7 +60,8 @@ type leaderSearch struct {
 	sawOwnCluster bool                    // a server of the member's own cluster responded
 	reached       bool                    // a server responded that is not known to be in another cluster
 
-	relays        []route // through the followers that have redirected the member; not tried yet
+	relays        []route   // through the followers that have redirected the member; not tried yet
+	relayBy       time.Time // when the first of relays is tried at the latest
 	relayFailedAt map[route]time.Time
 	named         map[string]bool // the addresses in redirects
 	leaderRefused bool            // the leader responded with an error, or is not ready
@@ -78,10 +79,11 @@ type searchAttempt struct {
 // It tries the servers in order, moving on when one has responded or after dialStagger, and follows
 // redirects. While any attempt is still in flight, it retries the other servers at doubling
 // intervals, because an election may have finished. Discovered servers are tried only if no
-// configured server has responded. The server at prevAddress comes last in its group, because it
-// may have become unresponsive. If successor is not empty, it is tried first, like a redirect.
+// configured server has responded or knows a leader. The server at prevAddress comes last in its
+// group, because it may have become unresponsive. If successor is not empty, it is tried first,
+// like a redirect.
 //
-// If every direct attempt has failed or is overdue, it asks a follower to relay the stream.
+// If the direct attempts have failed or are overdue, it asks a follower to relay the stream.
 //
 // The error is a cluster mismatch only if another cluster responded and the member's own did not.
 // One wrong address must not stop a member whose cluster is available.
@@ -103,6 +105,11 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 	}
 	d.Endpoints.AwaitNames(ctx)
 	list, others := moveToEnd(d.Endpoints.Configured(), prevAddress), moveToEnd(d.Endpoints.Discovered(), prevAddress)
+	tryDiscovered := func() {
+		for _, address := range others {
+			try(route{address: address}, false)
+		}
+	}
 	next, wait, started, begin := list, dialStagger, try(route{address: successor}, true), time.Now()
 	for {
 		if len(next) == 0 && !x.reached {
@@ -113,10 +120,10 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 		}
 		started = false
 		var relayDue <-chan time.Time
-		if delay, ok := x.nextRelay(); ok && len(next) == 0 {
+		if delay, ok := x.nextRelay(len(next)); ok {
 			if delay == 0 {
 				try(x.relays[0], false)
-				x.relays = x.relays[1:]
+				x.relays, x.relayBy = x.relays[1:], time.Now().Add(relayDelay)
 				continue
 			}
 			relayDue = time.After(delay)
@@ -142,11 +149,23 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 				wait = dialStagger // an attempt that hangs must not delay the news of an election
 			}
 			x.considerRelay(res)
+			endsRound := len(next) == 0 && slices.Contains(list, res.address)
+			noLeader := res.leaderName == "" && res.leader == "" && len(x.relays) == 0
+			canWiden := len(others) > 0 && x.reached && !x.leaderRefused
+			if endsRound && noLeader && canWiden && time.Since(begin) < streamOpenTimeout {
+				// The configured servers may be partitioned from the majority. Behind a load balancer
+				// the others hang, so they must not delay the next round.
+				tryDiscovered()
+				wait = dialStagger
+			}
 			started = !redirected && (res.relayTo == "" || res.relayTo != res.leaderName) && try(route{address: res.leader}, true)
 		case <-relayDue:
 		case <-time.After(wait):
 			if len(next) == 0 && wait < streamOpenTimeout {
 				next, wait = list, 2*wait
+				if !x.reached { // the lease may end before the attempts in flight time out
+					tryDiscovered()
+				}
 			}
 		}
 	}
