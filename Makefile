@@ -113,9 +113,9 @@ test-deploy: ## test the installations and the Helm chart: over ten minutes, roo
 	fi; \
 	set -x; $(GO) -C deploy/tools test -count=1 ./dist && $(GO) -C deploy/tools test -count=1 -timeout 1h -v ./deploytest -run '$(RUN)'
 
-# The checks mostly wait, so all of them run at the same time.
+# The checks mostly wait, so many run at the same time.
 compat: ## check that the tree is compatible with every release: see .ci/compat/doc.go
-	$(GO) -C .ci/compat test -count=1 -timeout 30m -parallel 16 .
+	$(GO) -C .ci/compat test -count=1 -timeout 30m -parallel 10 .
 
 modules: ## make the nested modules that users import require the last commit of berth
 	@set -e; version=$$($(GO) -C .ci/tools run ./headversion); for module in $$(cat .ci/compat/modules.txt); do \

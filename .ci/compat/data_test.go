@@ -144,7 +144,7 @@ func (w *dataWriter) crash(flags []string, prepare func(kind string), verify fun
 		extra := w.newServer("removed" + round)
 		w.serve(w.v, extra, flags...)
 		w.awaitReady(extra)
-		w.call(w.v, "server", "remove", extra.name)
+		w.removeServer(extra)
 		extra.stop(syscall.SIGKILL)
 		p.next()
 		prepare("cart" + round)
@@ -163,6 +163,17 @@ func (w *dataWriter) crash(flags []string, prepare func(kind string), verify fun
 		}
 		w.t.Logf("attempt %d: %v", attempt, err)
 	}
+}
+
+// removeServer retries while the leader refuses, as it does if a voter responds slowly.
+func (w *dataWriter) removeServer(s *server) {
+	eventually(w.t, "remove "+s.name, func() error {
+		b, err := w.command(w.v.berth(), append([]string{"server", "remove", s.name}, w.clientFlags()...)...).CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, b)
+		}
+		return nil
+	})
 }
 
 // records is the type of the same name in testdata/client/records.go.

@@ -15,9 +15,15 @@ import (
 	"testing"
 )
 
+// outputTurn lets one checkOutput run at a time. Each has four clusters, and together they would starve
+// the clusters of the other checks.
+var outputTurn sync.Mutex
+
 // checkOutput runs the same command lines with both versions, and compares exit statuses, error
 // reasons, JSON fields and metrics. It also runs each version's client against the other's servers.
 func checkOutput(t *testing.T, release, tree *version) {
+	outputTurn.Lock()
+	defer outputTurn.Unlock()
 	var online, metrics, offline [4]facts
 	var passed [4]bool
 	var runs sync.WaitGroup
@@ -217,7 +223,7 @@ var (
 	volatile = regexp.MustCompile(`` +
 		`\.read\.(forwardedBy|floor|leaseLeft|grantedBy|grantedTerm|age)$|\.hold\b|` +
 		`\.(behind|readLease|leaseLeft|barrier|tombstones|completeIndex|waitsFor|retryAfter)$|` +
-		`^\.(spread\.|runs\[\]\.why)`)
+		`^\.(spread\.|runs\[\]\.why|histories\[\]\.results\.checkers\[\]\.why)`)
 )
 
 // addShape adds the path and type of every field of the JSON documents, and the reason of an error.
