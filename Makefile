@@ -322,7 +322,7 @@ both = trap 'exit 130' INT; set -x; failed=0; $(1) || failed=1; $(2) || failed=1
 jepsen: build ## run all fault scenarios on simulated and real clusters, and check the histories: about twelve minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --duration 8s --seed $(SEED) --store .ci/faults)
 
-sites: build ## check that members keep their leases, in every site and cluster size: about six minutes, root, Linux
+sites: build ## check that members keep their leases, in every site and cluster size: 18 runs, root, Linux
 	./bin/berth fault run failovers glitches planned-steps --site regions,region,zone --cluster-size 5,3 --at-once 3 --duration 2s --seed $(SEED) --store .ci/faults
 
 soak: build ## repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round
@@ -338,7 +338,7 @@ MUTANT_SEEDS := jepsen-lite/mutants/seeds.json
 mutants: ## check that the fault tests detect deliberate bugs: about 40 minutes, root, Linux; SAMPLE=n or ONLY=names runs fewer
 	$(GO) run ./jepsen-lite/cmd/mutants -store .ci/faults -table $(MUTANT_SEEDS) $(if $(SAMPLE)$(ONLY),-sample $(or $(SAMPLE),0) -only "$(ONLY)",-write $(MUTANT_SEEDS))
 
-verify: ## run what CI runs: 21 to 27 minutes, root, Linux
+verify: ## run what CI runs: up to 35 minutes, root, Linux
 	.ci/run
 
 verify-full: ## run the checks that are too slow for CI: several hours, root, Linux
