@@ -233,7 +233,6 @@ func TestAgent_Linger_LeaderKilled(t *testing.T) {
 	l := newAgentLab(t)
 	servers := l.startServers(3, "--member-ttl=30s")
 	old, next, player, _ := l.startEndlessRoom(time.Hour)
-	l.awaitRoomOwner("always-on", next)
 
 	members := apiv1.NewMembersClient(l.client.Conn())
 	var leader string
@@ -255,8 +254,10 @@ func TestAgent_Linger_LeaderKilled(t *testing.T) {
 	l.must(err)
 	l.must(player.meet(second))
 
-	old.signal(syscall.SIGTERM) // the second one ends the linger
+	l.awaitRoomOwner("always-on", old) // the service has no hooks, and has not saved it yet
+	old.signal(syscall.SIGTERM)        // the second one ends the linger
 	l.wantGracefulEnd(old, player)
+	l.awaitRoomOwner("always-on", next)
 }
 
 // A gateway owns nothing, but its exit would close the sockets that it forwards.
