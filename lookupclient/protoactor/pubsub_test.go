@@ -150,6 +150,7 @@ func (s *scripts) testConcurrentWake(t *testing.T) {
 	var placed atomic.Int32
 	all := make(chan struct{})
 	config := s.servers.config()
+	config.Client.HedgeAfter = -1 // a hedge that wins counts as a lookup, and skips the hook
 	config.Client.Hooks.Place = func(p lookupclient.Placement, _ bool, _ error, _ time.Duration) {
 		if !strings.HasPrefix(p.Identity.Key, "sleeper-") {
 			return
