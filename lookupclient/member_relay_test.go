@@ -34,16 +34,7 @@ var deadEnds = map[string]func(ctx context.Context, viaBalancer func() (net.Conn
 // behindBalancer joins member m, which can reach only the server that backend holds.
 func (w *world) behindBalancer(backend *atomic.Pointer[raftnodetest.Server], deadEnd string) *lookupclient.Member {
 	w.t.Helper()
-	return w.memberOf(w.clientWith("m", func(c *lookupclient.Config) {
-		c.Servers = []string{"balancer:7420"}
-		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			viaBalancer := func() (net.Conn, error) { return w.c.Network.Host("m").Dial(ctx, backend.Load().Host+":7420") }
-			if address == "balancer:7420" {
-				return viaBalancer()
-			}
-			return deadEnds[deadEnd](ctx, viaBalancer)
-		}
-	}), "m", nil)
+	return w.memberBehind("m", deadEnd, backend.Load)
 }
 
 // anyFollower returns a pointer to a follower.

@@ -115,6 +115,14 @@ func (e *EndpointSet) replacedLocked(address string) bool {
 	return had && !has
 }
 
+// MayBeBalancer reports whether address is configured, and no server is known to have advertised it.
+func (e *EndpointSet) MayBeBalancer(address string) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	_, advertised := e.inCluster[address]
+	return !advertised && slices.Contains(e.configured, address)
+}
+
 // All returns all known addresses.
 func (e *EndpointSet) All() []string {
 	e.mu.Lock()

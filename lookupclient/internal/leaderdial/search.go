@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -15,8 +14,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
@@ -83,7 +80,7 @@ type searchAttempt struct {
 // group, because it may have become unresponsive. If successor is not empty, it is tried first,
 // like a redirect.
 //
-// If the direct attempts have failed or are overdue, it asks a follower to relay the stream.
+// If the direct attempts have failed or are overdue, it requests a relay from a follower.
 //
 // The error is a cluster mismatch only if another cluster responded and the member's own did not.
 // One wrong address must not stop a member whose cluster is available.
@@ -92,7 +89,7 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 	x := leaderSearch{results: make(chan dialResult), pending: map[route]searchAttempt{}, errs: map[string]error{}, relayFailedAt: map[route]time.Time{}, named: map[string]bool{}}
 	defer func() {
 		cancel()
-		d.Tasks.Go(x.closeRest)
+		d.Tasks.Go(func() { closeStreams(x.results, len(x.pending)) })
 	}()
 	turns := semaphore.NewWeighted(turnWeight)
 	try := func(r route, redirected bool) bool {
@@ -198,15 +195,6 @@ func (x *leaderSearch) err() error {
 	return errors.Join(append(errs, errNoServer)...)
 }
 
-// closeRest waits for the attempts that are still in flight, and closes their streams.
-func (x *leaderSearch) closeRest() {
-	for range x.pending {
-		if res := <-x.results; res.stream != nil {
-			res.stream.Close()
-		}
-	}
-}
-
 // moveToEnd returns servers with last, if present, moved to the end. It does not modify servers.
 func moveToEnd(servers []string, last string) []string {
 	i := slices.Index(servers, last)
@@ -214,73 +202,6 @@ func moveToEnd(servers []string, last string) []string {
 		return servers
 	}
 	return append(slices.Delete(slices.Clone(servers), i, i+1), last)
-}
-
-// dialResult is the result of an attempt on one server: a stream, a redirect to the leader, or an
-// error. ownCluster indicates that the server belongs to the member's cluster.
-type dialResult struct {
-	route
-	stream     *Stream
-	leader     string // the address in a redirect
-	leaderName string
-	ownCluster bool
-	err        error
-	reason     apiv1.Reason // of err
-}
-
-// dialOne opens a stream to one server, and exchanges the first message. The search context limits
-// only this exchange, not the returned stream.
-func (d *Dialer) dialOne(member, search context.Context, r route, turns *semaphore.Weighted, first *apiv1.FromMember) (res dialResult) {
-	res.route = r
-	conn, conns, err := d.Connect(r.address)
-	if err != nil {
-		res.err = err
-		return res
-	}
-	ctx, cancel := context.WithCancel(member)
-	if r.relayTo != "" {
-		ctx = metadata.AppendToOutgoingContext(ctx, apiv1.RelayHeader, r.relayTo)
-	}
-	search, cancelSearch := context.WithTimeout(search, streamOpenTimeout)
-	defer cancelSearch()
-	defer context.AfterFunc(search, cancel)()
-	s := &Stream{conn: conn, conns: conns, cancel: cancel, Inbox: make(chan *apiv1.ToMember), Down: make(chan error, 1), signal: make(chan struct{}, 1), lastSent: map[string]time.Duration{}}
-	if s.rpc, err = apiv1.NewMembersClient(conn).Session(d.WithClusterID(ctx)); err == nil {
-		release := takeTurn(search, turns, r)
-		defer func() {
-			if res.stream == nil { // after a success, the other attempts wait until they are canceled
-				release()
-			}
-		}()
-		err = status.FromContextError(search.Err()).Err()
-	}
-	if err == nil {
-		s.RequestedAt = d.Now()
-		if err = s.rpc.Send(first); err == nil || err == io.EOF { // Recv returns the reason for EOF
-			s.FirstResponse, err = s.rpc.Recv()
-		}
-		if err == nil {
-			res.ownCluster, err = d.CheckClusterID(s.rpc)
-		}
-	}
-	if err != nil {
-		s.Close()
-		res.reason, res.err = d.Classify(err)
-		return res
-	}
-	if to := s.FirstResponse.GetRedirect(); to != nil {
-		s.Close()
-		res.leader, res.leaderName = to.Address, to.Server
-		return res
-	}
-	s.Server, s.Address, s.Relayed = r.address, r.address, r.relayTo != ""
-	if w := s.FirstResponse.GetWelcome(); w != nil {
-		s.Server = w.Server
-	}
-	s.tasks.Go(func() { s.receive(ctx) })
-	s.tasks.Go(func() { s.transmit(ctx) })
-	res.stream = s
-	return res
 }
 
 var errNoServer = errors.New("no server accepted the member")

@@ -27,6 +27,7 @@ type Stream struct {
 	conn     *grpc.ClientConn
 	conns    *balancer.ConnTracker
 	rpc      grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember]
+	ctx      context.Context
 	cancel   context.CancelFunc       // ends rpc
 	tasks    sync.WaitGroup           // receive and transmit
 	lastSent map[string]time.Duration // when each periodic message was last sent, by the member's clock
@@ -37,7 +38,7 @@ type Stream struct {
 }
 
 // receive forwards the leader's messages to the loop.
-func (s *Stream) receive(ctx context.Context) {
+func (s *Stream) receive() {
 	for {
 		msg, err := s.rpc.Recv()
 		if err != nil {
@@ -46,14 +47,14 @@ func (s *Stream) receive(ctx context.Context) {
 		}
 		select {
 		case s.Inbox <- msg:
-		case <-ctx.Done():
+		case <-s.ctx.Done():
 			return
 		}
 	}
 }
 
 // transmit sends queued messages, so that the loop never blocks on the network.
-func (s *Stream) transmit(ctx context.Context) {
+func (s *Stream) transmit() {
 	for {
 		s.mu.Lock()
 		batch := s.outbox
@@ -66,7 +67,7 @@ func (s *Stream) transmit(ctx context.Context) {
 		}
 		select {
 		case <-s.signal:
-		case <-ctx.Done():
+		case <-s.ctx.Done():
 			return
 		}
 	}

@@ -1,0 +1,161 @@
+package leaderdial
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// This file makes one attempt of a search, on one route.
+
+const (
+	// spareConnections is how many more connections the attempts on all configured addresses may
+	// open, if those may be load balancers. A balancer can keep choosing a failed server.
+	spareConnections = 8
+	// sparesAtOnce is how many of them an attempt opens after each dialStagger without a response.
+	sparesAtOnce = 3
+)
+
+// dialResult is the result of an attempt on one server: a stream, a redirect to the leader, or an
+// error. ownCluster indicates that the server belongs to the member's cluster.
+type dialResult struct {
+	route
+	stream     *Stream
+	leader     string // the address in a redirect
+	leaderName string
+	ownCluster bool
+	err        error
+	reason     apiv1.Reason // of err
+}
+
+// triesAnotherBackend reports whether an attempt continues on a spare connection after this result.
+// A direct attempt that finds no leader does not, because an election is the usual cause.
+func (res dialResult) triesAnotherBackend() bool {
+	if res.err != nil {
+		return res.reason == apiv1.ReasonUnreachable || res.reason == apiv1.ReasonNoLeader
+	}
+	return res.stream == nil && res.relayTo != "" && res.leaderName == ""
+}
+
+// dialOne opens a stream on one route, and exchanges the first message. The search context limits
+// only this exchange, not the returned stream.
+//
+// If a lease is at stake, it may connect to a load balancer several times concurrently. It sends the
+// message on one connection at a time, because the leader keeps only the stream that arrives last.
+func (d *Dialer) dialOne(member, search context.Context, r route, turns *semaphore.Weighted, first *apiv1.FromMember) dialResult {
+	search, cancel := context.WithTimeout(search, streamOpenTimeout)
+	defer cancel()
+	left, inFlight := 1, 0
+	if first.GetResume() != nil && d.Endpoints.MayBeBalancer(r.address) {
+		left += spareConnections / max(1, len(d.Endpoints.Configured()))
+	}
+	opened := make(chan dialResult, left)
+	open := func(count int) {
+		for ; count > 0 && left > 0; count-- {
+			left--
+			inFlight++
+			d.Tasks.Go(func() { opened <- d.open(member, search, r) })
+		}
+	}
+	defer d.Tasks.Go(func() { closeStreams(opened, inFlight) })
+
+	var res dialResult
+	for open(1); inFlight > 0; {
+		select {
+		case <-time.After(dialStagger):
+			open(sparesAtOnce)
+		case res = <-opened:
+			inFlight--
+			if res.stream != nil {
+				res = d.exchange(search, res.stream, r, turns, first)
+			}
+			if !res.triesAnotherBackend() || search.Err() != nil || d.Stopped() {
+				return res
+			}
+			open(1)
+		}
+	}
+	return res
+}
+
+// closeStreams waits for count results, and closes their streams.
+func closeStreams(results <-chan dialResult, count int) {
+	for range count {
+		if res := <-results; res.stream != nil {
+			res.stream.Close()
+		}
+	}
+}
+
+// open connects to a server, and returns a stream on which nothing has been sent.
+func (d *Dialer) open(member, search context.Context, r route) dialResult {
+	conn, conns, err := d.Connect(r.address)
+	if err != nil {
+		return dialResult{route: r, err: err}
+	}
+	s := &Stream{
+		Server: r.address, Address: r.address, Relayed: r.relayTo != "", Inbox: make(chan *apiv1.ToMember), Down: make(chan error, 1),
+		conn: conn, conns: conns, signal: make(chan struct{}, 1), lastSent: map[string]time.Duration{},
+	}
+	s.ctx, s.cancel = context.WithCancel(member)
+	defer context.AfterFunc(search, s.cancel)()
+	ctx := d.WithClusterID(s.ctx)
+	if s.Relayed {
+		ctx = metadata.AppendToOutgoingContext(ctx, apiv1.RelayHeader, r.relayTo)
+	}
+	s.rpc, err = apiv1.NewMembersClient(conn).Session(ctx)
+	if err != nil {
+		return d.fail(s, r, err)
+	}
+	return dialResult{route: r, stream: s}
+}
+
+// exchange sends the first message on s, and waits for the response. It closes s unless the leader
+// has responded.
+func (d *Dialer) exchange(search context.Context, s *Stream, r route, turns *semaphore.Weighted, first *apiv1.FromMember) (res dialResult) {
+	defer context.AfterFunc(search, s.cancel)()
+	release := takeTurn(search, turns, r)
+	defer func() {
+		if res.stream == nil { // after a success, the other attempts wait until they are canceled
+			release()
+		}
+	}()
+	if err := search.Err(); err != nil {
+		return d.fail(s, r, status.FromContextError(err).Err())
+	}
+	s.RequestedAt = d.Now()
+	err := s.rpc.Send(first)
+	if err == nil || err == io.EOF { // Recv returns the reason for EOF
+		s.FirstResponse, err = s.rpc.Recv()
+	}
+	if err != nil {
+		return d.fail(s, r, err)
+	}
+	own, err := d.CheckClusterID(s.rpc)
+	if err != nil {
+		return d.fail(s, r, err)
+	}
+	if to := s.FirstResponse.GetRedirect(); to != nil {
+		s.Close()
+		return dialResult{route: r, ownCluster: own, leader: to.Address, leaderName: to.Server}
+	}
+	if w := s.FirstResponse.GetWelcome(); w != nil {
+		s.Server = w.Server
+	}
+	s.tasks.Go(s.receive)
+	s.tasks.Go(s.transmit)
+	return dialResult{route: r, ownCluster: own, stream: s}
+}
+
+// fail closes s, and returns the result for its error.
+func (d *Dialer) fail(s *Stream, r route, err error) dialResult {
+	s.Close()
+	reason, err := d.Classify(err)
+	return dialResult{route: r, reason: reason, err: err}
+}
