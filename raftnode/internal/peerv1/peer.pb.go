@@ -1131,6 +1131,104 @@ func (*ProbeDiskResponse) Descriptor() ([]byte, []int) {
 	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{17}
 }
 
+type RevocationsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The digest of the previous response, if any.
+	Digest        string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevocationsRequest) Reset() {
+	*x = RevocationsRequest{}
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevocationsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevocationsRequest) ProtoMessage() {}
+
+func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevocationsRequest.ProtoReflect.Descriptor instead.
+func (*RevocationsRequest) Descriptor() ([]byte, []int) {
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *RevocationsRequest) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+type RevocationsResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Digest string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The lists in DER. They are omitted if the digest is that of the request.
+	Lists         [][]byte `protobuf:"bytes,2,rep,name=lists,proto3" json:"lists,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevocationsResponse) Reset() {
+	*x = RevocationsResponse{}
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevocationsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevocationsResponse) ProtoMessage() {}
+
+func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevocationsResponse.ProtoReflect.Descriptor instead.
+func (*RevocationsResponse) Descriptor() ([]byte, []int) {
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *RevocationsResponse) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *RevocationsResponse) GetLists() [][]byte {
+	if x != nil {
+		return x.Lists
+	}
+	return nil
+}
+
 var File_raftnode_internal_peerv1_peer_proto protoreflect.FileDescriptor
 
 const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
@@ -1218,7 +1316,12 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\n" +
 	"last_index\x18\x03 \x01(\x04R\tlastIndex\"\x12\n" +
 	"\x10ProbeDiskRequest\"\x13\n" +
-	"\x11ProbeDiskResponse2\x8c\x04\n" +
+	"\x11ProbeDiskResponse\",\n" +
+	"\x12RevocationsRequest\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\"C\n" +
+	"\x13RevocationsResponse\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
+	"\x05lists\x18\x02 \x03(\fR\x05lists2\xe2\x04\n" +
 	"\x04Peer\x12N\n" +
 	"\tReadIndex\x12\x1f.berth.peer.v1.ReadIndexRequest\x1a .berth.peer.v1.ReadIndexResponse\x12K\n" +
 	"\bProgress\x12\x1e.berth.peer.v1.ProgressRequest\x1a\x1f.berth.peer.v1.ProgressResponse\x12B\n" +
@@ -1226,7 +1329,8 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\x03Ack\x12\x19.berth.peer.v1.AckRequest\x1a\x1a.berth.peer.v1.AckResponse\x12K\n" +
 	"\bRegister\x12\x1e.berth.peer.v1.RegisterRequest\x1a\x1f.berth.peer.v1.RegisterResponse\x12H\n" +
 	"\aOpinion\x12\x1d.berth.peer.v1.OpinionRequest\x1a\x1e.berth.peer.v1.OpinionResponse\x12N\n" +
-	"\tProbeDisk\x12\x1f.berth.peer.v1.ProbeDiskRequest\x1a .berth.peer.v1.ProbeDiskResponseB8Z6github.com/berth/berth/raftnode/internal/peerv1b\x06proto3"
+	"\tProbeDisk\x12\x1f.berth.peer.v1.ProbeDiskRequest\x1a .berth.peer.v1.ProbeDiskResponse\x12T\n" +
+	"\vRevocations\x12!.berth.peer.v1.RevocationsRequest\x1a\".berth.peer.v1.RevocationsResponseB8Z6github.com/berth/berth/raftnode/internal/peerv1b\x06proto3"
 
 var (
 	file_raftnode_internal_peerv1_peer_proto_rawDescOnce sync.Once
@@ -1240,32 +1344,34 @@ func file_raftnode_internal_peerv1_peer_proto_rawDescGZIP() []byte {
 	return file_raftnode_internal_peerv1_peer_proto_rawDescData
 }
 
-var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_raftnode_internal_peerv1_peer_proto_goTypes = []any{
-	(*ReadIndexRequest)(nil),  // 0: berth.peer.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil), // 1: berth.peer.v1.ReadIndexResponse
-	(*ProgressRequest)(nil),   // 2: berth.peer.v1.ProgressRequest
-	(*ProgressResponse)(nil),  // 3: berth.peer.v1.ProgressResponse
-	(*Report)(nil),            // 4: berth.peer.v1.Report
-	(*CallerRate)(nil),        // 5: berth.peer.v1.CallerRate
-	(*Expiry)(nil),            // 6: berth.peer.v1.Expiry
-	(*RequestCount)(nil),      // 7: berth.peer.v1.RequestCount
-	(*RegisterRequest)(nil),   // 8: berth.peer.v1.RegisterRequest
-	(*RegisterResponse)(nil),  // 9: berth.peer.v1.RegisterResponse
-	(*LeaseRequest)(nil),      // 10: berth.peer.v1.LeaseRequest
-	(*LeaseResponse)(nil),     // 11: berth.peer.v1.LeaseResponse
-	(*AckRequest)(nil),        // 12: berth.peer.v1.AckRequest
-	(*AckResponse)(nil),       // 13: berth.peer.v1.AckResponse
-	(*OpinionRequest)(nil),    // 14: berth.peer.v1.OpinionRequest
-	(*OpinionResponse)(nil),   // 15: berth.peer.v1.OpinionResponse
-	(*ProbeDiskRequest)(nil),  // 16: berth.peer.v1.ProbeDiskRequest
-	(*ProbeDiskResponse)(nil), // 17: berth.peer.v1.ProbeDiskResponse
-	nil,                       // 18: berth.peer.v1.Report.SettingsEntry
+	(*ReadIndexRequest)(nil),    // 0: berth.peer.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),   // 1: berth.peer.v1.ReadIndexResponse
+	(*ProgressRequest)(nil),     // 2: berth.peer.v1.ProgressRequest
+	(*ProgressResponse)(nil),    // 3: berth.peer.v1.ProgressResponse
+	(*Report)(nil),              // 4: berth.peer.v1.Report
+	(*CallerRate)(nil),          // 5: berth.peer.v1.CallerRate
+	(*Expiry)(nil),              // 6: berth.peer.v1.Expiry
+	(*RequestCount)(nil),        // 7: berth.peer.v1.RequestCount
+	(*RegisterRequest)(nil),     // 8: berth.peer.v1.RegisterRequest
+	(*RegisterResponse)(nil),    // 9: berth.peer.v1.RegisterResponse
+	(*LeaseRequest)(nil),        // 10: berth.peer.v1.LeaseRequest
+	(*LeaseResponse)(nil),       // 11: berth.peer.v1.LeaseResponse
+	(*AckRequest)(nil),          // 12: berth.peer.v1.AckRequest
+	(*AckResponse)(nil),         // 13: berth.peer.v1.AckResponse
+	(*OpinionRequest)(nil),      // 14: berth.peer.v1.OpinionRequest
+	(*OpinionResponse)(nil),     // 15: berth.peer.v1.OpinionResponse
+	(*ProbeDiskRequest)(nil),    // 16: berth.peer.v1.ProbeDiskRequest
+	(*ProbeDiskResponse)(nil),   // 17: berth.peer.v1.ProbeDiskResponse
+	(*RevocationsRequest)(nil),  // 18: berth.peer.v1.RevocationsRequest
+	(*RevocationsResponse)(nil), // 19: berth.peer.v1.RevocationsResponse
+	nil,                         // 20: berth.peer.v1.Report.SettingsEntry
 }
 var file_raftnode_internal_peerv1_peer_proto_depIdxs = []int32{
 	4,  // 0: berth.peer.v1.ProgressResponse.report:type_name -> berth.peer.v1.Report
 	7,  // 1: berth.peer.v1.Report.requests:type_name -> berth.peer.v1.RequestCount
-	18, // 2: berth.peer.v1.Report.settings:type_name -> berth.peer.v1.Report.SettingsEntry
+	20, // 2: berth.peer.v1.Report.settings:type_name -> berth.peer.v1.Report.SettingsEntry
 	6,  // 3: berth.peer.v1.Report.expiries:type_name -> berth.peer.v1.Expiry
 	5,  // 4: berth.peer.v1.Report.callers:type_name -> berth.peer.v1.CallerRate
 	0,  // 5: berth.peer.v1.Peer.ReadIndex:input_type -> berth.peer.v1.ReadIndexRequest
@@ -1275,15 +1381,17 @@ var file_raftnode_internal_peerv1_peer_proto_depIdxs = []int32{
 	8,  // 9: berth.peer.v1.Peer.Register:input_type -> berth.peer.v1.RegisterRequest
 	14, // 10: berth.peer.v1.Peer.Opinion:input_type -> berth.peer.v1.OpinionRequest
 	16, // 11: berth.peer.v1.Peer.ProbeDisk:input_type -> berth.peer.v1.ProbeDiskRequest
-	1,  // 12: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
-	3,  // 13: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
-	11, // 14: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
-	13, // 15: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
-	9,  // 16: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
-	15, // 17: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
-	17, // 18: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
-	12, // [12:19] is the sub-list for method output_type
-	5,  // [5:12] is the sub-list for method input_type
+	18, // 12: berth.peer.v1.Peer.Revocations:input_type -> berth.peer.v1.RevocationsRequest
+	1,  // 13: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
+	3,  // 14: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
+	11, // 15: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
+	13, // 16: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
+	9,  // 17: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
+	15, // 18: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
+	17, // 19: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
+	19, // 20: berth.peer.v1.Peer.Revocations:output_type -> berth.peer.v1.RevocationsResponse
+	13, // [13:21] is the sub-list for method output_type
+	5,  // [5:13] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
@@ -1300,7 +1408,7 @@ func file_raftnode_internal_peerv1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftnode_internal_peerv1_peer_proto_rawDesc), len(file_raftnode_internal_peerv1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

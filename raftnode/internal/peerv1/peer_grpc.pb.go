@@ -21,13 +21,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Peer_ReadIndex_FullMethodName = "/berth.peer.v1.Peer/ReadIndex"
-	Peer_Progress_FullMethodName  = "/berth.peer.v1.Peer/Progress"
-	Peer_Lease_FullMethodName     = "/berth.peer.v1.Peer/Lease"
-	Peer_Ack_FullMethodName       = "/berth.peer.v1.Peer/Ack"
-	Peer_Register_FullMethodName  = "/berth.peer.v1.Peer/Register"
-	Peer_Opinion_FullMethodName   = "/berth.peer.v1.Peer/Opinion"
-	Peer_ProbeDisk_FullMethodName = "/berth.peer.v1.Peer/ProbeDisk"
+	Peer_ReadIndex_FullMethodName   = "/berth.peer.v1.Peer/ReadIndex"
+	Peer_Progress_FullMethodName    = "/berth.peer.v1.Peer/Progress"
+	Peer_Lease_FullMethodName       = "/berth.peer.v1.Peer/Lease"
+	Peer_Ack_FullMethodName         = "/berth.peer.v1.Peer/Ack"
+	Peer_Register_FullMethodName    = "/berth.peer.v1.Peer/Register"
+	Peer_Opinion_FullMethodName     = "/berth.peer.v1.Peer/Opinion"
+	Peer_ProbeDisk_FullMethodName   = "/berth.peer.v1.Peer/ProbeDisk"
+	Peer_Revocations_FullMethodName = "/berth.peer.v1.Peer/Revocations"
 )
 
 // PeerClient is the client API for Peer service.
@@ -49,6 +50,8 @@ type PeerClient interface {
 	Opinion(ctx context.Context, in *OpinionRequest, opts ...grpc.CallOption) (*OpinionResponse, error)
 	// ProbeDisk responds after a few synced writes. A leader with a slow disk times it.
 	ProbeDisk(ctx context.Context, in *ProbeDiskRequest, opts ...grpc.CallOption) (*ProbeDiskResponse, error)
+	// Revocations returns the certificate revocation lists that a server has loaded from its file.
+	Revocations(ctx context.Context, in *RevocationsRequest, opts ...grpc.CallOption) (*RevocationsResponse, error)
 }
 
 type peerClient struct {
@@ -129,6 +132,16 @@ func (c *peerClient) ProbeDisk(ctx context.Context, in *ProbeDiskRequest, opts .
 	return out, nil
 }
 
+func (c *peerClient) Revocations(ctx context.Context, in *RevocationsRequest, opts ...grpc.CallOption) (*RevocationsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevocationsResponse)
+	err := c.cc.Invoke(ctx, Peer_Revocations_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -148,6 +161,8 @@ type PeerServer interface {
 	Opinion(context.Context, *OpinionRequest) (*OpinionResponse, error)
 	// ProbeDisk responds after a few synced writes. A leader with a slow disk times it.
 	ProbeDisk(context.Context, *ProbeDiskRequest) (*ProbeDiskResponse, error)
+	// Revocations returns the certificate revocation lists that a server has loaded from its file.
+	Revocations(context.Context, *RevocationsRequest) (*RevocationsResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -178,6 +193,9 @@ func (UnimplementedPeerServer) Opinion(context.Context, *OpinionRequest) (*Opini
 }
 func (UnimplementedPeerServer) ProbeDisk(context.Context, *ProbeDiskRequest) (*ProbeDiskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ProbeDisk not implemented")
+}
+func (UnimplementedPeerServer) Revocations(context.Context, *RevocationsRequest) (*RevocationsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Revocations not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -326,6 +344,24 @@ func _Peer_ProbeDisk_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Revocations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevocationsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Revocations(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Revocations_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Revocations(ctx, req.(*RevocationsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -360,6 +396,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ProbeDisk",
 			Handler:    _Peer_ProbeDisk_Handler,
+		},
+		{
+			MethodName: "Revocations",
+			Handler:    _Peer_Revocations_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
