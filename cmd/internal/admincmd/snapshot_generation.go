@@ -3,12 +3,29 @@ package admincmd
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // restoredPrefix starts the name of an empty file that records a restore. The generation follows.
 const restoredPrefix = ".berth-restored-"
+
+// dirsOf returns the directory of a snapshot file, followed by that of path if it is a link. A pipe
+// has none.
+func dirsOf(path string) []backupDir {
+	target, err := filepath.EvalSymlinks(path)
+	if err != nil || !isRegular(target) {
+		return nil
+	}
+	return slices.Compact([]backupDir{backupDir(filepath.Dir(target)), backupDir(filepath.Dir(path))})
+}
+
+func isRegular(path string) bool {
+	about, err := os.Stat(path)
+	return err == nil && about.Mode().IsRegular()
+}
 
 // highestGeneration returns the highest generation of the snapshots and the recorded restores in d,
 // and the file that has it. It skips what it cannot read.
@@ -32,7 +49,7 @@ func (d backupDir) generationOf(name string) uint16 {
 	if !strings.HasSuffix(name, ".berth") {
 		return 0
 	}
-	if about, err := os.Stat(d.path(name)); err != nil || !about.Mode().IsRegular() {
+	if !isRegular(d.path(name)) {
 		return 0 // reading a pipe would block
 	}
 	h, _ := d.header(name)

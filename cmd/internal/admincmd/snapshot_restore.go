@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -58,8 +57,8 @@ not delayed. If all old holders have stopped, --holders-ended skips this wait. T
 later, find the placeholder lock with berth lock list and its session with berth lock get, and
 release it with berth lock release.
 
-The new generation is above those of the .berth files beside FILE, and of the restores that a
-directory of backups has recorded. If the old cluster was restored from another place, set
+The new generation is above those of the .berth files beside FILE, and of the earlier restores
+that are recorded in its directory. If the old cluster was restored from another place, set
 --above-generation to the generation of the newest restored cluster, which berth status and berth
 snapshot inspect show. Resources could otherwise treat that cluster's tokens as newer.`
 	c.Example = `  berth snapshot restore before.berth --name s1 --data-dir /var/lib/berth --dry-run
@@ -93,8 +92,11 @@ func (r *restoreCmd) run(args []string) error {
 		return err
 	}
 	r.config.View = view
-	dir := backupDir(filepath.Dir(info.File))
+	var dirs []backupDir
 	if !r.empty && info.File != stdio {
+		dirs = dirsOf(info.File)
+	}
+	for _, dir := range dirs {
 		r.skipTakenGenerations(dir)
 	}
 	restored, err := r.restore(int64(info.Size))
@@ -107,9 +109,9 @@ func (r *restoreCmd) run(args []string) error {
 	case err != nil:
 		return err
 	}
-	if !r.config.DryRun && backupName.MatchString(filepath.Base(info.File)) {
-		if err := dir.recordRestore(restored.Cluster.Generation); err != nil {
-			r.Note(fmt.Sprintf("the backups have no record of this restore, so save a backup of the new cluster soon: %v", err))
+	if !r.config.DryRun && len(dirs) > 0 {
+		if err := dirs[0].recordRestore(restored.Cluster.Generation); err != nil {
+			r.Note(fmt.Sprintf("cannot record this restore, so a later one needs --above-generation %d: %v", restored.Cluster.Generation, err))
 		}
 	}
 	done := &apiv1.SnapshotRestore{
