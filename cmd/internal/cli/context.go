@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
+	"os"
 	"slices"
 	"strings"
 
@@ -34,7 +36,7 @@ func (a *App) applyContext(flags *pflag.FlagSet, fromVariables []*pflag.Flag) er
 	if err != nil {
 		return err
 	}
-	if err := a.checkVariables(c, fromVariables); err != nil {
+	if err := a.checkVariables(c, flags, fromVariables); err != nil {
 		return err
 	}
 	if len(a.servers) == 0 {
@@ -53,21 +55,62 @@ func (c *Context) hasAll(servers []string) bool {
 }
 
 // checkVariables returns a usage error if --context names c, and a variable leads to another cluster.
-func (a *App) checkVariables(c *Context, fromVariables []*pflag.Flag) error {
-	isVariable := map[string]bool{}
-	for _, f := range fromVariables {
-		isVariable[f.Name] = true
+func (a *App) checkVariables(c *Context, flags *pflag.FlagSet, fromVariables []*pflag.Flag) error {
+	sources := variableSources(flags, fromVariables)
+	if a.context == "" || sources["context"] != "" {
+		return nil
 	}
-	const conflict = "--context %s has %q, but %s is %q: unset the variable, or omit --context"
-	otherCluster := a.cluster != "" && c.Cluster != "" && a.cluster != c.Cluster
-	switch {
-	case a.context == "" || isVariable["context"]:
-	case isVariable["server"] && !c.hasAll(a.servers):
-		return Usagef(conflict, c.Name, strings.Join(c.Servers, ","), variable("server"), strings.Join(a.servers, ","))
-	case isVariable["cluster"] && otherCluster:
-		return Usagef(conflict, c.Name, c.Cluster, variable("cluster"), a.cluster)
+	servers := strings.Join(c.Servers, ",")
+	// A context has nothing with which to compare an HTTP address or a snapshot file.
+	isEmpty := func(value string) bool { return value == "" }
+	for _, rule := range []struct {
+		flag, inContext string
+		agrees          func(value string) bool
+	}{
+		{"server", servers, func(string) bool { return c.hasAll(a.servers) }},
+		{"cluster", c.Cluster, func(id string) bool { return id == c.Cluster }},
+		{"tls-ca", c.CA, func(path string) bool { return path == c.CA || sameContents(path, c.CA) }},
+		{"http-server", servers, isEmpty},
+		{"snapshot", servers, isEmpty},
+	} {
+		f, source := flags.Lookup(rule.flag), sources[rule.flag]
+		if source == "" || rule.inContext == "" {
+			continue
+		}
+		value := f.Value.String()
+		switch f.Value.Type() {
+		case "bool": // the --snapshot of berth watch names no file
+			continue
+		case "stringSlice":
+			value = value[1 : len(value)-1] // without the brackets
+		}
+		if !rule.agrees(value) {
+			const conflict = "--context %s has %q, but %s is %q: unset the variable, pass --%s, or omit --context"
+			return Usagef(conflict, c.Name, rule.inContext, source, value, rule.flag)
+		}
 	}
 	return nil
+}
+
+// variableSources names the variable behind each flag that has one, also through BERTH_CONFIG.
+func variableSources(flags *pflag.FlagSet, fromVariables []*pflag.Flag) map[string]string {
+	sources := map[string]string{}
+	for _, f := range fromVariables {
+		sources[f.Name] = variableName(f)
+	}
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Annotations[configSource] != nil && sources[configFlag] != "" {
+			sources[f.Name] = f.Name + " in " + sources[configFlag]
+		}
+	})
+	return sources
+}
+
+// sameContents reports whether two files can be read and are equal.
+func sameContents(path, other string) bool {
+	a, errA := os.ReadFile(path)
+	b, errB := os.ReadFile(other)
+	return errA == nil && errB == nil && bytes.Equal(a, b)
 }
 
 // ExpectedCluster returns the cluster ID from --cluster or the context, or "".
