@@ -19,6 +19,9 @@ const (
 	connectTimeout = 2 * time.Second
 	// headerTimeout is between the console's deadline for the server and its own.
 	headerTimeout = 4 * time.Second
+	// retryTimeout is how long the other servers get after one has found no leader. If they have none
+	// either, the console must receive that error before its own deadline.
+	retryTimeout = 2 * time.Second
 )
 
 // failover sends requests to one server until that fails, because the console's plots compare
@@ -26,7 +29,7 @@ const (
 type failover struct {
 	servers   []string
 	scheme    string
-	transport *http.Transport
+	transport http.RoundTripper
 	current   atomic.Int64 // index in servers
 }
 
@@ -51,6 +54,26 @@ func newFailover(servers []string, keys *mtls.Keys) *failover {
 
 // RoundTrip implements [http.RoundTripper].
 func (f *failover) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := f.send(r)
+	if err != nil || len(f.servers) == 1 || !lacksLeader(resp) {
+		return resp, err
+	}
+	ctx, cancel := context.WithCancel(r.Context()) // no deadline, because the body may be a stream
+	timeout := time.AfterFunc(retryTimeout, cancel)
+	retried, err := f.send(r.WithContext(ctx))
+	inTime := timeout.Stop()
+	if err != nil {
+		return resp, nil
+	}
+	if !inTime {
+		_ = retried.Body.Close()
+		return resp, nil
+	}
+	return retried, nil
+}
+
+// send returns the first response of a server. It moves on from those that fail or lack a leader.
+func (f *failover) send(r *http.Request) (*http.Response, error) {
 	var errs []error
 	first, n := f.current.Load(), int64(len(f.servers))
 	for k := range n {
@@ -59,7 +82,6 @@ func (f *failover) RoundTrip(r *http.Request) (*http.Response, error) {
 		attempt.URL.Scheme, attempt.URL.Host, attempt.Host = f.scheme, f.servers[i], ""
 		resp, err := f.transport.RoundTrip(attempt)
 		if err == nil && lacksLeader(resp) {
-			// The console repeats the request. It would time out if each server were tried now.
 			f.current.CompareAndSwap(i, (i+1)%n)
 		}
 		if err == nil || r.Context().Err() != nil {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -80,20 +81,48 @@ func TestUserListener(t *testing.T) {
 	}
 }
 
-func TestProxy_LeavesPartitionedServer(t *testing.T) {
-	serve := func(status int, body string) string {
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, status) }))
-		t.Cleanup(s.Close)
-		return s.Listener.Addr().String()
+// namedServers responds as the name of each server says. An error takes the console's deadline.
+type namedServers struct{}
+
+func (namedServers) RoundTrip(r *http.Request) (*http.Response, error) {
+	status, delay := http.StatusServiceUnavailable, 3*time.Second
+	if r.URL.Host == "ok" {
+		status, delay = http.StatusOK, 0
 	}
-	for reason, second := range map[string]string{"NO_QUORUM": "ok", "NO_LEADER": "ok", "UNSETTLED": "UNSETTLED"} {
-		p := New(Config{Servers: []string{serve(503, reason), serve(200, "ok")}})
-		for _, want := range []string{reason, second} {
-			w := httptest.NewRecorder()
-			p.ServeHTTP(w, httptest.NewRequest("GET", "http://127.0.0.1:9"+p.prefix+"/v1/cluster", nil))
-			if got := strings.TrimSpace(w.Body.String()); got != want {
-				t.Errorf("%s: got %q, want %q", reason, got, want)
+	select {
+	case <-time.After(delay):
+		return &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader(r.URL.Host)), Request: r}, nil
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	}
+}
+
+func TestFailover_LeavesPartitionedServer(t *testing.T) {
+	const browserTimeout = 6 * time.Second
+	for servers, responses := range map[string][]string{
+		"NO_QUORUM ok":                  {"ok", "ok"},
+		"NO_LEADER ok":                  {"ok", "ok"},
+		"UNSETTLED ok":                  {"UNSETTLED", "UNSETTLED"},
+		"NO_LEADER":                     {"NO_LEADER"},
+		"NO_QUORUM NO_LEADER NO_LEADER": {"NO_QUORUM", "NO_LEADER"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := &failover{servers: strings.Fields(servers), transport: namedServers{}}
+			for _, want := range responses {
+				begin := time.Now()
+				resp, err := f.RoundTrip(httptest.NewRequestWithContext(t.Context(), "GET", "/v1/cluster", nil))
+				if err != nil {
+					t.Fatalf("%s: %v", servers, err)
+				}
+				got, _ := io.ReadAll(resp.Body)
+				if took := time.Since(begin); string(got) != want || took >= browserTimeout {
+					t.Errorf("%s: got %q after %v, want %q within %v", servers, got, took, want, browserTimeout)
+				}
+				time.Sleep(time.Minute)
+				if err := resp.Request.Context().Err(); want == "ok" && err != nil {
+					t.Errorf("%s: got %v, want a stream to stay open", servers, err)
+				}
 			}
-		}
+		})
 	}
 }
