@@ -6,7 +6,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
 	"slices"
 	"strings"
 	"time"
@@ -16,83 +15,84 @@ import (
 // (CRL).
 var ErrRevoked = errors.New("is revoked")
 
+// crl is one list. Its signer may be an intermediate CA that only peers present, so it is verified
+// against each peer's chain. It is immutable.
+type crl struct {
+	*x509.RevocationList
+	serials map[string]bool
+}
+
+func newCRL(list *x509.RevocationList) crl {
+	l := crl{list, map[string]bool{}}
+	for _, entry := range list.RevokedCertificateEntries {
+		l.serials[entry.SerialNumber.Text(16)] = true
+	}
+	return l
+}
+
+func (l crl) signedBy(issuer *x509.Certificate) bool {
+	return string(issuer.RawSubject) == string(l.RawIssuer) && l.CheckSignatureFrom(issuer) == nil
+}
+
+// revokes reports whether l is a list of the issuer, and has the certificate.
+func (l crl) revokes(c, issuer *x509.Certificate) bool {
+	return l.serials[c.SerialNumber.Text(16)] && l.signedBy(issuer)
+}
+
+// olderThan orders the lists of one CA.
+func (l crl) olderThan(other crl) bool {
+	if l.Number != nil && other.Number != nil {
+		return l.Number.Cmp(other.Number) < 0
+	}
+	return l.ThisUpdate.Before(other.ThisUpdate)
+}
+
+// statedCA identifies the CA that l names. The name alone would not do: all CAs of an [Authority]
+// have the same one.
+func (l crl) statedCA() string { return string(l.RawIssuer) + string(l.AuthorityKeyId) }
+
+// ca identifies the signer of l: by its key if it is one of the issuers, and otherwise as stated.
+func (l crl) ca(issuers []*x509.Certificate) (id string, known bool) {
+	if i := slices.IndexFunc(issuers, l.signedBy); i >= 0 {
+		return string(issuers[i].RawSubjectPublicKeyInfo), true
+	}
+	return l.statedCA(), false
+}
+
 // revocations holds the contents of a CRL file. It is immutable.
 type revocations struct {
-	revoked    map[revocationKey]crlVersion // with the version of the list that has the entry
-	unverified []unverifiedList
-	summary    string    // of revoked and unverified
-	nextUpdate time.Time // the earliest of the lists, or zero if none states one
+	lists      []crl     // those of the file, and the retained ones
+	digest     string    // of the lists
+	summary    string    // of their entries
+	nextUpdate time.Time // the earliest of the file's lists, or zero if none states one
 	unknownCA  error     // reports lists that no known CA has signed
 	retained   error     // reports entries that only an earlier file had
 }
 
-// unverifiedList is a list that no known CA has signed. Its signer may be an intermediate CA that
-// only peers present, so the list is verified against each peer's chain.
-type unverifiedList struct {
-	list    *x509.RevocationList
-	serials map[string]bool
-}
-
-func newUnverifiedList(list *x509.RevocationList) unverifiedList {
-	u := unverifiedList{list, map[string]bool{}}
-	for _, entry := range list.RevokedCertificateEntries {
-		u.serials[entry.SerialNumber.Text(16)] = true
-	}
-	return u
-}
-
-func signedBy(list *x509.RevocationList, issuer *x509.Certificate) bool {
-	return string(issuer.RawSubject) == string(list.RawIssuer) && list.CheckSignatureFrom(issuer) == nil
-}
-
-// crlVersion orders the lists of one CA.
-type crlVersion struct {
-	number *big.Int // nil if the list has none
-	issued time.Time
-}
-
-func (v crlVersion) after(w crlVersion) bool {
-	if v.number != nil && w.number != nil {
-		return v.number.Cmp(w.number) > 0
-	}
-	return v.issued.After(w.issued)
-}
-
-// revocationKey identifies a certificate by its issuer's key and its serial number. The issuer's
-// name would not do: all CAs of an [Authority] have the same one.
-type revocationKey struct{ issuerKey, serial string }
-
-func keyOf(issuer *x509.Certificate, serial *big.Int) revocationKey {
-	return revocationKey{string(issuer.RawSubjectPublicKeyInfo), serial.Text(16)}
-}
+// noRevocations stands for a process without a CRL file.
+var noRevocations = &revocations{summary: "none"}
 
 // loadRevocations reads a CRL file. It fails unless one of the issuers has signed one of the lists.
 // Its error is a [*FileError].
 //
-// It also keeps the entries of previous, which may be nil, unless the file has a newer list of their
-// CA. Otherwise an old copy of the file would silently let revoked certificates back in.
+// It also keeps the entries of previous, unless the file has a newer list of their CA. Otherwise an
+// old copy of the file would silently let revoked certificates back in.
 func loadRevocations(path string, issuers []*x509.Certificate, previous *revocations) (*revocations, error) {
 	lists, err := readCRLs(path)
 	if err != nil {
 		return nil, &FileError{"CRL", path, err}
 	}
-	r, signed := &revocations{revoked: map[revocationKey]crlVersion{}}, 0
-	versions := map[string][]crlVersion{} // by the key of each issuer
-	for _, c := range issuers {
-		versions[string(c.RawSubjectPublicKeyInfo)] = nil
-	}
+	r, signed := &revocations{}, 0
+	byCA := map[string][]crl{}
 	for n, list := range lists {
-		i := slices.IndexFunc(issuers, func(c *x509.Certificate) bool { return signedBy(list, c) })
-		if i < 0 {
-			r.unverified = append(r.unverified, newUnverifiedList(list))
+		l := newCRL(list)
+		ca, known := l.ca(issuers)
+		r.lists = append(r.lists, l)
+		byCA[ca] = append(byCA[ca], l)
+		if known {
+			signed++
+		} else {
 			r.unknownCA = &FileError{"CRL", path, fmt.Errorf("no CA in the CA file has signed list %d of %d, from %q: add that CA if it is in use, or else remove the list", n+1, len(lists), list.Issuer)}
-			continue
-		}
-		signed++
-		issuer, version := string(issuers[i].RawSubjectPublicKeyInfo), crlVersion{list.Number, list.ThisUpdate}
-		versions[issuer] = append(versions[issuer], version)
-		for _, entry := range list.RevokedCertificateEntries {
-			r.revoked[keyOf(issuers[i], entry.SerialNumber)] = version
 		}
 		if next := list.NextUpdate; !next.IsZero() && (r.nextUpdate.IsZero() || next.Before(r.nextUpdate)) {
 			r.nextUpdate = next
@@ -101,68 +101,72 @@ func loadRevocations(path string, issuers []*x509.Certificate, previous *revocat
 	if signed == 0 {
 		return nil, r.unknownCA
 	}
-	if n := r.retain(previous, versions); n > 0 {
+	if n := r.retain(previous, issuers, byCA); n > 0 {
 		r.retained = &FileError{"CRL", path, fmt.Errorf("the file lacks %d of the earlier revocations, and has no newer list of their CA; they stay in force only until a restart: install the newest list", n)}
 	}
-	var entries []string
-	for key := range r.revoked {
-		entries = append(entries, key.issuerKey+key.serial)
-	}
-	for _, u := range r.unverified {
-		for serial := range u.serials {
-			entries = append(entries, string(u.list.Signature)+serial)
+	var signatures, entries []string
+	for _, l := range r.lists {
+		signatures = append(signatures, string(l.Signature))
+		for serial := range l.serials {
+			entries = append(entries, l.statedCA()+serial)
 		}
 	}
+	r.digest = summarize(signatures, "lists")
 	r.summary = summarize(entries, "revoked")
 	return r, nil
 }
 
-// retain adds the missing entries of previous whose issuer is in versions, but with no newer list.
-// It returns their number.
-func (r *revocations) retain(previous *revocations, versions map[string][]crlVersion) (n int) {
-	if previous == nil {
-		return 0
-	}
-	for key, old := range previous.revoked {
-		_, listed := r.revoked[key]
-		current, trusted := versions[key.issuerKey]
-		if !listed && trusted && !slices.ContainsFunc(current, func(v crlVersion) bool { return v.after(old) }) {
-			r.revoked[key] = old
-			n++
+// retain adds the lists of previous with entries that the file lacks, and returns the number of such
+// entries. It skips a list if the file has a newer one, or if its CA is in neither issuers nor the file.
+func (r *revocations) retain(previous *revocations, issuers []*x509.Certificate, file map[string][]crl) int {
+	missing := map[string]bool{}
+	for _, old := range previous.lists {
+		ca, known := old.ca(issuers)
+		removed := !known && len(file[ca]) == 0
+		if removed || slices.ContainsFunc(file[ca], old.olderThan) {
+			continue
+		}
+		needed := false
+		for serial := range old.serials {
+			if !slices.ContainsFunc(file[ca], func(l crl) bool { return l.serials[serial] }) {
+				missing[ca+serial] = true
+				needed = true
+			}
+		}
+		if needed {
+			r.lists = append(r.lists, old)
 		}
 	}
-	return n
+	return len(missing)
 }
 
 // check returns an error that wraps [ErrRevoked] if a certificate in a verified chain is revoked.
 // Its prefix makes [Failed] report it.
-func (r *revocations) check(chain []*x509.Certificate) error {
+func (r *revocations) check(chain []*x509.Certificate, adopted []crl) error {
 	for i, c := range chain[:len(chain)-1] {
-		if r.has(chain[i+1], c.SerialNumber) {
+		if r.has(c, chain[i+1], adopted) {
 			return fmt.Errorf("tls: the certificate %q with the serial number %X %w", c.Subject, c.SerialNumber.Bytes(), ErrRevoked)
 		}
 	}
 	return nil
 }
 
-// has reports whether the issuer has revoked the serial number.
-func (r *revocations) has(issuer *x509.Certificate, serial *big.Int) bool {
-	key := keyOf(issuer, serial)
-	if _, ok := r.revoked[key]; ok {
-		return true
+// has reports whether the issuer has revoked a certificate. An adopted list counts unless r has a
+// newer one, so that a server with an old file cannot keep a lifted revocation in force.
+func (r *revocations) has(c, issuer *x509.Certificate, adopted []crl) bool {
+	for _, l := range adopted {
+		supersedes := func(own crl) bool { return l.olderThan(own) && own.signedBy(issuer) }
+		if l.revokes(c, issuer) && !slices.ContainsFunc(r.lists, supersedes) {
+			return true
+		}
 	}
-	return slices.ContainsFunc(r.unverified, func(u unverifiedList) bool {
-		return u.serials[key.serial] && signedBy(u.list, issuer)
-	})
+	return slices.ContainsFunc(r.lists, func(l crl) bool { return l.revokes(c, issuer) })
 }
 
 // incomplete returns why the lists may lack revocations, or nil. An outdated list stays in force:
 // rejecting every peer would turn a late job into an outage.
 func (r *revocations) incomplete() error {
-	switch {
-	case r == nil:
-		return nil
-	case !r.nextUpdate.IsZero() && time.Now().After(r.nextUpdate):
+	if !r.nextUpdate.IsZero() && time.Now().After(r.nextUpdate) {
 		return errors.Join(r.unknownCA, r.retained, fmt.Errorf("a newer CRL was due at %s", r.nextUpdate.Format(time.RFC3339)))
 	}
 	return errors.Join(r.unknownCA, r.retained)

@@ -172,3 +172,36 @@ func TestRevoke_Concurrent(t *testing.T) {
 		t.Errorf("got %d entries in list number %v, want 5 and 5", n, list.Number)
 	}
 }
+
+func TestCRL_Adopted(t *testing.T) {
+	a := authority(t)
+	alice, bob := open(t, a, "alice"), open(t, a, "bob")
+	list := func(by *Authority, number int64, revoked *Keys) []byte {
+		return crlOf(t, by, serialOf(revoked), func(l *x509.RevocationList) { l.Number = big.NewInt(number) })
+	}
+	path := filepath.Join(t.TempDir(), "crl")
+	if err := os.WriteFile(path, list(a, 5, alice), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	server, err := OpenWithCRL(open(t, a, "s1", "s1").files, path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, tt := range map[string]struct {
+		list []byte
+		want error
+	}{
+		"newer":      {list(a, 6, bob), ErrRevoked},
+		"older":      {list(a, 4, bob), nil},
+		"another CA": {list(authority(t), 6, bob), nil},
+		"truncated":  {list(a, 6, bob)[:50], nil},
+	} {
+		server.AdoptCRLs([][]byte{tt.list})
+		if err, _ := handshake(t, server, bob, Members, "s1:1"); !errors.Is(err, tt.want) {
+			t.Errorf("%s: got %v, want %v", name, err, tt.want)
+		}
+		if err, _ := handshake(t, server, alice, Members, "s1:1"); !errors.Is(err, ErrRevoked) {
+			t.Errorf("%s: got %v for the client in the file, want ErrRevoked", name, err)
+		}
+	}
+}

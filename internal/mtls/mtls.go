@@ -78,8 +78,9 @@ type Keys struct {
 	warn     func(message string, args ...any)
 
 	state    atomic.Pointer[fileState]
-	checking chan struct{} // held while the files are checked
-	hung     atomic.Bool   // that check has timed out
+	adopted  atomic.Pointer[[]crl] // see AdoptCRLs
+	checking chan struct{}         // held while the files are checked
+	hung     atomic.Bool           // that check has timed out
 }
 
 // Open loads the files. It returns nil Keys for the zero Files. The error is from [Files.Validate],
@@ -98,7 +99,8 @@ func OpenWithCRL(f Files, crl string) (*Keys, error) {
 	k := &Keys{files: f, crl: crl, admit: func(c *x509.Certificate) error { return CheckServer(c) }, checking: make(chan struct{}, 1)}
 	k.open.peers = map[*trackedConn]*admission{}
 	k.warn = func(string, ...any) {}
-	s := fileState{}.check(f, crl, true)
+	k.AdoptCRLs(nil)
+	s := fileState{revocations: noRevocations}.check(f, crl, true)
 	k.state.Store(s)
 	return k, s.err
 }

@@ -3,7 +3,6 @@ package mtls
 import (
 	"bytes"
 	"crypto/x509"
-	"errors"
 	"maps"
 	"net"
 	"sync"
@@ -29,7 +28,7 @@ type admission struct {
 	caller    bool              // the connection is incoming, and not on a port for servers
 	own       *x509.Certificate // if set, the connection is closed once this certificate is renewed
 
-	trust    Trust // what the peer was last judged by
+	trust    trustVersion // what the peer was last judged by
 	notAfter time.Time
 }
 
@@ -70,7 +69,7 @@ func (l trackingListener) Accept() (net.Conn, error) {
 // admitPeer judges a peer during the handshake, and records its connection for later sweeps.
 func (k *Keys) admitPeer(c *trackedConn, a *admission) (err error) {
 	s := k.state.Load()
-	a.trust = s.trust()
+	a.trust = k.trustVersion(s)
 	if a.notAfter, err = k.judge(s, a.presented, a.need); err != nil {
 		return err
 	}
@@ -106,7 +105,7 @@ func (k *Keys) sweep() {
 // reportFiles logs a new problem with the files. A server has [Keys.Status] for that.
 func (k *Keys) reportFiles(s *fileState) {
 	problem := ""
-	if err := errors.Join(s.err, s.revocations.incomplete()); err != nil && !k.isServer {
+	if err := s.problem(); err != nil && !k.isServer {
 		problem = err.Error()
 	}
 	if problem != "" && problem != k.open.problem {
@@ -118,7 +117,7 @@ func (k *Keys) reportFiles(s *fileState) {
 // closeUntrusted closes the connections that a handshake would now reject, and logs one line for
 // each certificate.
 func (k *Keys) closeUntrusted(s *fileState, open map[*trackedConn]*admission) {
-	trust, now := s.trust(), time.Now()
+	trust, now := k.trustVersion(s), time.Now()
 	closed := map[string][]net.Addr{}
 	for c, a := range open {
 		if a.trust == trust && !now.After(a.notAfter) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -29,16 +30,16 @@ func (k *Keys) judge(s *fileState, presented []*x509.Certificate, need requireme
 	if r, _ := k.roles.Of(leaf); !k.roles.Allows(r, need.role) {
 		return notAfter, fmt.Errorf("tls: the certificate %q has the role %v, but needs %v", leaf.Subject, r, need.role)
 	}
-	return notAfter, s.checkRevoked(chains)
+	return notAfter, s.checkRevoked(chains, *k.adopted.Load())
 }
 
 // checkRevoked returns an error that wraps [ErrRevoked] if one of the verified chains is revoked.
-func (s *fileState) checkRevoked(chains [][]*x509.Certificate) error {
-	if s.revocations == nil {
+func (s *fileState) checkRevoked(chains [][]*x509.Certificate, adopted []crl) error {
+	if len(s.revocations.lists)+len(adopted) == 0 {
 		return nil
 	}
 	for _, chain := range chains {
-		if err := s.revocations.check(s.credentials.extend(chain)); err != nil {
+		if err := s.revocations.check(s.credentials.extend(chain), adopted); err != nil {
 			return err
 		}
 	}
@@ -63,14 +64,53 @@ func (c *credentials) extend(chain []*x509.Certificate) []*x509.Certificate {
 type Trust struct{ CAs, Revoked string }
 
 // Trust returns the summary of the loaded files. k must not be nil.
-func (k *Keys) Trust() Trust { return k.state.Load().trust() }
+func (k *Keys) Trust() Trust {
+	s := k.state.Load()
+	return Trust{CAs: s.credentials.summary, Revoked: s.revocations.summary}
+}
 
-func (s *fileState) trust() Trust {
-	t := Trust{CAs: s.credentials.summary, Revoked: "none"}
-	if s.revocations != nil {
-		t.Revoked = s.revocations.summary
+// Problem reloads the files if they have changed. It returns why they cannot be loaded, or why the
+// CRL may lack revocations. k must not be nil.
+func (k *Keys) Problem() error { return k.refresh(false).problem() }
+
+func (s *fileState) problem() error { return errors.Join(s.err, s.revocations.incomplete()) }
+
+// trustVersion changes whenever the CAs or the lists do.
+type trustVersion struct {
+	cas, lists string
+	adopted    *[]crl
+}
+
+func (k *Keys) trustVersion(s *fileState) trustVersion {
+	return trustVersion{s.credentials.summary, s.revocations.digest, k.adopted.Load()}
+}
+
+// CRLs returns the lists from the CRL file in DER, and a digest of them.
+func (k *Keys) CRLs() (lists [][]byte, digest string) {
+	if k == nil {
+		return nil, ""
 	}
-	return t
+	r := k.state.Load().revocations
+	for _, l := range r.lists {
+		lists = append(lists, l.Raw)
+	}
+	return lists, r.digest
+}
+
+// AdoptCRLs applies the [Keys.CRLs] of other processes, instead of those of the previous call. Their
+// source needs no trust: a list counts only for the CA that has signed it, and lifts no revocation.
+// [Keys.Trust] omits them, so that an old file is still noticed. k must not be nil.
+func (k *Keys) AdoptCRLs(lists [][]byte) {
+	var adopted []crl
+	for _, der := range lists {
+		if slices.ContainsFunc(adopted, func(l crl) bool { return bytes.Equal(l.Raw, der) }) {
+			continue
+		}
+		if list, err := parseCRL(der); err == nil {
+			adopted = append(adopted, newCRL(list))
+		}
+	}
+	k.adopted.Store(&adopted)
 }
 
 // summarize returns the number of distinct items and a hash of them. It reorders items.

@@ -3,6 +3,7 @@ package mtls
 import (
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/pem"
 	"io"
 	"math/big"
 	"net"
@@ -165,6 +166,10 @@ func TestTrust_Changes(t *testing.T) {
 		namesake := issue(l.T, nil, l.issuer.cert.Subject.CommonName, time.Hour)
 		l.write(l.judge.crl, l.list(l.own)+l.list(namesake, l.leaf))
 	}
+	leaveBehind := func(l *trustLab) {
+		block, _ := pem.Decode([]byte(l.list(l.issuer, l.leaf)))
+		l.judge.AdoptCRLs([][]byte{block.Bytes})
+	}
 	renew := func(l *trustLab) { l.install(l.peer.files, time.Minute) }
 	expire := func(*trustLab) { time.Sleep(leafValidity) }
 	for change, tt := range map[string]struct {
@@ -179,6 +184,7 @@ func TestTrust_Changes(t *testing.T) {
 		"CA removed":                {apply: func(l *trustLab) { l.write(l.judge.files.CA, l.own.certPEM) }},
 		"intermediate revoked":      {apply: func(l *trustLab) { l.write(l.judge.crl, l.list(l.root, l.issuer)) }, only: hasBothCAs},
 		"revoked":                   {apply: revoke},
+		"revoked on another server": {apply: leaveBehind},
 		"expired":                   {apply: expire},
 		"renewed":                   {apply: renew, open: true, fresh: true, reconnects: true},
 		"renewed badly":             {apply: func(l *trustLab) { l.install(l.peer.files, -time.Second) }, open: true},
@@ -241,4 +247,40 @@ func TestTrust_RoleOfListener(t *testing.T) {
 			}
 		}
 	})
+}
+
+// An old copy of the CRL file lets no peer back in, wherever the peer's CA is.
+func TestTrust_OldCopy(t *testing.T) {
+	for name, shape := range chainShapes {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newTrustLab(t, shape)
+				for _, list := range []string{l.list(l.issuer, l.leaf), l.list(l.issuer)} {
+					l.write(l.judge.crl, l.list(l.own)+list)
+					wantError(t, "ForceReload", l.judge.ForceReload(), "")
+				}
+				wantError(t, "IncompleteCRL", l.judge.Status().IncompleteCRL, "lacks 1 ")
+				if trustPorts["HTTP port"].connect(t, l.judge, l.peer)() {
+					t.Error("the revoked peer is accepted")
+				}
+			})
+		})
+	}
+}
+
+// The summary depends neither on whether a process knows a list's CA, nor on the list's signature.
+func TestTrust_EqualRevocations(t *testing.T) {
+	l := newTrustLab(t, chainShape{sent: true})
+	var summaries []string
+	for _, files := range []Files{l.judge.files, l.judge.files, l.peer.files} {
+		l.write(l.judge.crl, l.list(l.own)+l.list(l.issuer, l.leaf))
+		k, err := OpenWithCRL(files, l.judge.crl)
+		if err != nil {
+			t.Fatal(err)
+		}
+		summaries = append(summaries, k.Trust().Revoked)
+	}
+	if summaries[0] != summaries[1] || summaries[0] != summaries[2] {
+		t.Errorf("got the summaries %q, want equal ones", summaries)
+	}
 }

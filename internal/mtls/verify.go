@@ -65,7 +65,7 @@ func (k *Keys) Status(addresses ...string) Status {
 	c := files.credentials
 	leaf := c.chain[0]
 	chains, notAfter, err := c.verify(c.chain, x509.ExtKeyUsageAny)
-	errs := []error{err, k.admit(leaf), files.checkRevoked(chains)}
+	errs := []error{err, k.admit(leaf), files.checkRevoked(chains, *k.adopted.Load())}
 	if err == nil {
 		for _, use := range []struct {
 			usage         x509.ExtKeyUsage
