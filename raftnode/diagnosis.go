@@ -27,6 +27,12 @@ func (n *Node) newMonitor() *diagnosis.Monitor {
 				n.config.Logger.Warn("cannot record the time of a backup; a restart would forget it", "error", err)
 			}
 		},
+		LastHosted: n.dir.LoadLastHosted(),
+		SaveLastHosted: func(times map[string]time.Time) {
+			if err := n.dir.SaveLastHosted(times); err != nil {
+				n.config.Logger.Warn("cannot record the kinds in use; a restart would forget them", "error", err)
+			}
+		},
 		View: func() *snapshot.View {
 			if g := n.group(); g != nil {
 				return g.View()

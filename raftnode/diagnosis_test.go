@@ -88,3 +88,19 @@ func TestBackupDue_NewServerDoesNotPostponeIt(t *testing.T) {
 		}
 	})
 }
+
+func TestWarnings_KindWithoutMembersSurvivesRestart(t *testing.T) {
+	nodetest.WithRoles(t, 1, nil, func(t *testing.T, c *nodetest.RoleCluster) {
+		stopMember := nodetest.PlaceKinds(t, c.Cluster, c.Dialer(c.Issue("m1", mtls.Profile{Role: role.Member}), "h2"), 1)
+		stopMember()
+		time.Sleep(20 * time.Second)
+		s, reader := c.Servers[0], c.Issue("reader", mtls.Profile{Role: role.Reader})
+		s.Stop()
+		s.Start()
+		c.Leader(nil)
+		values, _ := nodetest.Scrape(t, c.Caller(s, reader).HTTP())
+		if got, ok := values[`berth_kind_eligible_members{kind="k0"}`]; !ok || got != 0 {
+			t.Errorf("got %v eligible members (reported: %v), want 0", got, ok)
+		}
+	})
+}

@@ -162,7 +162,7 @@ func (n *Node) openRaftPort() (err error) {
 	n.readLease = read.NewLeaseRenewer(reads)
 	n.peerService = &peer.Service{
 		Server: local, Name: c.Name, Slot: c.Slot, Version: c.Version, Pool: n.peers, Membership: n.membership, Report: n.monitor.Report,
-		GrantLeases: !c.NoReadLeases, RenewalDelay: min(keepaliveBatchDelay, c.readLease()/8),
+		Keys: n.keys, GrantLeases: !c.NoReadLeases, RenewalDelay: min(keepaliveBatchDelay, c.readLease()/8),
 	}
 	return nil
 }
@@ -311,6 +311,8 @@ func (n *Node) run() error {
 	n.tasks.Go(n.logFeatureLevel)
 	n.tasks.Go(n.compareReplicas)
 	n.tasks.Go(n.recordStops)
+	n.tasks.Go(func() { n.peerService.AdoptRevocations(n.ctx) })
+	n.tasks.Go(func() { n.monitor.PersistLastHosted(n.ctx) })
 	return n.bootstrap.KeepRegistered(n.ctx, n.group(), bootstrap.Registration{
 		Record: n.record(), Local: n.peerService, Conn: n.peers.Conn,
 	})

@@ -112,3 +112,22 @@ func TestRevoke_IsolatesServer(t *testing.T) {
 		}
 	})
 }
+
+func TestRevoke_ServerLeftBehind(t *testing.T) {
+	nodetest.WithRoles(t, 2, func(c *raftnode.Config) {
+		if c.Name == "s1" {
+			useCRL(c)
+		}
+	}, func(t *testing.T, c *nodetest.RoleCluster) {
+		files := c.Issue("bob", mtls.Profile{Role: role.Admin})
+		bob := apiv1.NewClusterClient(c.Caller(c.Servers[1], files))
+		if _, err := bob.ServerStatus(t.Context(), &apiv1.ServerStatusRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		revoke(t, c.Authority, files)
+		time.Sleep(2 * time.Second)
+		if _, err := bob.ServerStatus(t.Context(), &apiv1.ServerStatusRequest{}); err == nil {
+			t.Error("s2 accepts a certificate that the list of s1 revokes")
+		}
+	})
+}

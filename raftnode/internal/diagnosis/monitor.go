@@ -2,12 +2,15 @@ package diagnosis
 
 import (
 	"cmp"
+	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/busiest"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/peerv1"
@@ -17,6 +20,9 @@ import (
 // kindRetention is how long a kind counts as in use after its last member has ended. The cluster
 // never deletes a kind, so a retired one would otherwise be reported forever.
 const kindRetention = time.Hour
+
+// persistInterval limits how often members that end cause a write.
+const persistInterval = 10 * time.Second
 
 // Config describes a server to its [Monitor].
 type Config struct {
@@ -30,6 +36,9 @@ type Config struct {
 	LastBackup time.Time
 	// SaveBackupTime stores the time of a backup, for LastBackup after a restart.
 	SaveBackupTime func(time.Time)
+	// LastHosted is when a member of each kind last ended. SaveLastHosted stores that for a restart.
+	LastHosted     map[string]time.Time
+	SaveLastHosted func(map[string]time.Time)
 	// TLSProblem returns why the server's TLS files are unusable, or "". It is nil without TLS.
 	TLSProblem func() string
 	// Settings returns the values that must be equal on all servers, by flag. It may be nil.
@@ -55,7 +64,9 @@ type Monitor struct {
 
 // NewMonitor returns a server's Monitor.
 func NewMonitor(c Config) *Monitor {
-	return &Monitor{config: c, requests: newRequestLog(), lastBackup: c.LastBackup, lastHosted: map[string]time.Time{}}
+	m := &Monitor{config: c, requests: newRequestLog(), lastBackup: c.LastBackup, lastHosted: map[string]time.Time{}}
+	maps.Copy(m.lastHosted, c.LastHosted)
+	return m
 }
 
 // MemberEnded records that a member has left or expired. It does not block.
@@ -64,6 +75,21 @@ func (m *Monitor) MemberEnded(member *placement.Member) {
 	defer m.mu.Unlock()
 	for _, kind := range member.Kinds {
 		m.lastHosted[kind] = time.Now()
+	}
+}
+
+// PersistLastHosted regularly saves what [Monitor.MemberEnded] records, and once more when ctx is done.
+func (m *Monitor) PersistLastHosted(ctx context.Context) {
+	saved := m.config.LastHosted
+	for running := true; running; {
+		running = ctxtime.Wait(ctx, persistInterval)
+		m.mu.Lock()
+		current := maps.Clone(m.lastHosted)
+		m.mu.Unlock()
+		if !maps.EqualFunc(current, saved, time.Time.Equal) {
+			m.config.SaveLastHosted(current)
+			saved = current
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
@@ -54,6 +55,8 @@ type Service struct {
 	Membership *membership.Manager
 	// Report returns this server's part of the cluster's warnings.
 	Report func() *peerv1.Report
+	// Keys holds the TLS files. It is nil without TLS.
+	Keys *mtls.Keys
 	// GrantLeases enables read leases.
 	GrantLeases bool
 	// RenewalDelay is how long the renewal of a read lease may wait to share another batch.

@@ -4,6 +4,7 @@
 //	server.json      the server's name and cluster (Identity)
 //	addresses.json   the last known addresses of the other servers, as a hint for discovery
 //	last-backup      when the server last sent a backup
+//	last-hosted      when a member of each kind last ended
 //	LOCK             locked by the process that uses the directory; contains its PID
 //	log.db           the Raft log in bbolt (raft-boltdb), with a checksum per entry (Log)
 //	log.journal      the latest log entries, until they are flushed to log.db
