@@ -202,7 +202,8 @@ groups:
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthplacementsnearlimit
 
       - alert: BerthKindWithoutMembers
-        expr: max by (namespace, job, kind) (berth_kind_eligible_members) == 0
+        # The last value bridges a restart of all servers.
+        expr: last_over_time((max by (namespace, job, kind) (berth_kind_eligible_members))[10m:15s]) == 0
         for: 2m
         labels:
           severity: warning
@@ -293,3 +294,28 @@ groups:
         annotations:
           summary: "The agent {{ $labels.instance }} fails more than 1% of its requests."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagentrequestsfailing
+
+      - alert: BerthAgentTLSFilesUnusable
+        expr: berth_agent_tls_files_usable == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The agent {{ $labels.instance }} cannot use its TLS files."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttlsfilesunusable
+
+      - alert: BerthAgentTrustDiffers
+        # An agent's labels do not name its cluster, so any one server with the same files matches.
+        expr: |
+          count by (namespace, job, instance) (
+            berth_agent_trust_info{ca!=""} unless on (ca, crl) (
+              label_replace(berth_setting_info{setting="tls-ca"}, "ca", "$1", "value", "(.*)")
+              * on (namespace, job, instance) group_left (crl)
+              label_replace(berth_setting_info{setting="tls-crl"}, "crl", "$1", "value", "(.*)")))
+          and on () last_over_time(berth_setting_info{setting="tls-ca"}[10m])
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The agent {{ $labels.instance }} has other CAs or revocations than the servers."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttrustdiffers

@@ -263,3 +263,56 @@ tests:
               summary: The agent a1 fails more than 1% of its requests.
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagentrequestsfailing
       - {alertname: BerthAgentRequestsFailing, eval_time: 40m}
+
+  - name: a kind stays without members while all servers restart, until a member joins
+    interval: 1m
+    input_series:
+      - series: 'berth_kind_eligible_members{job="berth", instance="s1", kind="cart"}'
+        values: 0+0x4 stale _ _ 0 0 1 1
+    alert_rule_test:
+      - alertname: BerthKindWithoutMembers
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: berth, kind: cart}
+            exp_annotations:
+              summary: The kind cart of berth has no eligible member.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthkindwithoutmembers
+      - {alertname: BerthKindWithoutMembers, eval_time: 11m}
+
+  - name: an agent's old CRL alerts, even if a cluster with another CA has the same revocations
+    interval: 1m
+    input_series:
+      - series: 'berth_setting_info{job="berth", instance="s1", setting="tls-ca", value="A"}'
+        values: 1+0x20
+      - series: 'berth_setting_info{job="berth", instance="s1", setting="tls-crl", value="1 revoked"}'
+        values: 1+0x20
+      - series: 'berth_setting_info{job="test", instance="s1", setting="tls-ca", value="B"}'
+        values: 1+0x20
+      - series: 'berth_setting_info{job="test", instance="s1", setting="tls-crl", value="0 revoked"}'
+        values: 1+0x20
+      - series: 'berth_agent_trust_info{job="docs", instance="a1", ca="A", crl="0 revoked"}'
+        values: 1+0x20
+      - series: 'berth_agent_trust_info{job="docs", instance="a2", ca="A", crl="1 revoked"}'
+        values: 1+0x20
+      - series: 'berth_agent_trust_info{job="plain", instance="a3"}'
+        values: 1+0x20
+      - series: 'berth_agent_tls_files_usable{job="docs", instance="a1"}'
+        values: 1+0x20
+      - series: 'berth_agent_tls_files_usable{job="docs", instance="a2"}'
+        values: 0+0x20
+    alert_rule_test:
+      - {alertname: BerthAgentTrustDiffers, eval_time: 4m}
+      - alertname: BerthAgentTrustDiffers
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: docs, instance: a1}
+            exp_annotations:
+              summary: The agent a1 has other CAs or revocations than the servers.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttrustdiffers
+      - alertname: BerthAgentTLSFilesUnusable
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: docs, instance: a2}
+            exp_annotations:
+              summary: The agent a2 cannot use its TLS files.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttlsfilesunusable

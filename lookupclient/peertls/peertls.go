@@ -80,6 +80,25 @@ func Open(c Config) (*Trust, error) {
 	return &Trust{keys, roles}, nil
 }
 
+// Status describes the files of a [Trust].
+type Status struct {
+	// CAs and Revoked summarize the CAs and the revocations in force. They should equal the values of
+	// tls-ca and tls-crl in the servers' metric berth_setting_info.
+	CAs, Revoked string
+	// Problem is why the files cannot be loaded, or why the CRL may lack revocations, or nil.
+	Problem error
+}
+
+// Status reloads changed files and describes them. Without TLS, it returns the zero Status.
+func (t *Trust) Status() Status {
+	if t == nil {
+		return Status{}
+	}
+	problem := t.keys.Problem()
+	summary := t.keys.Trust()
+	return Status{CAs: summary.CAs, Revoked: summary.Revoked, Problem: problem}
+}
+
 // Dial connects to a member at any address, if its certificate lets it join the cluster. For gRPC,
 // pass it to grpc.WithContextDialer, and use insecure credentials.
 func (t *Trust) Dial(ctx context.Context, address string) (net.Conn, error) {

@@ -71,6 +71,7 @@ func (a *Agent) Run(ctx context.Context, client *lookupclient.Client) error {
 
 // serve is the part of Run that follows the creation of the frontend.
 func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *peertls.Trust) error {
+	a.report.addTrustMetrics(trust)
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	context.AfterFunc(running, a.linger.begin)
