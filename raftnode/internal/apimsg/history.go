@@ -11,8 +11,16 @@ import (
 
 // PlacementEvent converts an event of an identity's history.
 func PlacementEvent(e *events.Event) *apiv1.PlacementEvent {
-	out := &apiv1.PlacementEvent{
-		Index: e.Index, Time: Timestamp(e.Time), Type: eventType(e.Type), Kind: e.Identity.Kind, Key: e.Identity.Key,
+	out := &apiv1.PlacementEvent{}
+	SetUntimedEvent(out, e)
+	out.Time = Timestamp(e.Time)
+	return out
+}
+
+// SetUntimedEvent is like [PlacementEvent], but overwrites out and omits the time, to save allocations.
+func SetUntimedEvent(out *apiv1.PlacementEvent, e *events.Event) {
+	*out = apiv1.PlacementEvent{
+		Index: e.Index, Type: eventType(e.Type), Kind: e.Identity.Kind, Key: e.Identity.Key,
 		Member: string(e.Member), Incarnation: uint64(e.Incarnation), Epoch: uint64(e.Epoch), Cause: e.Cause.String(), Caller: e.Caller,
 		Reason: e.Stop.String(),
 	}
@@ -29,7 +37,6 @@ func PlacementEvent(e *events.Event) *apiv1.PlacementEvent {
 			out.Failure = e.Failure.String()
 		}
 	}
-	return out
 }
 
 func eventType(t events.Type) apiv1.PlacementEvent_Type {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/events"
@@ -87,7 +88,9 @@ func (f *follower) recordMemberEnd(e events.Event) {
 }
 
 func (f *follower) write(e *events.Event) {
-	f.pending = appendLine(f.pending, apimsg.PlacementEvent(e), e.Time)
+	var message apiv1.PlacementEvent
+	apimsg.SetUntimedEvent(&message, e)
+	f.pending = appendLine(f.pending, &message, e.Time)
 	if len(f.pending) >= bufferBytes {
 		f.flush()
 	}

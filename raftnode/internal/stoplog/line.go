@@ -31,7 +31,7 @@ func appendLine(b []byte, e *apiv1.PlacementEvent, unixMs uint64) []byte {
 	for _, text := range textFields(e) {
 		b = append(append(b, '\t'), *text...)
 	}
-	return append(append(b, '\t'), e.Type.String()...)
+	return append(append(b, '\t'), apiv1.PlacementEvent_Type_name[int32(e.Type)]...)
 }
 
 // parseLine parses what follows the identity. It returns nil if that is invalid.

@@ -89,3 +89,15 @@ func BenchmarkLog_Hour(b *testing.B) {
 	}
 	b.ReportMetric(float64(size(f.log)>>20), "MiB")
 }
+
+// A member that leaves releases all its placements in a burst.
+func TestFollower_ReleaseAllocatesNothing(t *testing.T) {
+	f, e := newFollower(t, 1), removal("1", 1)
+	got := testing.AllocsPerRun(100, func() {
+		f.pending = f.pending[:0]
+		f.write(e)
+	})
+	if got != 0 {
+		t.Errorf("got %v allocations for each event, want 0", got)
+	}
+}
