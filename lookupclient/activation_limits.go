@@ -74,8 +74,8 @@ func (r *recencyList) touchLocked(e *list.Element) {
 }
 
 // takeExcess closes the gates of up to limit activations that are idle or above the maximum, and
-// returns them.
-func (r *recencyList) takeExcess(k *Kind, limit int) (excess []*Activation) {
+// returns them. None is idle unless the member is connected, because it could not be placed again.
+func (r *recencyList) takeExcess(k *Kind, limit int, connected bool) (excess []*Activation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
@@ -89,7 +89,7 @@ func (r *recencyList) takeExcess(k *Kind, limit int) (excess []*Activation) {
 		x := e.Value.(*recency)
 		var cause error
 		switch unused := now.Sub(x.at); {
-		case k.IdleTimeout != 0 && unused >= k.IdleTimeout:
+		case connected && k.IdleTimeout != 0 && unused >= k.IdleTimeout:
 			cause = ErrIdle
 		case k.MaxResident != 0 && r.entries.Len() > k.MaxResident && (x.used || unused >= firstRequestWait):
 			cause = ErrEvicted
@@ -114,7 +114,8 @@ func (t *activationTable) passivate(k *hostedKind) {
 	if !k.passivates() {
 		return
 	}
-	for _, a := range k.recent.takeExcess(&k.Kind, k.freeSlots()) {
+	connected := t.m.State().Server != ""
+	for _, a := range k.recent.takeExcess(&k.Kind, k.freeSlots(), connected) {
 		t.stopActivation(a, a.stopCause())
 	}
 }

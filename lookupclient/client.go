@@ -110,6 +110,8 @@ type Placement struct {
 	// flight. It has no consistency guarantee, so Level is Stale and Age is negative. Index is that
 	// of the original read.
 	Cached bool
+	// LastKnown indicates that [Client.Reach] tries this placement because the cluster did not respond.
+	LastKnown bool
 }
 
 func placementOf(p *apiv1.Placement, r *apiv1.Read) Placement {
@@ -153,7 +155,7 @@ func (c *Client) lookup(ctx context.Context, id placement.Identity) (Placement, 
 	if c.cache == nil {
 		return c.lookupRemote(ctx, id, nil)
 	}
-	return c.cache.getOrFetch(ctx, id, 0, &c.cache.lookups, func(ctx context.Context) (Placement, error) { return c.lookupRemote(ctx, id, nil) })
+	return c.cache.getOrFetch(ctx, id, func(ctx context.Context) (Placement, error) { return c.lookupRemote(ctx, id, nil) })
 }
 
 // Forget invalidates the cached placement of id if its epoch is at most the given one. An epoch of

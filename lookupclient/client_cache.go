@@ -65,17 +65,25 @@ func (r *lookupCache) close() {
 	}
 }
 
-// getOrFetch returns the cached placement of id if its epoch is larger than after. Otherwise it
-// calls fetch or waits for a fetch among flights.
-func (r *lookupCache) getOrFetch(
-	ctx context.Context, id placement.Identity, after placement.Epoch, flights *cache.FlightGroup[Placement],
-	fetch func(context.Context) (Placement, error),
-) (Placement, error) {
-	if r.watcher.fresh() && !r.client.conn.closed.Load() && ctx.Err() == nil {
-		if p, ok := r.get(id); ok && p.Epoch > after {
-			return p, nil
-		}
+// getOrFetch returns the cached placement of id, or else the result of a lookup with fetch.
+func (r *lookupCache) getOrFetch(ctx context.Context, id placement.Identity, fetch fetchFunc) (Placement, error) {
+	if p, ok := r.getFresh(ctx, id, 0); ok {
+		return p, nil
 	}
+	return r.fetchOnce(ctx, id, &r.lookups, fetch)
+}
+
+// getFresh returns the cached placement of id if the watch is in sync and its epoch is larger than
+// after.
+func (r *lookupCache) getFresh(ctx context.Context, id placement.Identity, after placement.Epoch) (p Placement, ok bool) {
+	if r.watcher.fresh() && !r.client.conn.closed.Load() && ctx.Err() == nil {
+		p, ok = r.get(id)
+	}
+	return p, ok && p.Epoch > after
+}
+
+// fetchOnce calls fetch, or waits for a fetch among flights.
+func (r *lookupCache) fetchOnce(ctx context.Context, id placement.Identity, flights *cache.FlightGroup[Placement], fetch fetchFunc) (Placement, error) {
 	r.start()
 	if _, ok := ctx.Deadline(); !ok {
 		timeout := r.client.conn.config.Timeout

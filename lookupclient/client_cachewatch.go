@@ -32,6 +32,7 @@ type cacheWatcher struct {
 	start     time.Time
 	bootStart time.Duration // BootClock at start
 	syncedAt  atomic.Int64  // time since start up to which all events are applied; 0 if not synced yet
+	failing   atomic.Bool   // the watch has found no server with a leader since its last update
 	position  *Position     // where to resume; nil to start over
 	backlog   struct {      // the newest index that the server had reported, but not yet sent events for
 		index uint64
@@ -44,9 +45,12 @@ type cacheWatcher struct {
 func (w *cacheWatcher) now() time.Duration { return max(time.Since(w.start), BootClock()-w.bootStart) }
 
 // fresh reports whether the watch was in sync recently enough for the cache to be used.
-func (w *cacheWatcher) fresh() bool {
+func (w *cacheWatcher) fresh() bool { return w.syncedWithin(watchIdleTimeout) }
+
+// syncedWithin reports whether the watch was in sync less than limit ago.
+func (w *cacheWatcher) syncedWithin(limit time.Duration) bool {
 	syncedAt := time.Duration(w.syncedAt.Load())
-	return syncedAt > 0 && w.now()-syncedAt < watchIdleTimeout
+	return syncedAt > 0 && w.now()-syncedAt < limit
 }
 
 // run watches until ctx is canceled, the client is closed, or a different cluster responds.
@@ -54,6 +58,7 @@ func (w *cacheWatcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		switch err := w.watch(ctx); {
 		case errors.Is(err, errWatchIdle): // resume from the same position on another server
+			w.failing.Store(true)
 			continue
 		case errors.Is(err, ErrClusterMismatch), errors.Is(err, ErrClosed):
 			w.reset()
@@ -98,6 +103,7 @@ func (w *cacheWatcher) watch(ctx context.Context) error {
 		idle.Reset(watchIdleTimeout) // the events of a single index can take long to arrive
 		w.invalidate(e)
 	}
+	x.onError = func(err error) { w.failing.Store(errors.Is(err, ErrUnavailable)) }
 	x.yield = func(u Update, err error) bool {
 		if u.Reset != 0 {
 			err = errWatchReset
@@ -108,6 +114,7 @@ func (w *cacheWatcher) watch(ctx context.Context) error {
 		}
 		idle.Reset(watchIdleTimeout)
 		w.advance(u, x.newest)
+		w.failing.Store(false)
 		return true
 	}
 	x.run(ctx)

@@ -61,7 +61,7 @@ type clientMetrics struct {
 	resolves, calls    metric.Float64Histogram
 	cacheHits, retries metric.Int64Counter
 	// The outcomes of a successful resolution.
-	cached, found, placed metric.MeasurementOption
+	cached, found, placed, lastKnown metric.MeasurementOption
 }
 
 func newClientMetrics(p metric.MeterProvider) (*clientMetrics, error) {
@@ -71,13 +71,14 @@ func newClientMetrics(p metric.MeterProvider) (*clientMetrics, error) {
 	b := &instruments{meter: p.Meter(scope)}
 	m := &clientMetrics{
 		meter:     b.meter,
-		resolves:  b.durations("berth.client.resolve.duration", "Duration of finding or placing an owner, for Reach, Resolve or a router. Attributes: outcome (cached, found, placed, an error's reason, or error)."),
+		resolves:  b.durations("berth.client.resolve.duration", "Duration of finding or placing an owner, for Reach, Resolve or a router. Attributes: outcome (cached, found, placed, last_known, an error's reason, or error)."),
 		calls:     b.durations("berth.client.call.duration", "Duration of unary calls to the cluster, including retries. Attributes: method, outcome (ok, an error's reason, or error)."),
 		cacheHits: b.counter("berth.client.cache.hits", "{lookup}", "Lookups and resolutions that made no call of their own."),
 		retries:   b.counter("berth.client.retries", "{retry}", "Retries of calls to the cluster, and attempts that found no owner at its address. Attributes: reason (an error's reason, or OWNER_GONE for those attempts)."),
 		cached:    withAttributes(attrOutcome.String("cached")),
 		found:     withAttributes(attrOutcome.String("found")),
 		placed:    withAttributes(attrOutcome.String("placed")),
+		lastKnown: withAttributes(attrOutcome.String("last_known")),
 	}
 	return m, b.err
 }
@@ -119,7 +120,7 @@ func (m *clientMetrics) observe(h Hooks) Hooks {
 }
 
 // resolved records a resolution that started at begin.
-func (m *clientMetrics) resolved(ctx context.Context, begin time.Time, cached, created bool, err error) {
+func (m *clientMetrics) resolved(ctx context.Context, begin time.Time, p *Placement, created bool, err error) {
 	if m == nil {
 		return
 	}
@@ -129,7 +130,9 @@ func (m *clientMetrics) resolved(ctx context.Context, begin time.Time, cached, c
 		outcome = withAttributes(attrOutcome.String(outcomeOf(err)))
 	case created:
 		outcome = m.placed
-	case cached:
+	case p.LastKnown:
+		outcome = m.lastKnown
+	case p.Cached:
 		outcome = m.cached
 	}
 	m.resolves.Record(ctx, time.Since(begin).Seconds(), outcome)

@@ -2,6 +2,7 @@ package lookupclient
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -52,6 +53,9 @@ const incarnationsPage = 100
 // Absent takes a member that has left gracefully as present: it may have left after it responded.
 func (o ownerChecker) Absent(ctx context.Context, t routing.Target) bool {
 	resp, err := apiv1.NewMembersClient(o.client.conn).ListMembers(ctx, &apiv1.ListMembersRequest{Name: string(t.Member), PageSize: incarnationsPage})
+	if t.LastKnown || errors.Is(err, ErrUnavailable) { // the client may have missed the member's end
+		return !slices.Contains(resp.GetConnectedAddresses(), t.Address)
+	}
 	if err != nil || resp.Name == "" || resp.NextPageToken != "" || slices.Contains(resp.ConnectedAddresses, t.Address) {
 		return false
 	}

@@ -25,7 +25,8 @@ type ReachError struct {
 	// Attempts is the number of attempts.
 	Attempts int
 	// Err is the error of the last attempt, and wraps [ErrGone]. If Reach gave up because its
-	// context was done, Err also wraps the context's cause.
+	// context was done, Err also wraps the context's cause. After an attempt on a last known owner, it
+	// also wraps [ErrUnavailable].
 	Err error
 }
 
@@ -45,6 +46,10 @@ func (e *ReachError) Unwrap() error { return e.Err }
 // and starts over. It makes up to [Config.Attempts] attempts, until ctx is done. If ctx has no
 // deadline, the timeout is 15s or [Config.Timeout], whichever is longer. A dead owner remains the
 // owner until its lease expires, which takes up to 6.25s with the default member TTL.
+//
+// With [Config.Cache], if the cluster is unavailable or takes 500ms, Reach tries the last known
+// owner, from the cache or from any server's state. It sets [Placement.LastKnown]. That placement may
+// have ended minutes ago, and another process may have its address.
 //
 // If the kind has no member, or its members are leaving, Reach waits for one for up to 15s, within
 // the same limits, before it returns [ErrNoMember]. It does not wait if a member is full or has
@@ -70,16 +75,21 @@ func (c *Client) ReachFrom(ctx context.Context, m *Member, id placement.Identity
 	defer cancel()
 	resolveCtx := c.locality.prefer(ctx, m, id.Kind)
 	policy := newBackoffPolicy()
-	var own placement.Epoch
+	x := resolution{fallback: fallbackFirst}
 	for attempts := 1; ; attempts++ {
-		p, err := c.awaitOwner(resolveCtx, id, 0, &own)
+		p, err := c.awaitOwner(resolveCtx, id, &x)
 		if err != nil {
 			return err
 		}
 		if err = f(ctx, p); !errors.Is(err, ErrGone) {
 			return err
 		}
-		c.Forget(id, p.Epoch)
+		if c.cache != nil {
+			c.cache.prepareRetry(p, &x)
+		}
+		if p.LastKnown {
+			err = fmt.Errorf("%w; %w", err, ErrUnavailable)
+		}
 		c.conn.warnings.warn("could not reach the owner", "", "identity", id.String(), "member", string(p.Member), "address", p.Address, "error", err)
 		if h := c.conn.config.Hooks.Gone; h != nil {
 			h(p)

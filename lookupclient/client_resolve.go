@@ -24,7 +24,7 @@ import (
 // Resolve returns the errors of [Client.Place], except [ErrFenced]. It reports to [Hooks] as a
 // Lookup, followed by a Place if the identity was new.
 func (c *Client) Resolve(ctx context.Context, id placement.Identity) (Placement, error) {
-	return c.resolve(ctx, id, 0, new(placement.Epoch))
+	return c.resolve(ctx, id, &resolution{})
 }
 
 // ResolveAfter waits until id has a placement with an epoch larger than the given one, and returns
@@ -49,7 +49,7 @@ func (c *Client) ResolveAfter(ctx context.Context, id placement.Identity, epoch 
 	backoff := newBackoffPolicy().normal
 	var old Placement
 	for ctx.Err() == nil || old.Epoch == 0 {
-		p, err := c.awaitOwner(ctx, id, epoch, new(placement.Epoch))
+		p, err := c.awaitOwner(ctx, id, &resolution{after: epoch})
 		if old.Epoch != 0 && isInterruption(ctx, err) {
 			break
 		}
@@ -70,8 +70,8 @@ func (c *Client) ResolveAfter(ctx context.Context, id placement.Identity, epoch 
 }
 
 // awaitOwner is like resolve, but retries for up to reachTimeout while no member can take id.
-func (c *Client) awaitOwner(ctx context.Context, id placement.Identity, after placement.Epoch, own *placement.Epoch) (Placement, error) {
-	p, err := c.resolve(ctx, id, after, own)
+func (c *Client) awaitOwner(ctx context.Context, id placement.Identity, x *resolution) (Placement, error) {
+	p, err := c.resolve(ctx, id, x)
 	if err == nil || !lacksMembers(err) {
 		return p, err
 	}
@@ -90,7 +90,7 @@ func (c *Client) awaitOwner(ctx context.Context, id placement.Identity, after pl
 		case <-ctx.Done():
 			return Placement{}, last.withContextErr(ctx)
 		}
-		if p, err = c.resolve(ctx, id, after, own); isInterruption(ctx, err) {
+		if p, err = c.resolve(ctx, id, x); isInterruption(ctx, err) {
 			return Placement{}, last.withContextErr(ctx)
 		}
 	}
@@ -125,9 +125,15 @@ func lacksMembers(err error) bool {
 	return true
 }
 
-// resolve implements Resolve. It ignores a cached placement unless its epoch is larger than after.
-// own is the epoch of the last placement that the caller created, and resolve updates it.
-func (c *Client) resolve(ctx context.Context, id placement.Identity, after placement.Epoch, own *placement.Epoch) (p Placement, err error) {
+// resolution is the state of a caller that may resolve an identity several times.
+type resolution struct {
+	after    placement.Epoch // a cached placement is ignored unless its epoch is larger
+	own      placement.Epoch // of the last placement that the caller created; resolve updates it
+	fallback fallback
+}
+
+// resolve implements Resolve.
+func (c *Client) resolve(ctx context.Context, id placement.Identity, x *resolution) (p Placement, err error) {
 	hooks := &c.conn.config.Hooks
 	observed := c.metrics != nil || hooks.Lookup != nil || hooks.Place != nil
 	var begin time.Time
@@ -136,21 +142,21 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 	}
 	created := false
 	fetch := func(ctx context.Context) (p Placement, err error) {
-		p, created, err = c.lookUpOrPlace(ctx, id, *own)
+		p, created, err = c.lookUpOrPlace(ctx, id, x.own)
 		if created {
-			*own = p.Epoch
+			x.own = p.Epoch
 		}
 		return p, err
 	}
 	if c.cache != nil {
-		p, err = c.cache.getOrFetch(ctx, id, after, &c.cache.resolves, fetch)
+		p, err = c.cache.resolve(ctx, id, x, fetch)
 	} else {
 		p, err = fetch(ctx)
 	}
 	if !observed {
 		return p, err
 	}
-	c.metrics.resolved(ctx, begin, p.Cached, created, err)
+	c.metrics.resolved(ctx, begin, &p, created, err)
 	wasAbsent := created || errors.Is(err, ErrNoMember) || errors.Is(err, ErrBlocked) || errors.Is(err, ErrLimit) ||
 		errors.Is(err, ErrNoSuchIdentity)
 	if hooks.Lookup != nil && wasAbsent {

@@ -84,6 +84,7 @@ type watcher struct {
 	config       WatchConfig
 	yield        func(Update, error) bool
 	onEvent      func(*apiv1.Event) // if set, receives each event on arrival, and updates carry none
+	onError      func(error)        // if set, receives the error of each stream that fails
 	endsByMember bool               // a member's end event replaces those of its placements
 	backoff      *backoff.ExponentialBackOff
 
@@ -181,6 +182,9 @@ func (w *watcher) waitToRetry(ctx context.Context, err error) error {
 	}
 	if conn.closed.Load() {
 		return errClientClosed
+	}
+	if w.onError != nil {
+		w.onError(err)
 	}
 	var e *Error
 	switch {

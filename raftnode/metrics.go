@@ -150,7 +150,7 @@ var (
 	descPlacements = desc("placements", "Placements, by phase: settled or pending.", "phase")
 	descKept       = desc("kept_identities", "Kept (always-on) identities, by whether they have a settled owner.", "settled")
 	descMembers    = desc("members", "Members, by state.", "state")
-	descUnhealthy  = desc("members_unhealthy", "Members that are skipped for at least one kind, because they failed to activate it.")
+	descUnhealthy  = desc("members_unhealthy", "Members that are skipped for at least one kind, because they failed to activate it or have no stream to the leader.")
 	descCordoned   = desc("members_cordoned", "Cordoned members, which keep their placements and get no new ones.")
 	descSuspects   = desc("suspects", "Identities whose last two or more owners died (leader only).")
 	descSessions   = desc("sessions", "Open sessions.")

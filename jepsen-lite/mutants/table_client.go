@@ -88,7 +88,7 @@ func clientMutants() []Mutant {
 		{
 			Name: "cache-believed", About: "a client keeps serving from its cache although it no longer receives invalidations", Checkers: []string{"order", "linearizable"},
 			Package: "lookupclient", Test: "TestCache_BypassedWhilePartitioned",
-			patches: []patch{{"lookupclient/client_cachewatch.go", "syncedAt > 0 && w.now()-syncedAt < watchIdleTimeout", "syncedAt > 0"}},
+			patches: []patch{{"lookupclient/client_cachewatch.go", "w.syncedWithin(watchIdleTimeout)", "w.syncedAt.Load() > 0"}},
 			Gap:     "the workload's clients have no cache: cached results may be stale, so there is no order to check",
 		},
 	}

@@ -31,6 +31,9 @@ type attempt struct {
 	buffer route.Buffer
 	header string
 	id     string
+	// trusted is the connection because of which the call requests no mark. Its trust may expire
+	// before the response arrives.
+	trusted route.Conn
 
 	sent    bool        // the call may have reached the owner
 	peer    peer.Peer   // of a unary call
@@ -84,7 +87,7 @@ func (a *attempt) verify(ctx context.Context, local net.Addr, result error) erro
 		return a.explain(result) // there may have been no response at all
 	}
 	conns, conn := &a.owners.Conns, route.ConnOf(a.target.Address, local)
-	if conns.Trusted(conn) || a.rejected() {
+	if conn == a.trusted || conns.Trusted(conn) || a.rejected() {
 		return result
 	}
 	if err := conns.Verify(ctx, a.target, conn, len(a.trailer[keyAccepted]) > 0); err != nil {
@@ -101,8 +104,10 @@ func (a *attempt) unknown(cause error) error {
 func (a *attempt) rejected() bool { return route.Marks(a.trailer[keyNotHandled], a.id) }
 
 func (a *attempt) invoke(ctx context.Context, method string, args, reply any, options []grpc.CallOption) error {
-	if last := a.conn.verified.Load(); last != nil && a.conn.GetState() == connectivity.Ready && a.owners.Conns.Trusted(*last) {
-		a.header = route.WithoutMark(a.header)
+	last := a.conn.verified.Load()
+	trusted := last != nil && a.conn.GetState() == connectivity.Ready && a.owners.Conns.Trusted(*last)
+	if trusted && !a.target.LastKnown { // the cluster can verify a new connection, if there is one
+		a.header, a.trusted = route.WithoutMark(a.header), *last
 	}
 	call := a.begin(ctx)
 	defer a.release()

@@ -68,7 +68,7 @@ func (c ownerConn) reach(ctx context.Context, try func(ctx context.Context, a *a
 			return err
 		}
 		a := &attempt{router: c.router, owners: route.OwnersOf(c.router.client), conn: conn}
-		a.target = route.Target{Identity: c.id, Epoch: p.Epoch, Member: p.Member, Address: p.Address}
+		a.target = route.Target{Identity: c.id, Epoch: p.Epoch, Member: p.Member, Address: p.Address, LastKnown: p.LastKnown}
 		a.header, a.id = a.buffer.Encode(c.id, p.Epoch, hops, route.Chain(ctx)...)
 		result = try(ctx, a)
 		switch code := status.Code(result); {

@@ -53,7 +53,7 @@ type attempt struct {
 // newAttempt prepares a copy of req for p. Its routing header replaces any in req.
 func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops int) *attempt {
 	a := &attempt{owners: route.OwnersOf(r.Client), transport: r.Transport, url: *req.URL}
-	a.target = route.Target{Identity: p.Identity, Epoch: p.Epoch, Member: p.Member, Address: p.Address}
+	a.target = route.Target{Identity: p.Identity, Epoch: p.Epoch, Member: p.Member, Address: p.Address, LastKnown: p.LastKnown}
 	a.wait.Target, a.wait.Call, a.connID = &a.target, a, route.ConnOf(p.Address, nil)
 	if a.transport == nil {
 		a.transport = defaultTransport
@@ -106,7 +106,7 @@ func (a *attempt) gotConn(info httptrace.GotConnInfo) {
 	case a.cancel != nil:
 	case a.aborted:
 		_ = a.conn.Close()
-	case a.trusted && first: // nothing is reading the header yet
+	case a.trusted && first && !a.target.LastKnown: // nothing is reading the header yet
 		a.header[0] = route.WithoutMark(a.header[0])
 	}
 }

@@ -14,12 +14,12 @@ const (
 	trustTime = time.Minute
 	// A member may take reconnectTime to find a new leader. It is checked every verifyInterval.
 	reconnectTime, verifyInterval = 2 * time.Second, 100 * time.Millisecond
-	// verifyTimeout limits one check, so that responses still arrive while the cluster is down.
+	// verifyTimeout limits one check.
 	verifyTimeout = time.Second
 )
 
 // ErrNotOwner is why a response is discarded.
-var ErrNotOwner = errors.New("the response has no mark, and the member is not running: another process may have its address")
+var ErrNotOwner = errors.New("the response has no mark, and the member is not known to be running: another process may have its address")
 
 // Conn identifies a connection to an owner's address.
 type Conn struct {
@@ -54,9 +54,10 @@ func (s *Conns) Trusted(c Conn) bool {
 //
 // A mark proves it. A response without one comes from a member of an earlier release, from the
 // middleware of any member, or from another process. That process can have the address only if the
-// member is not running, so Verify then checks that with the cluster.
+// member is not running, so Verify then checks that with the cluster. While the cluster is
+// unavailable, only a mark counts, which may also be that of another response on c.
 func (s *Conns) Verify(ctx context.Context, t Target, c Conn, marked bool) error {
-	for begin := time.Now(); !marked && s.absent(t); {
+	for begin := time.Now(); !marked && !s.trustedSince(c) && s.absent(t); {
 		if time.Since(begin) >= reconnectTime {
 			return ErrNotOwner
 		}
@@ -76,13 +77,17 @@ func (s *Conns) Verify(ctx context.Context, t Target, c Conn, marked bool) error
 	return nil
 }
 
+// trustedSince reports whether another response has verified c. Connections without a local address
+// cannot be told apart.
+func (s *Conns) trustedSince(c Conn) bool { return c.local != nil && s.Trusted(c) }
+
 func (s *Conns) expire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.trusted = nil
 }
 
-// absent does not use the request's context, whose end would read as a cluster that cannot tell.
+// absent does not use the request's context, whose end would read as an unavailable cluster.
 func (s *Conns) absent(t Target) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), verifyTimeout)
 	defer cancel()

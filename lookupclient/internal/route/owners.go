@@ -12,6 +12,8 @@ type Target struct {
 	Epoch    placement.Epoch
 	Member   placement.MemberID
 	Address  string
+	// LastKnown indicates that the placement may have ended long ago.
+	LastKnown bool
 }
 
 // Cluster is what the routers need to know about owners, beyond resolving them.
@@ -19,7 +21,8 @@ type Cluster interface {
 	// Ended returns those of the targets whose placement has certainly ended.
 	Ended(ctx context.Context, targets []Target) []Target
 	// Absent reports whether the cluster knows of no running process of the target's member at its
-	// address. It returns false if the cluster cannot tell.
+	// address. It returns true if the cluster is unavailable. If the cluster responds but cannot
+	// tell, it returns t.LastKnown.
 	Absent(ctx context.Context, t Target) bool
 }
 

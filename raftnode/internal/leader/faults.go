@@ -48,6 +48,7 @@ func (d *Driver) isolationStep(ctx context.Context, now lease.Instant) {
 		}
 		return e.Epoch != h.Epoch || now >= h.until
 	})
+	f.health.ObserveStreams(v, func(inc placement.Incarnation) bool { return d.mu.sessions[inc] != nil }, now)
 	if idle {
 		changes, commands = f.health.Step(v, now), f.deaths.Step(v, now)
 		// First, so that they do not replace a block for a death.

@@ -30,6 +30,9 @@ const (
 type Health struct {
 	records map[memberKind]*healthRecord
 	trails  map[placement.Identity]*trail
+
+	disconnected  map[placement.Incarnation]lease.Instant // since when each has had no stream
+	streamsSeenAt lease.Instant
 }
 
 // memberKind is the subject of a member's health.
@@ -42,6 +45,7 @@ type memberKind struct {
 type healthRecord struct {
 	lastFailure placement.Failure
 	failedAt    lease.Instant
+	absent      bool // the member has had no stream for absentAfter, and has not resumed
 	crashed     bool // a failure came after the confirmation
 	// succeededElsewhere holds up to unhealthyAfter identities that failed on this member and then
 	// succeeded on another. So neither they nor a shared dependency were at fault.
@@ -63,7 +67,7 @@ type trail struct {
 
 // NewHealth returns a tracker without evidence. It probes the members that are unhealthy in v.
 func NewHealth(v *snapshot.View) *Health {
-	h := &Health{map[memberKind]*healthRecord{}, map[placement.Identity]*trail{}}
+	h := &Health{records: map[memberKind]*healthRecord{}, trails: map[placement.Identity]*trail{}}
 	for m := range v.Members() {
 		h.track(m)
 	}
@@ -160,10 +164,15 @@ func (h *Health) Step(v *snapshot.View, now lease.Instant) (due []HealthChange) 
 			delete(h.records, subject)
 			continue
 		}
-		// The owner of a kind that settles on placement confirms nothing, so no probe could succeed.
-		r.recovered = r.recovered || v.KindSettings(subject.kind).Settle == placement.SettleOnPlace
 		is := m.Health(subject.kind)
-		if next := r.next(is, now); next != is && len(due) < placement.BatchCommandsMax && (!r.reported || v.Cluster.FeatureLevel >= fsm.LifecycleLevel) {
+		next := r.nextWithoutStream(is)
+		if _, disconnected := h.disconnected[subject.member]; !disconnected {
+			// The owner of a kind that settles on placement confirms nothing, so no probe could succeed.
+			r.recovered = r.recovered || r.absent || v.KindSettings(subject.kind).Settle == placement.SettleOnPlace
+			r.absent = false
+			next = r.next(is, now)
+		}
+		if next != is && len(due) < placement.BatchCommandsMax && (!r.reported || v.Cluster.FeatureLevel >= fsm.LifecycleLevel) {
 			r.reported = true
 			due = append(due, HealthChange{fsm.SetHealth{Incarnation: subject.member, Kind: subject.kind, Health: next}, m.ID, r.lastFailure})
 		}
