@@ -119,6 +119,13 @@ func sameEvent(a, b *history.Watch) bool {
 		a.Incarnation == b.Incarnation && a.Epoch == b.Epoch && a.Session == b.Session && a.Request == b.Request
 }
 
+// mayReportHealth reports whether v may stem from a change of health. One entry can change that for
+// several kinds, which the events do not name. The comparison with the log checks their number.
+func mayReportHealth(v *history.Watch) bool {
+	states := []string{replay.MemberLive, replay.MemberDraining, replay.MemberSuperseded, replay.MemberBlocked}
+	return v.Request == "" && slices.Contains(states, v.Type)
+}
+
 // add appends an event to the segment, and returns the property that it violates, or "".
 func (s *segment) add(v *history.Watch) (property string) {
 	defer func() { s.events = append(s.events, v) }()
@@ -129,7 +136,7 @@ func (s *segment) add(v *history.Watch) (property string) {
 		if before.Index < v.Index {
 			break
 		}
-		if sameEvent(before, v) {
+		if sameEvent(before, v) && !mayReportHealth(v) {
 			return notUnique
 		}
 	}

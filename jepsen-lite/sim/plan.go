@@ -38,6 +38,8 @@ type Plan struct {
 	// ReadLease is the duration of read leases, or zero for the default. A short lease expires and
 	// is granted again whenever its holder is late.
 	ReadLease time.Duration
+	// MemberTTL is the duration of members' leases, or zero for the default.
+	MemberTTL time.Duration
 	// Latency is the usual maximum delay of a message. One message in twenty takes Tail times as
 	// long.
 	Latency time.Duration

@@ -177,7 +177,7 @@ func (w *world) config(c *raftnode.Config) {
 	for _, s := range first {
 		c.Join = append(c.Join, s+":7421")
 	}
-	c.ReadLease = w.ReadLease
+	c.ReadLease, c.MemberTTL = w.ReadLease, w.MemberTTL
 	if !w.keepsLog(c.Name) {
 		c.Seams.SnapshotEntries = w.SnapshotEntries
 	}
