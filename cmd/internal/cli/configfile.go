@@ -103,7 +103,7 @@ func readConfigFile(path string) ([]*yaml.Node, error) {
 		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
 			return pairs, nil
 		} else if err != nil {
-			return nil, fmt.Errorf("%w; the file must be YAML in UTF-8 or UTF-16, indented with spaces, with quotes around values such as \"*\" and \"[::]:7420\"", err)
+			return nil, fmt.Errorf("%w; %s", err, syntaxHint(string(text)))
 		}
 		switch root := document.Content[0]; {
 		case root.ShortTag() == "!!null": // only comments
@@ -115,6 +115,20 @@ func readConfigFile(path string) ([]*yaml.Node, error) {
 			pairs = root.Content
 		}
 	}
+}
+
+// syntaxHint returns advice for invalid YAML. It names what a copy from a web page may have added.
+func syntaxHint(text string) string {
+	for i, line := range strings.Split(text, "\n") {
+		code, _, _ := strings.Cut(line, "#")
+		switch {
+		case strings.HasPrefix(code, "```"):
+			return fmt.Sprintf("line %d is a Markdown fence: remove it", i+1)
+		case strings.Contains(code, "\u00a0"):
+			return fmt.Sprintf("line %d has a no-break space: replace it with a space", i+1)
+		}
+	}
+	return `the file must be YAML in UTF-8 or UTF-16, indented with spaces, with quotes around values such as "*" and "[::]:7420"`
 }
 
 // setFromYAML sets a flag to the text of a value, so that it means the same as on the command line.

@@ -105,6 +105,8 @@ func TestConfigFile_Errors(t *testing.T) {
 		"data-dir: [a, b]":               "line 1: invalid data-dir: want a single value",
 		"join:\n  - a: 1":                "line 1: invalid join: want a single value",
 		"join: https://a:1":              "needs --tls-cert",
+		"expect: 3\njoin:\u00a0a\n":      "line 2 has a no-break space",
+		"```yaml\nexpect: 3\n```":        "line 1 is a Markdown fence",
 		"expect = 3":                     "line 1: want KEY: VALUE",
 		"join:\n\t- a:1":                 "line 2",
 		"expect: 3\n---\nexpect: 4":      "line 3: the file has a second YAML document",
