@@ -53,7 +53,7 @@ func parseLine(id placement.Identity, rest string) *apiv1.PlacementEvent {
 		*text, rest, _ = strings.Cut(rest, "\t")
 	}
 	e.Time = apimsg.Timestamp(unixMs)
-	e.Type = apiv1.PlacementEvent_Type(apiv1.PlacementEvent_Type_value[strings.TrimSpace(rest)])
+	e.Type = apiv1.PlacementEvent_Type(apiv1.PlacementEvent_Type_value[strings.TrimRight(rest, " \t\r\n")])
 	if e.Type == apiv1.PlacementEvent_UNSPECIFIED {
 		return nil
 	}

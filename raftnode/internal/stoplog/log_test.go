@@ -101,3 +101,9 @@ func TestFollower_ReleaseAllocatesNothing(t *testing.T) {
 		t.Errorf("got %v allocations for each event, want 0", got)
 	}
 }
+
+func TestParseLine_RejectsExtraField(t *testing.T) {
+	if e := parseLine(placement.Identity{}, "1\t1\t1\t1\tm1\textra\tevict\tremove\t\talice\t\tSTOPPING"); e != nil {
+		t.Errorf("got %v, want no event", e)
+	}
+}
