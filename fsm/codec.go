@@ -30,6 +30,9 @@ const (
 	opFail            op = 18
 	opRelease         op = 19
 	opEvict           op = 20
+	opSetAlarm        op = 21
+	opEndAlarm        op = 22
+	opClearAlarm      op = 23
 	opRegisterServer  op = 24
 	opRemoveServer    op = 25
 	opAwaitMembers    op = 30

@@ -10,7 +10,7 @@ import (
 
 // FeatureLevel is the highest feature level that this version supports. A level is a set of
 // commands and fields.
-const FeatureLevel = 4
+const FeatureLevel = 5
 
 // CallerLevel is the feature level from which a command may have a [Command.Caller]. It adds
 // nothing else.
@@ -23,6 +23,9 @@ const LifecycleLevel = 3
 // OfferLevel is the feature level at which the leader may choose an owner itself, in an [Offer] or with
 // [Command.Prefer]. It also adds cordons, and moves a crashed identity to another member.
 const OfferLevel = 4
+
+// AlarmLevel is the feature level from which an identity may have an alarm.
+const AlarmLevel = 5
 
 // FinalizedLevel is the first feature level that no use of a feature raises a cluster to. Only a new
 // cluster reaches it by itself. An upgraded one needs an operator to finalize the upgrade.
@@ -42,6 +45,7 @@ var features = []Feature{
 	{OfferLevel, "confirming a placement in one commit"},
 	{OfferLevel, "recording that a kind waits for members after an outage"},
 	{OfferLevel, "ignoring a remove with an outdated epoch during a move"},
+	{AlarmLevel, AlarmFeature},
 }
 
 // Feature is a behavior that a cluster has from a feature level on.
@@ -75,6 +79,9 @@ var minLevels = map[op]uint32{
 	opSetHealth:     LifecycleLevel,
 	opCordon:        OfferLevel,
 	opAwaitMembers:  OfferLevel,
+	opSetAlarm:      AlarmLevel,
+	opEndAlarm:      AlarmLevel,
+	opClearAlarm:    AlarmLevel,
 }
 
 // SetFeatureLevel raises the cluster's feature level. The leader proposes it only if all servers

@@ -269,6 +269,12 @@ func (m *Machine) dispatch(c *command) (Result, error) {
 		return m.applyRelease(c.body)
 	case opEvict:
 		return m.applyEvict(c.body)
+	case opSetAlarm:
+		return m.applySetAlarm(c.body)
+	case opEndAlarm:
+		return m.applyEndAlarm(c.body)
+	case opClearAlarm:
+		return m.applyClearAlarm(c.body)
 	case opJoin:
 		return m.applyJoin(c.body)
 	case opLeave:

@@ -45,7 +45,7 @@ type Result struct {
 	Session placement.SessionID
 	// Token is the token of the claim that a lock command affected. Queued indicates that an
 	// AcquireLock is waiting. A retained result describes the time of the first attempt: the claim
-	// may have been granted or removed since.
+	// may have been granted or removed since. For a SetAlarm, Token is the alarm's version.
 	Token  placement.Epoch
 	Queued bool
 	// Index is the log index at which the command was applied. If Remembered is set, it is the

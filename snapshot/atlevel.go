@@ -4,6 +4,9 @@ package snapshot
 // that level. It omits what later levels have added. Level 0 counts as 1. AtLevel returns v itself
 // if v is not above the level, or is at a level that this version cannot convert.
 func (v *View) AtLevel(level uint32) *View {
+	if v.Cluster.FeatureLevel == 5 && level < 5 {
+		v = v.withoutAlarms()
+	}
 	if v.Cluster.FeatureLevel == 4 && level < 4 {
 		v = v.atLevel3()
 	}
@@ -14,6 +17,14 @@ func (v *View) AtLevel(level uint32) *View {
 		v = v.WithoutCallers()
 	}
 	return v
+}
+
+// withoutAlarms converts a state from level 5 to level 4.
+func (v *View) withoutAlarms() *View {
+	e := NewEditor(v)
+	e.v.Cluster.FeatureLevel = 4
+	e.v.alarms = alarmTable{}
+	return e.Publish()
 }
 
 // atLevel3 converts a state from level 4 to level 3. It must drop everything that level 4 stores.

@@ -93,6 +93,8 @@ func (d *decoder) frame(t frameType, payload []byte) error {
 		return d.decodeCrashes(payload)
 	case frameKept:
 		return d.decodeKept(payload)
+	case frameAlarms:
+		return d.decodeAlarms(payload)
 	}
 	return newerFormatError("a frame of type %d", t)
 }

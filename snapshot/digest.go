@@ -19,11 +19,14 @@ func (d Digest) String() string { return fmt.Sprintf("%016x", uint64(d)) }
 // Digest returns the incrementally maintained digest. Its cost does not depend on the number of
 // placements.
 func (v *View) Digest() Digest {
-	return v.digest(digestSums{records: v.recordsDigest, locks: v.lockTables.digest, blocks: v.blocks.digest, moves: v.moves.digest, marks: v.timeline.digest, crashes: v.crashes.digest, kept: v.kept.digest})
+	return v.digest(digestSums{
+		records: v.recordsDigest, locks: v.lockTables.digest, blocks: v.blocks.digest, moves: v.moves.digest,
+		marks: v.timeline.digest, crashes: v.crashes.digest, kept: v.kept.digest, alarms: v.alarms.digest,
+	})
 }
 
 // digestSums holds the sum of the entries' digests for each large table.
-type digestSums struct{ records, locks, blocks, moves, marks, crashes, kept uint64 }
+type digestSums struct{ records, locks, blocks, moves, marks, crashes, kept, alarms uint64 }
 
 // RecomputeDigest computes the digest from scratch. A result that differs from [View.Digest]
 // indicates memory corruption or a bug.
@@ -40,6 +43,9 @@ func (v *View) RecomputeDigest() Digest {
 	}
 	for k := range v.KeptAfter("") {
 		sum.kept += k.digest()
+	}
+	for a := range v.Alarms() {
+		sum.alarms += a.digest()
 	}
 	for r := range v.storedRecords() {
 		s := r.value()
@@ -130,6 +136,9 @@ func (v *View) digest(sum digestSums) Digest {
 	}
 	if n := v.KeptCount(); n > 0 {
 		x = fold(fold(x, uint64(n)|50<<40), sum.kept)
+	}
+	if n := v.AlarmCount(); n > 0 {
+		x = fold(fold(x, uint64(n)|60<<40), sum.alarms)
 	}
 	return Digest(x)
 }

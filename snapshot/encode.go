@@ -22,7 +22,7 @@ func (v *View) Encode(w io.Writer) error {
 		v.encodeHeader, v.encodeKinds, v.encodeServers, v.encodeSlots, v.encodeResults, v.encodePlacements,
 		v.encodeSessions, v.encodeLocks, v.encodeBlocks, v.encodeMoves, v.encodeTimeline,
 		v.encodeCrashes,
-		v.encodeKept,
+		v.encodeKept, v.encodeAlarms,
 	} {
 		if err := section(f); err != nil {
 			return err

@@ -43,6 +43,7 @@ const (
 	frameTimeline   frameType = 12
 	frameCrashes    frameType = 13
 	frameKept       frameType = 50
+	frameAlarms     frameType = 60
 	frameEnd        frameType = 255
 )
 

@@ -54,6 +54,7 @@ type View struct {
 	timeline      timeline
 	crashes       crashes
 	kept          keptTable
+	alarms        alarmTable
 	awaiting      *dict[struct{}] // kinds that wait for their minimum of members
 }
 

@@ -238,6 +238,9 @@ type Command struct {
 	//	*Command_Move
 	//	*Command_LowerLeases
 	//	*Command_AwaitMembers
+	//	*Command_SetAlarm
+	//	*Command_EndAlarm
+	//	*Command_ClearAlarm
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -574,6 +577,33 @@ func (x *Command) GetAwaitMembers() *AwaitMembers {
 	return nil
 }
 
+func (x *Command) GetSetAlarm() *SetAlarm {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetAlarm); ok {
+			return x.SetAlarm
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEndAlarm() *EndAlarm {
+	if x != nil {
+		if x, ok := x.Body.(*Command_EndAlarm); ok {
+			return x.EndAlarm
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetClearAlarm() *ClearAlarm {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ClearAlarm); ok {
+			return x.ClearAlarm
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -690,6 +720,18 @@ type Command_AwaitMembers struct {
 	AwaitMembers *AwaitMembers `protobuf:"bytes,30,opt,name=await_members,json=awaitMembers,proto3,oneof"`
 }
 
+type Command_SetAlarm struct {
+	SetAlarm *SetAlarm `protobuf:"bytes,21,opt,name=set_alarm,json=setAlarm,proto3,oneof"`
+}
+
+type Command_EndAlarm struct {
+	EndAlarm *EndAlarm `protobuf:"bytes,22,opt,name=end_alarm,json=endAlarm,proto3,oneof"`
+}
+
+type Command_ClearAlarm struct {
+	ClearAlarm *ClearAlarm `protobuf:"bytes,23,opt,name=clear_alarm,json=clearAlarm,proto3,oneof"`
+}
+
 func (*Command_Join) isCommand_Body() {}
 
 func (*Command_Leave) isCommand_Body() {}
@@ -745,6 +787,12 @@ func (*Command_Move) isCommand_Body() {}
 func (*Command_LowerLeases) isCommand_Body() {}
 
 func (*Command_AwaitMembers) isCommand_Body() {}
+
+func (*Command_SetAlarm) isCommand_Body() {}
+
+func (*Command_EndAlarm) isCommand_Body() {}
+
+func (*Command_ClearAlarm) isCommand_Body() {}
 
 // Offer is an owner and an epoch that the leader sent to that owner before it proposed the Place.
 type Offer struct {
@@ -1677,6 +1725,234 @@ func (x *Evict) GetDrain() bool {
 	return false
 }
 
+// SetAlarm creates the alarm of an identity or moves it earlier, if the identity is settled on the
+// incarnation with the epoch. Feature level 5.
+type SetAlarm struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Kind        string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Key         string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Incarnation uint64                 `protobuf:"fixed64,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Epoch       uint64                 `protobuf:"fixed64,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// In Unix milliseconds.
+	DueMs uint64 `protobuf:"varint,5,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	// No alarm is created if the cluster has this many. Zero means no limit.
+	Limit         uint64 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetAlarm) Reset() {
+	*x = SetAlarm{}
+	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetAlarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetAlarm) ProtoMessage() {}
+
+func (x *SetAlarm) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetAlarm.ProtoReflect.Descriptor instead.
+func (*SetAlarm) Descriptor() ([]byte, []int) {
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SetAlarm) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *SetAlarm) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *SetAlarm) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *SetAlarm) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *SetAlarm) GetDueMs() uint64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+func (x *SetAlarm) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// EndAlarm postpones or deletes an alarm, under the condition of SetAlarm and if the alarm has the
+// version. Feature level 5.
+type EndAlarm struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Kind        string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Key         string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Incarnation uint64                 `protobuf:"fixed64,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Epoch       uint64                 `protobuf:"fixed64,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// In Unix milliseconds. Zero deletes the alarm.
+	NextMs        uint64 `protobuf:"varint,5,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
+	Version       uint64 `protobuf:"fixed64,6,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndAlarm) Reset() {
+	*x = EndAlarm{}
+	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndAlarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndAlarm) ProtoMessage() {}
+
+func (x *EndAlarm) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndAlarm.ProtoReflect.Descriptor instead.
+func (*EndAlarm) Descriptor() ([]byte, []int) {
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *EndAlarm) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *EndAlarm) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *EndAlarm) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *EndAlarm) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *EndAlarm) GetNextMs() uint64 {
+	if x != nil {
+		return x.NextMs
+	}
+	return 0
+}
+
+func (x *EndAlarm) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// ClearAlarm deletes the alarm of an identity that has no owner. Feature level 5.
+type ClearAlarm struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClearAlarm) Reset() {
+	*x = ClearAlarm{}
+	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClearAlarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClearAlarm) ProtoMessage() {}
+
+func (x *ClearAlarm) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClearAlarm.ProtoReflect.Descriptor instead.
+func (*ClearAlarm) Descriptor() ([]byte, []int) {
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ClearAlarm) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ClearAlarm) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
 // RegisterServer registers a server of the Raft group, or updates its addresses.
 type RegisterServer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1693,7 +1969,7 @@ type RegisterServer struct {
 
 func (x *RegisterServer) Reset() {
 	*x = RegisterServer{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1705,7 +1981,7 @@ func (x *RegisterServer) String() string {
 func (*RegisterServer) ProtoMessage() {}
 
 func (x *RegisterServer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1718,7 +1994,7 @@ func (x *RegisterServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterServer.ProtoReflect.Descriptor instead.
 func (*RegisterServer) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{17}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RegisterServer) GetName() string {
@@ -1780,7 +2056,7 @@ type RemoveServer struct {
 
 func (x *RemoveServer) Reset() {
 	*x = RemoveServer{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +2068,7 @@ func (x *RemoveServer) String() string {
 func (*RemoveServer) ProtoMessage() {}
 
 func (x *RemoveServer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +2081,7 @@ func (x *RemoveServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServer.ProtoReflect.Descriptor instead.
 func (*RemoveServer) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{18}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RemoveServer) GetName() string {
@@ -1844,7 +2120,7 @@ type SetKind struct {
 
 func (x *SetKind) Reset() {
 	*x = SetKind{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +2132,7 @@ func (x *SetKind) String() string {
 func (*SetKind) ProtoMessage() {}
 
 func (x *SetKind) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +2145,7 @@ func (x *SetKind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKind.ProtoReflect.Descriptor instead.
 func (*SetKind) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{19}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetKind) GetKind() string {
@@ -1983,7 +2259,7 @@ type Block struct {
 
 func (x *Block) Reset() {
 	*x = Block{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2271,7 @@ func (x *Block) String() string {
 func (*Block) ProtoMessage() {}
 
 func (x *Block) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2284,7 @@ func (x *Block) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Block.ProtoReflect.Descriptor instead.
 func (*Block) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{20}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Block) GetMember() string {
@@ -2072,7 +2348,7 @@ type Unblock struct {
 
 func (x *Unblock) Reset() {
 	*x = Unblock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2084,7 +2360,7 @@ func (x *Unblock) String() string {
 func (*Unblock) ProtoMessage() {}
 
 func (x *Unblock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2097,7 +2373,7 @@ func (x *Unblock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblock.ProtoReflect.Descriptor instead.
 func (*Unblock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{21}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Unblock) GetMember() string {
@@ -2131,7 +2407,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2143,7 +2419,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2156,7 +2432,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{22}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -2180,7 +2456,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2468,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2481,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{23}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Move) GetKind() string {
@@ -2256,7 +2532,7 @@ type SetRebalancer struct {
 
 func (x *SetRebalancer) Reset() {
 	*x = SetRebalancer{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2544,7 @@ func (x *SetRebalancer) String() string {
 func (*SetRebalancer) ProtoMessage() {}
 
 func (x *SetRebalancer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2557,7 @@ func (x *SetRebalancer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancer.ProtoReflect.Descriptor instead.
 func (*SetRebalancer) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{24}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetRebalancer) GetPause() bool {
@@ -2345,7 +2621,7 @@ type LowerLeases struct {
 
 func (x *LowerLeases) Reset() {
 	*x = LowerLeases{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +2633,7 @@ func (x *LowerLeases) String() string {
 func (*LowerLeases) ProtoMessage() {}
 
 func (x *LowerLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +2646,7 @@ func (x *LowerLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LowerLeases.ProtoReflect.Descriptor instead.
 func (*LowerLeases) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{25}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LowerLeases) GetReadLeaseNs() uint64 {
@@ -2399,7 +2675,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2687,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2700,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{26}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OpenSession) GetTtlNs() uint64 {
@@ -2458,7 +2734,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2470,7 +2746,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2483,7 +2759,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{27}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -2503,7 +2779,7 @@ type ExpireSession struct {
 
 func (x *ExpireSession) Reset() {
 	*x = ExpireSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2515,7 +2791,7 @@ func (x *ExpireSession) String() string {
 func (*ExpireSession) ProtoMessage() {}
 
 func (x *ExpireSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2528,7 +2804,7 @@ func (x *ExpireSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSession.ProtoReflect.Descriptor instead.
 func (*ExpireSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{28}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ExpireSession) GetSession() uint64 {
@@ -2560,7 +2836,7 @@ type AcquireLock struct {
 
 func (x *AcquireLock) Reset() {
 	*x = AcquireLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2572,7 +2848,7 @@ func (x *AcquireLock) String() string {
 func (*AcquireLock) ProtoMessage() {}
 
 func (x *AcquireLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2585,7 +2861,7 @@ func (x *AcquireLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLock.ProtoReflect.Descriptor instead.
 func (*AcquireLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{29}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AcquireLock) GetName() string {
@@ -2653,7 +2929,7 @@ type ReleaseLock struct {
 
 func (x *ReleaseLock) Reset() {
 	*x = ReleaseLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[30]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2665,7 +2941,7 @@ func (x *ReleaseLock) String() string {
 func (*ReleaseLock) ProtoMessage() {}
 
 func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[30]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2678,7 +2954,7 @@ func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLock.ProtoReflect.Descriptor instead.
 func (*ReleaseLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{30}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReleaseLock) GetName() string {
@@ -2727,7 +3003,7 @@ type BreakLock struct {
 
 func (x *BreakLock) Reset() {
 	*x = BreakLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[31]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +3015,7 @@ func (x *BreakLock) String() string {
 func (*BreakLock) ProtoMessage() {}
 
 func (x *BreakLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[31]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +3028,7 @@ func (x *BreakLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLock.ProtoReflect.Descriptor instead.
 func (*BreakLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{31}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BreakLock) GetName() string {
@@ -2780,7 +3056,7 @@ type EndLockDelay struct {
 
 func (x *EndLockDelay) Reset() {
 	*x = EndLockDelay{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[32]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2792,7 +3068,7 @@ func (x *EndLockDelay) String() string {
 func (*EndLockDelay) ProtoMessage() {}
 
 func (x *EndLockDelay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[32]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2805,7 +3081,7 @@ func (x *EndLockDelay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndLockDelay.ProtoReflect.Descriptor instead.
 func (*EndLockDelay) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{32}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EndLockDelay) GetName() string {
@@ -2839,7 +3115,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rmember_ttl_ns\x18\x03 \x01(\x04R\vmemberTtlNs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xf0\x0e\n" +
+	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xa7\x10\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1f\n" +
@@ -2880,7 +3156,11 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\x11set_feature_level\x18# \x01(\v2!.berth.command.v1.SetFeatureLevelH\x00R\x0fsetFeatureLevel\x12,\n" +
 	"\x04move\x18$ \x01(\v2\x16.berth.command.v1.MoveH\x00R\x04move\x12B\n" +
 	"\flower_leases\x18% \x01(\v2\x1d.berth.command.v1.LowerLeasesH\x00R\vlowerLeases\x12E\n" +
-	"\rawait_members\x18\x1e \x01(\v2\x1e.berth.command.v1.AwaitMembersH\x00R\fawaitMembersB\x06\n" +
+	"\rawait_members\x18\x1e \x01(\v2\x1e.berth.command.v1.AwaitMembersH\x00R\fawaitMembers\x129\n" +
+	"\tset_alarm\x18\x15 \x01(\v2\x1a.berth.command.v1.SetAlarmH\x00R\bsetAlarm\x129\n" +
+	"\tend_alarm\x18\x16 \x01(\v2\x1a.berth.command.v1.EndAlarmH\x00R\bendAlarm\x12?\n" +
+	"\vclear_alarm\x18\x17 \x01(\v2\x1c.berth.command.v1.ClearAlarmH\x00R\n" +
+	"clearAlarmB\x06\n" +
 	"\x04body\"i\n" +
 	"\x05Offer\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\x06R\x05owner\x12\x14\n" +
@@ -2948,7 +3228,25 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\x12\x14\n" +
-	"\x05drain\x18\x04 \x01(\bR\x05drain\"\xee\x01\n" +
+	"\x05drain\x18\x04 \x01(\bR\x05drain\"\x95\x01\n" +
+	"\bSetAlarm\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\x06R\vincarnation\x12\x14\n" +
+	"\x05epoch\x18\x04 \x01(\x06R\x05epoch\x12\x15\n" +
+	"\x06due_ms\x18\x05 \x01(\x04R\x05dueMs\x12\x14\n" +
+	"\x05limit\x18\x06 \x01(\x04R\x05limit\"\x9b\x01\n" +
+	"\bEndAlarm\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\x06R\vincarnation\x12\x14\n" +
+	"\x05epoch\x18\x04 \x01(\x06R\x05epoch\x12\x17\n" +
+	"\anext_ms\x18\x05 \x01(\x04R\x06nextMs\x12\x18\n" +
+	"\aversion\x18\x06 \x01(\x06R\aversion\"2\n" +
+	"\n" +
+	"ClearAlarm\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\"\xee\x01\n" +
 	"\x0eRegisterServer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12!\n" +
@@ -3050,7 +3348,7 @@ func file_fsm_commandpb_command_proto_rawDescGZIP() []byte {
 	return file_fsm_commandpb_command_proto_rawDescData
 }
 
-var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_fsm_commandpb_command_proto_goTypes = []any{
 	(*Entry)(nil),           // 0: berth.command.v1.Entry
 	(*Start)(nil),           // 1: berth.command.v1.Start
@@ -3069,22 +3367,25 @@ var file_fsm_commandpb_command_proto_goTypes = []any{
 	(*Fail)(nil),            // 14: berth.command.v1.Fail
 	(*Release)(nil),         // 15: berth.command.v1.Release
 	(*Evict)(nil),           // 16: berth.command.v1.Evict
-	(*RegisterServer)(nil),  // 17: berth.command.v1.RegisterServer
-	(*RemoveServer)(nil),    // 18: berth.command.v1.RemoveServer
-	(*SetKind)(nil),         // 19: berth.command.v1.SetKind
-	(*Block)(nil),           // 20: berth.command.v1.Block
-	(*Unblock)(nil),         // 21: berth.command.v1.Unblock
-	(*SetFeatureLevel)(nil), // 22: berth.command.v1.SetFeatureLevel
-	(*Move)(nil),            // 23: berth.command.v1.Move
-	(*SetRebalancer)(nil),   // 24: berth.command.v1.SetRebalancer
-	(*LowerLeases)(nil),     // 25: berth.command.v1.LowerLeases
-	(*OpenSession)(nil),     // 26: berth.command.v1.OpenSession
-	(*CloseSession)(nil),    // 27: berth.command.v1.CloseSession
-	(*ExpireSession)(nil),   // 28: berth.command.v1.ExpireSession
-	(*AcquireLock)(nil),     // 29: berth.command.v1.AcquireLock
-	(*ReleaseLock)(nil),     // 30: berth.command.v1.ReleaseLock
-	(*BreakLock)(nil),       // 31: berth.command.v1.BreakLock
-	(*EndLockDelay)(nil),    // 32: berth.command.v1.EndLockDelay
+	(*SetAlarm)(nil),        // 17: berth.command.v1.SetAlarm
+	(*EndAlarm)(nil),        // 18: berth.command.v1.EndAlarm
+	(*ClearAlarm)(nil),      // 19: berth.command.v1.ClearAlarm
+	(*RegisterServer)(nil),  // 20: berth.command.v1.RegisterServer
+	(*RemoveServer)(nil),    // 21: berth.command.v1.RemoveServer
+	(*SetKind)(nil),         // 22: berth.command.v1.SetKind
+	(*Block)(nil),           // 23: berth.command.v1.Block
+	(*Unblock)(nil),         // 24: berth.command.v1.Unblock
+	(*SetFeatureLevel)(nil), // 25: berth.command.v1.SetFeatureLevel
+	(*Move)(nil),            // 26: berth.command.v1.Move
+	(*SetRebalancer)(nil),   // 27: berth.command.v1.SetRebalancer
+	(*LowerLeases)(nil),     // 28: berth.command.v1.LowerLeases
+	(*OpenSession)(nil),     // 29: berth.command.v1.OpenSession
+	(*CloseSession)(nil),    // 30: berth.command.v1.CloseSession
+	(*ExpireSession)(nil),   // 31: berth.command.v1.ExpireSession
+	(*AcquireLock)(nil),     // 32: berth.command.v1.AcquireLock
+	(*ReleaseLock)(nil),     // 33: berth.command.v1.ReleaseLock
+	(*BreakLock)(nil),       // 34: berth.command.v1.BreakLock
+	(*EndLockDelay)(nil),    // 35: berth.command.v1.EndLockDelay
 }
 var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	2,  // 0: berth.command.v1.Entry.commands:type_name -> berth.command.v1.Command
@@ -3100,31 +3401,34 @@ var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	14, // 10: berth.command.v1.Command.fail:type_name -> berth.command.v1.Fail
 	15, // 11: berth.command.v1.Command.release:type_name -> berth.command.v1.Release
 	16, // 12: berth.command.v1.Command.evict:type_name -> berth.command.v1.Evict
-	17, // 13: berth.command.v1.Command.register_server:type_name -> berth.command.v1.RegisterServer
-	18, // 14: berth.command.v1.Command.remove_server:type_name -> berth.command.v1.RemoveServer
-	19, // 15: berth.command.v1.Command.set_kind:type_name -> berth.command.v1.SetKind
-	24, // 16: berth.command.v1.Command.set_rebalancer:type_name -> berth.command.v1.SetRebalancer
-	26, // 17: berth.command.v1.Command.open_session:type_name -> berth.command.v1.OpenSession
-	27, // 18: berth.command.v1.Command.close_session:type_name -> berth.command.v1.CloseSession
-	28, // 19: berth.command.v1.Command.expire_session:type_name -> berth.command.v1.ExpireSession
-	29, // 20: berth.command.v1.Command.acquire_lock:type_name -> berth.command.v1.AcquireLock
-	30, // 21: berth.command.v1.Command.release_lock:type_name -> berth.command.v1.ReleaseLock
-	31, // 22: berth.command.v1.Command.break_lock:type_name -> berth.command.v1.BreakLock
-	32, // 23: berth.command.v1.Command.end_lock_delay:type_name -> berth.command.v1.EndLockDelay
-	20, // 24: berth.command.v1.Command.block:type_name -> berth.command.v1.Block
-	21, // 25: berth.command.v1.Command.unblock:type_name -> berth.command.v1.Unblock
+	20, // 13: berth.command.v1.Command.register_server:type_name -> berth.command.v1.RegisterServer
+	21, // 14: berth.command.v1.Command.remove_server:type_name -> berth.command.v1.RemoveServer
+	22, // 15: berth.command.v1.Command.set_kind:type_name -> berth.command.v1.SetKind
+	27, // 16: berth.command.v1.Command.set_rebalancer:type_name -> berth.command.v1.SetRebalancer
+	29, // 17: berth.command.v1.Command.open_session:type_name -> berth.command.v1.OpenSession
+	30, // 18: berth.command.v1.Command.close_session:type_name -> berth.command.v1.CloseSession
+	31, // 19: berth.command.v1.Command.expire_session:type_name -> berth.command.v1.ExpireSession
+	32, // 20: berth.command.v1.Command.acquire_lock:type_name -> berth.command.v1.AcquireLock
+	33, // 21: berth.command.v1.Command.release_lock:type_name -> berth.command.v1.ReleaseLock
+	34, // 22: berth.command.v1.Command.break_lock:type_name -> berth.command.v1.BreakLock
+	35, // 23: berth.command.v1.Command.end_lock_delay:type_name -> berth.command.v1.EndLockDelay
+	23, // 24: berth.command.v1.Command.block:type_name -> berth.command.v1.Block
+	24, // 25: berth.command.v1.Command.unblock:type_name -> berth.command.v1.Unblock
 	11, // 26: berth.command.v1.Command.set_health:type_name -> berth.command.v1.SetHealth
-	22, // 27: berth.command.v1.Command.set_feature_level:type_name -> berth.command.v1.SetFeatureLevel
-	23, // 28: berth.command.v1.Command.move:type_name -> berth.command.v1.Move
-	25, // 29: berth.command.v1.Command.lower_leases:type_name -> berth.command.v1.LowerLeases
+	25, // 27: berth.command.v1.Command.set_feature_level:type_name -> berth.command.v1.SetFeatureLevel
+	26, // 28: berth.command.v1.Command.move:type_name -> berth.command.v1.Move
+	28, // 29: berth.command.v1.Command.lower_leases:type_name -> berth.command.v1.LowerLeases
 	6,  // 30: berth.command.v1.Command.await_members:type_name -> berth.command.v1.AwaitMembers
-	5,  // 31: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
-	5,  // 32: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	17, // 31: berth.command.v1.Command.set_alarm:type_name -> berth.command.v1.SetAlarm
+	18, // 32: berth.command.v1.Command.end_alarm:type_name -> berth.command.v1.EndAlarm
+	19, // 33: berth.command.v1.Command.clear_alarm:type_name -> berth.command.v1.ClearAlarm
+	5,  // 34: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
+	5,  // 35: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_fsm_commandpb_command_proto_init() }
@@ -3161,6 +3465,9 @@ func file_fsm_commandpb_command_proto_init() {
 		(*Command_Move)(nil),
 		(*Command_LowerLeases)(nil),
 		(*Command_AwaitMembers)(nil),
+		(*Command_SetAlarm)(nil),
+		(*Command_EndAlarm)(nil),
+		(*Command_ClearAlarm)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3168,7 +3475,7 @@ func file_fsm_commandpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_commandpb_command_proto_rawDesc), len(file_fsm_commandpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -48,6 +48,8 @@ var table = map[string]Info{
 	apiv1.Placements_Move_FullMethodName:            {LeaderOnly: true, Direct: true, Write: true, RequestID: true},
 	apiv1.Placements_List_FullMethodName:            {},
 	apiv1.Placements_ListKept_FullMethodName:        {},
+	apiv1.Placements_ListAlarms_FullMethodName:      {LeaderOnly: true},
+	apiv1.Placements_ClearAlarm_FullMethodName:      {LeaderOnly: true, Write: true, RequestID: true},
 	apiv1.Placements_History_FullMethodName:         {},
 	apiv1.Placements_Watch_FullMethodName:           {},
 	apiv1.Members_ListMembers_FullMethodName:        {LeaderOnly: true},

@@ -282,7 +282,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{29, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{34, 0}
 }
 
 type KindBalance_State int32
@@ -336,7 +336,7 @@ func (x KindBalance_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KindBalance_State.Descriptor instead.
 func (KindBalance_State) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58, 0}
 }
 
 type LockMode_Name int32
@@ -388,7 +388,7 @@ func (x LockMode_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockMode_Name.Descriptor instead.
 func (LockMode_Name) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71, 0}
 }
 
 type LockClaim_Loss int32
@@ -439,7 +439,63 @@ func (x LockClaim_Loss) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockClaim_Loss.Descriptor instead.
 func (LockClaim_Loss) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73, 0}
+}
+
+type AlarmReport_Type int32
+
+const (
+	AlarmReport_UNSPECIFIED AlarmReport_Type = 0
+	// Create the alarm, or move it to at_ms if that is earlier. It always gets a new version.
+	AlarmReport_SET AlarmReport_Type = 1
+	// The callback has succeeded. If the alarm still has the given version, it moves to at_ms, or is
+	// deleted if at_ms is zero. Otherwise it is unchanged, and the leader sends another order.
+	AlarmReport_END AlarmReport_Type = 2
+	// The callback has failed, or could not be called. The leader retries after a backoff.
+	AlarmReport_FAIL AlarmReport_Type = 3
+)
+
+// Enum value maps for AlarmReport_Type.
+var (
+	AlarmReport_Type_name = map[int32]string{
+		0: "UNSPECIFIED",
+		1: "SET",
+		2: "END",
+		3: "FAIL",
+	}
+	AlarmReport_Type_value = map[string]int32{
+		"UNSPECIFIED": 0,
+		"SET":         1,
+		"END":         2,
+		"FAIL":        3,
+	}
+)
+
+func (x AlarmReport_Type) Enum() *AlarmReport_Type {
+	p := new(AlarmReport_Type)
+	*p = x
+	return p
+}
+
+func (x AlarmReport_Type) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AlarmReport_Type) Descriptor() protoreflect.EnumDescriptor {
+	return file_lookupclient_apiv1_berth_proto_enumTypes[7].Descriptor()
+}
+
+func (AlarmReport_Type) Type() protoreflect.EnumType {
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[7]
+}
+
+func (x AlarmReport_Type) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AlarmReport_Type.Descriptor instead.
+func (AlarmReport_Type) EnumDescriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114, 0}
 }
 
 type Warning_Code int32
@@ -521,11 +577,11 @@ func (x Warning_Code) String() string {
 }
 
 func (Warning_Code) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[7].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[8].Descriptor()
 }
 
 func (Warning_Code) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[7]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[8]
 }
 
 func (x Warning_Code) Number() protoreflect.EnumNumber {
@@ -534,7 +590,7 @@ func (x Warning_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Warning_Code.Descriptor instead.
 func (Warning_Code) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125, 0}
 }
 
 type LockChange_Type int32
@@ -573,11 +629,11 @@ func (x LockChange_Type) String() string {
 }
 
 func (LockChange_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[8].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[9].Descriptor()
 }
 
 func (LockChange_Type) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[8]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[9]
 }
 
 func (x LockChange_Type) Number() protoreflect.EnumNumber {
@@ -586,7 +642,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147, 0}
 }
 
 type SnapshotChange_Type int32
@@ -631,11 +687,11 @@ func (x SnapshotChange_Type) String() string {
 }
 
 func (SnapshotChange_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[9].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[10].Descriptor()
 }
 
 func (SnapshotChange_Type) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[9]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[10]
 }
 
 func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
@@ -644,7 +700,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -698,11 +754,11 @@ func (x RebalanceMove_Outcome) String() string {
 }
 
 func (RebalanceMove_Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[10].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[11].Descriptor()
 }
 
 func (RebalanceMove_Outcome) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[10]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[11]
 }
 
 func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
@@ -711,7 +767,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 0}
 }
 
 type PlacementEvent_Type int32
@@ -761,11 +817,11 @@ func (x PlacementEvent_Type) String() string {
 }
 
 func (PlacementEvent_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[11].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[12].Descriptor()
 }
 
 func (PlacementEvent_Type) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[11]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[12]
 }
 
 func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
@@ -774,7 +830,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 0}
 }
 
 type WatchReset_Why int32
@@ -821,11 +877,11 @@ func (x WatchReset_Why) String() string {
 }
 
 func (WatchReset_Why) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[12].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[13].Descriptor()
 }
 
 func (WatchReset_Why) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[12]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[13]
 }
 
 func (x WatchReset_Why) Number() protoreflect.EnumNumber {
@@ -834,7 +890,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
 }
 
 type Event_Type int32
@@ -973,11 +1029,11 @@ func (x Event_Type) String() string {
 }
 
 func (Event_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[13].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[14].Descriptor()
 }
 
 func (Event_Type) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[13]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[14]
 }
 
 func (x Event_Type) Number() protoreflect.EnumNumber {
@@ -986,7 +1042,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 0}
 }
 
 type Identity struct {
@@ -1637,7 +1693,9 @@ type Explanation struct {
 	// What an incomplete removal is waiting for. Set only if the leader responds.
 	Hold *Hold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
 	// Set if the identity is kept.
-	Kept          *KeptIdentity `protobuf:"bytes,50,opt,name=kept,proto3" json:"kept,omitempty"`
+	Kept *KeptIdentity `protobuf:"bytes,50,opt,name=kept,proto3" json:"kept,omitempty"`
+	// Set if the identity has an alarm.
+	Alarm         *Alarm `protobuf:"bytes,60,opt,name=alarm,proto3" json:"alarm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1801,6 +1859,13 @@ func (x *Explanation) GetHold() *Hold {
 func (x *Explanation) GetKept() *KeptIdentity {
 	if x != nil {
 		return x.Kept
+	}
+	return nil
+}
+
+func (x *Explanation) GetAlarm() *Alarm {
+	if x != nil {
+		return x.Alarm
 	}
 	return nil
 }
@@ -3325,6 +3390,351 @@ func (x *ListKeptResponse) GetRead() *Read {
 	return nil
 }
 
+// Alarm is the time at which the cluster activates an identity and calls its alarm callback.
+type Alarm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Due   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=due,proto3" json:"due,omitempty"`
+	// The remaining fields are set only if the leader responds and the alarm is due.
+	//
+	// How long ago the alarm became due, on the leader's wall clock.
+	Overdue *durationpb.Duration `protobuf:"bytes,4,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	// A human-readable description of what the alarm is waiting for.
+	WaitsFor string `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
+	// The number of consecutive attempts that have failed under this leader, and why the last did.
+	Failures      uint32 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	LastFailure   string `protobuf:"bytes,7,opt,name=last_failure,json=lastFailure,proto3" json:"last_failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Alarm) Reset() {
+	*x = Alarm{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Alarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Alarm) ProtoMessage() {}
+
+func (x *Alarm) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
+func (*Alarm) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *Alarm) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Alarm) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Alarm) GetDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *Alarm) GetOverdue() *durationpb.Duration {
+	if x != nil {
+		return x.Overdue
+	}
+	return nil
+}
+
+func (x *Alarm) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return ""
+}
+
+func (x *Alarm) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *Alarm) GetLastFailure() string {
+	if x != nil {
+		return x.LastFailure
+	}
+	return ""
+}
+
+type ListAlarmsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A filter. Empty matches all.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Return only the alarms whose time has passed.
+	Overdue bool `protobuf:"varint,2,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	// The default and the maximum are 1,000.
+	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The next_page_token of the previous response. Each page may come from a different state, so an
+	// alarm whose time changes in between may be listed twice or not at all.
+	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListAlarmsRequest) Reset() {
+	*x = ListAlarmsRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListAlarmsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListAlarmsRequest) ProtoMessage() {}
+
+func (x *ListAlarmsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListAlarmsRequest.ProtoReflect.Descriptor instead.
+func (*ListAlarmsRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ListAlarmsRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ListAlarmsRequest) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+func (x *ListAlarmsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListAlarmsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListAlarmsResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Alarms []*Alarm               `protobuf:"bytes,1,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Read          *Read  `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListAlarmsResponse) Reset() {
+	*x = ListAlarmsResponse{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListAlarmsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListAlarmsResponse) ProtoMessage() {}
+
+func (x *ListAlarmsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListAlarmsResponse.ProtoReflect.Descriptor instead.
+func (*ListAlarmsResponse) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *ListAlarmsResponse) GetAlarms() []*Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
+func (x *ListAlarmsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListAlarmsResponse) GetRead() *Read {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+type ClearAlarmRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Retry         *Retry                 `protobuf:"bytes,3,opt,name=retry,proto3" json:"retry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClearAlarmRequest) Reset() {
+	*x = ClearAlarmRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClearAlarmRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClearAlarmRequest) ProtoMessage() {}
+
+func (x *ClearAlarmRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClearAlarmRequest.ProtoReflect.Descriptor instead.
+func (*ClearAlarmRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *ClearAlarmRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ClearAlarmRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ClearAlarmRequest) GetRetry() *Retry {
+	if x != nil {
+		return x.Retry
+	}
+	return nil
+}
+
+type ClearAlarmResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether this call deleted an alarm.
+	Changed       bool  `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	Read          *Read `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClearAlarmResponse) Reset() {
+	*x = ClearAlarmResponse{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClearAlarmResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClearAlarmResponse) ProtoMessage() {}
+
+func (x *ClearAlarmResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClearAlarmResponse.ProtoReflect.Descriptor instead.
+func (*ClearAlarmResponse) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *ClearAlarmResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *ClearAlarmResponse) GetRead() *Read {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
 // Member is one incarnation of a member.
 type Member struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -3359,7 +3769,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3371,7 +3781,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3384,7 +3794,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{29}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Member) GetName() string {
@@ -3507,7 +3917,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3519,7 +3929,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3532,7 +3942,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{30}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListMembersRequest) GetPageSize() uint32 {
@@ -3576,7 +3986,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3588,7 +3998,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +4011,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{31}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -3661,7 +4071,7 @@ type DrainMemberRequest struct {
 
 func (x *DrainMemberRequest) Reset() {
 	*x = DrainMemberRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3673,7 +4083,7 @@ func (x *DrainMemberRequest) String() string {
 func (*DrainMemberRequest) ProtoMessage() {}
 
 func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3686,7 +4096,7 @@ func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainMemberRequest.ProtoReflect.Descriptor instead.
 func (*DrainMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{32}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DrainMemberRequest) GetName() string {
@@ -3729,7 +4139,7 @@ type DrainMemberResponse struct {
 
 func (x *DrainMemberResponse) Reset() {
 	*x = DrainMemberResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3741,7 +4151,7 @@ func (x *DrainMemberResponse) String() string {
 func (*DrainMemberResponse) ProtoMessage() {}
 
 func (x *DrainMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3754,7 +4164,7 @@ func (x *DrainMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainMemberResponse.ProtoReflect.Descriptor instead.
 func (*DrainMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{33}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DrainMemberResponse) GetMember() *Member {
@@ -3792,7 +4202,7 @@ type CordonMemberRequest struct {
 
 func (x *CordonMemberRequest) Reset() {
 	*x = CordonMemberRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3804,7 +4214,7 @@ func (x *CordonMemberRequest) String() string {
 func (*CordonMemberRequest) ProtoMessage() {}
 
 func (x *CordonMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3817,7 +4227,7 @@ func (x *CordonMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CordonMemberRequest.ProtoReflect.Descriptor instead.
 func (*CordonMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{34}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CordonMemberRequest) GetName() string {
@@ -3860,7 +4270,7 @@ type CordonMemberResponse struct {
 
 func (x *CordonMemberResponse) Reset() {
 	*x = CordonMemberResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3872,7 +4282,7 @@ func (x *CordonMemberResponse) String() string {
 func (*CordonMemberResponse) ProtoMessage() {}
 
 func (x *CordonMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3885,7 +4295,7 @@ func (x *CordonMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CordonMemberResponse.ProtoReflect.Descriptor instead.
 func (*CordonMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{35}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CordonMemberResponse) GetMember() *Member {
@@ -3923,7 +4333,7 @@ type ExpireMemberRequest struct {
 
 func (x *ExpireMemberRequest) Reset() {
 	*x = ExpireMemberRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4345,7 @@ func (x *ExpireMemberRequest) String() string {
 func (*ExpireMemberRequest) ProtoMessage() {}
 
 func (x *ExpireMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4358,7 @@ func (x *ExpireMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireMemberRequest.ProtoReflect.Descriptor instead.
 func (*ExpireMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{36}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ExpireMemberRequest) GetName() string {
@@ -3986,7 +4396,7 @@ type ExpireMemberResponse struct {
 
 func (x *ExpireMemberResponse) Reset() {
 	*x = ExpireMemberResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3998,7 +4408,7 @@ func (x *ExpireMemberResponse) String() string {
 func (*ExpireMemberResponse) ProtoMessage() {}
 
 func (x *ExpireMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4011,7 +4421,7 @@ func (x *ExpireMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireMemberResponse.ProtoReflect.Descriptor instead.
 func (*ExpireMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{37}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ExpireMemberResponse) GetDone() bool {
@@ -4062,7 +4472,7 @@ type BlockEntry struct {
 
 func (x *BlockEntry) Reset() {
 	*x = BlockEntry{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4074,7 +4484,7 @@ func (x *BlockEntry) String() string {
 func (*BlockEntry) ProtoMessage() {}
 
 func (x *BlockEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4087,7 +4497,7 @@ func (x *BlockEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockEntry.ProtoReflect.Descriptor instead.
 func (*BlockEntry) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{38}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BlockEntry) GetMember() string {
@@ -4158,7 +4568,7 @@ type ListBlocksRequest struct {
 
 func (x *ListBlocksRequest) Reset() {
 	*x = ListBlocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4170,7 +4580,7 @@ func (x *ListBlocksRequest) String() string {
 func (*ListBlocksRequest) ProtoMessage() {}
 
 func (x *ListBlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4183,7 +4593,7 @@ func (x *ListBlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlocksRequest.ProtoReflect.Descriptor instead.
 func (*ListBlocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{39}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListBlocksRequest) GetPageSize() uint32 {
@@ -4212,7 +4622,7 @@ type ListBlocksResponse struct {
 
 func (x *ListBlocksResponse) Reset() {
 	*x = ListBlocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4224,7 +4634,7 @@ func (x *ListBlocksResponse) String() string {
 func (*ListBlocksResponse) ProtoMessage() {}
 
 func (x *ListBlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4237,7 +4647,7 @@ func (x *ListBlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlocksResponse.ProtoReflect.Descriptor instead.
 func (*ListBlocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{40}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListBlocksResponse) GetBlocks() []*BlockEntry {
@@ -4280,7 +4690,7 @@ type BlockRequest struct {
 
 func (x *BlockRequest) Reset() {
 	*x = BlockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4292,7 +4702,7 @@ func (x *BlockRequest) String() string {
 func (*BlockRequest) ProtoMessage() {}
 
 func (x *BlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4305,7 +4715,7 @@ func (x *BlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRequest.ProtoReflect.Descriptor instead.
 func (*BlockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{41}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BlockRequest) GetMember() string {
@@ -4371,7 +4781,7 @@ type BlockResponse struct {
 
 func (x *BlockResponse) Reset() {
 	*x = BlockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +4793,7 @@ func (x *BlockResponse) String() string {
 func (*BlockResponse) ProtoMessage() {}
 
 func (x *BlockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +4806,7 @@ func (x *BlockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockResponse.ProtoReflect.Descriptor instead.
 func (*BlockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{42}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BlockResponse) GetBlock() *BlockEntry {
@@ -4439,7 +4849,7 @@ type UnblockRequest struct {
 
 func (x *UnblockRequest) Reset() {
 	*x = UnblockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4451,7 +4861,7 @@ func (x *UnblockRequest) String() string {
 func (*UnblockRequest) ProtoMessage() {}
 
 func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4464,7 +4874,7 @@ func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockRequest.ProtoReflect.Descriptor instead.
 func (*UnblockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{43}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UnblockRequest) GetMember() string {
@@ -4506,7 +4916,7 @@ type UnblockResponse struct {
 
 func (x *UnblockResponse) Reset() {
 	*x = UnblockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4518,7 +4928,7 @@ func (x *UnblockResponse) String() string {
 func (*UnblockResponse) ProtoMessage() {}
 
 func (x *UnblockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4531,7 +4941,7 @@ func (x *UnblockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockResponse.ProtoReflect.Descriptor instead.
 func (*UnblockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{44}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *UnblockResponse) GetChanged() bool {
@@ -4579,7 +4989,7 @@ type Kind struct {
 
 func (x *Kind) Reset() {
 	*x = Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +5001,7 @@ func (x *Kind) String() string {
 func (*Kind) ProtoMessage() {}
 
 func (x *Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +5014,7 @@ func (x *Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kind.ProtoReflect.Descriptor instead.
 func (*Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Kind) GetName() string {
@@ -4696,7 +5106,7 @@ type ListKindsRequest struct {
 
 func (x *ListKindsRequest) Reset() {
 	*x = ListKindsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4708,7 +5118,7 @@ func (x *ListKindsRequest) String() string {
 func (*ListKindsRequest) ProtoMessage() {}
 
 func (x *ListKindsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4721,7 +5131,7 @@ func (x *ListKindsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKindsRequest.ProtoReflect.Descriptor instead.
 func (*ListKindsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListKindsRequest) GetPageSize() uint32 {
@@ -4750,7 +5160,7 @@ type ListKindsResponse struct {
 
 func (x *ListKindsResponse) Reset() {
 	*x = ListKindsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4762,7 +5172,7 @@ func (x *ListKindsResponse) String() string {
 func (*ListKindsResponse) ProtoMessage() {}
 
 func (x *ListKindsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4775,7 +5185,7 @@ func (x *ListKindsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKindsResponse.ProtoReflect.Descriptor instead.
 func (*ListKindsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListKindsResponse) GetKinds() []*Kind {
@@ -4830,7 +5240,7 @@ type SetKindRequest struct {
 
 func (x *SetKindRequest) Reset() {
 	*x = SetKindRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4842,7 +5252,7 @@ func (x *SetKindRequest) String() string {
 func (*SetKindRequest) ProtoMessage() {}
 
 func (x *SetKindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4855,7 +5265,7 @@ func (x *SetKindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKindRequest.ProtoReflect.Descriptor instead.
 func (*SetKindRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SetKindRequest) GetName() string {
@@ -4947,7 +5357,7 @@ type SetKindResponse struct {
 
 func (x *SetKindResponse) Reset() {
 	*x = SetKindResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4959,7 +5369,7 @@ func (x *SetKindResponse) String() string {
 func (*SetKindResponse) ProtoMessage() {}
 
 func (x *SetKindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4972,7 +5382,7 @@ func (x *SetKindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKindResponse.ProtoReflect.Descriptor instead.
 func (*SetKindResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetKindResponse) GetKind() *Kind {
@@ -5017,7 +5427,7 @@ type RebalancerSettings struct {
 
 func (x *RebalancerSettings) Reset() {
 	*x = RebalancerSettings{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5029,7 +5439,7 @@ func (x *RebalancerSettings) String() string {
 func (*RebalancerSettings) ProtoMessage() {}
 
 func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5042,7 +5452,7 @@ func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalancerSettings.ProtoReflect.Descriptor instead.
 func (*RebalancerSettings) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RebalancerSettings) GetPaused() bool {
@@ -5092,7 +5502,7 @@ type GetRebalancerRequest struct {
 
 func (x *GetRebalancerRequest) Reset() {
 	*x = GetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5104,7 +5514,7 @@ func (x *GetRebalancerRequest) String() string {
 func (*GetRebalancerRequest) ProtoMessage() {}
 
 func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5117,7 +5527,7 @@ func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*GetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *GetRebalancerRequest) GetPageSize() uint32 {
@@ -5155,7 +5565,7 @@ type GetRebalancerResponse struct {
 
 func (x *GetRebalancerResponse) Reset() {
 	*x = GetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5167,7 +5577,7 @@ func (x *GetRebalancerResponse) String() string {
 func (*GetRebalancerResponse) ProtoMessage() {}
 
 func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5180,7 +5590,7 @@ func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*GetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -5258,7 +5668,7 @@ type KindBalance struct {
 
 func (x *KindBalance) Reset() {
 	*x = KindBalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5270,7 +5680,7 @@ func (x *KindBalance) String() string {
 func (*KindBalance) ProtoMessage() {}
 
 func (x *KindBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5283,7 +5693,7 @@ func (x *KindBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance.ProtoReflect.Descriptor instead.
 func (*KindBalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *KindBalance) GetName() string {
@@ -5346,7 +5756,7 @@ type SetRebalancerRequest struct {
 
 func (x *SetRebalancerRequest) Reset() {
 	*x = SetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5358,7 +5768,7 @@ func (x *SetRebalancerRequest) String() string {
 func (*SetRebalancerRequest) ProtoMessage() {}
 
 func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5371,7 +5781,7 @@ func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SetRebalancerRequest) GetPaused() bool {
@@ -5428,7 +5838,7 @@ type SetRebalancerResponse struct {
 
 func (x *SetRebalancerResponse) Reset() {
 	*x = SetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5440,7 +5850,7 @@ func (x *SetRebalancerResponse) String() string {
 func (*SetRebalancerResponse) ProtoMessage() {}
 
 func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5453,7 +5863,7 @@ func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -5499,7 +5909,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5511,7 +5921,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5524,7 +5934,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Session) GetId() uint64 {
@@ -5591,7 +6001,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5603,7 +6013,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5616,7 +6026,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -5657,7 +6067,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5669,7 +6079,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5682,7 +6092,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *OpenSessionResponse) GetSession() *Session {
@@ -5708,7 +6118,7 @@ type KeepSessionRequest struct {
 
 func (x *KeepSessionRequest) Reset() {
 	*x = KeepSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5720,7 +6130,7 @@ func (x *KeepSessionRequest) String() string {
 func (*KeepSessionRequest) ProtoMessage() {}
 
 func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5733,7 +6143,7 @@ func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionRequest.ProtoReflect.Descriptor instead.
 func (*KeepSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *KeepSessionRequest) GetSession() uint64 {
@@ -5754,7 +6164,7 @@ type KeepSessionResponse struct {
 
 func (x *KeepSessionResponse) Reset() {
 	*x = KeepSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5766,7 +6176,7 @@ func (x *KeepSessionResponse) String() string {
 func (*KeepSessionResponse) ProtoMessage() {}
 
 func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5779,7 +6189,7 @@ func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionResponse.ProtoReflect.Descriptor instead.
 func (*KeepSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *KeepSessionResponse) GetTtl() *durationpb.Duration {
@@ -5807,7 +6217,7 @@ type LostLock struct {
 
 func (x *LostLock) Reset() {
 	*x = LostLock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5819,7 +6229,7 @@ func (x *LostLock) String() string {
 func (*LostLock) ProtoMessage() {}
 
 func (x *LostLock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5832,7 +6242,7 @@ func (x *LostLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostLock.ProtoReflect.Descriptor instead.
 func (*LostLock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LostLock) GetName() string {
@@ -5859,7 +6269,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5871,7 +6281,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5884,7 +6294,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -5910,7 +6320,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5922,7 +6332,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5935,7 +6345,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CloseSessionResponse) GetRead() *Read {
@@ -5957,7 +6367,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5969,7 +6379,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5982,7 +6392,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ListSessionsRequest) GetPageSize() uint32 {
@@ -6011,7 +6421,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6023,7 +6433,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6036,7 +6446,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*Session {
@@ -6068,7 +6478,7 @@ type LockMode struct {
 
 func (x *LockMode) Reset() {
 	*x = LockMode{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6080,7 +6490,7 @@ func (x *LockMode) String() string {
 func (*LockMode) ProtoMessage() {}
 
 func (x *LockMode) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6093,7 +6503,7 @@ func (x *LockMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockMode.ProtoReflect.Descriptor instead.
 func (*LockMode) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
 }
 
 // Lock is a lock that has a holder or a waiter.
@@ -6113,7 +6523,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6125,7 +6535,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6138,7 +6548,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Lock) GetName() string {
@@ -6199,7 +6609,7 @@ type LockClaim struct {
 
 func (x *LockClaim) Reset() {
 	*x = LockClaim{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6211,7 +6621,7 @@ func (x *LockClaim) String() string {
 func (*LockClaim) ProtoMessage() {}
 
 func (x *LockClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6224,7 +6634,7 @@ func (x *LockClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockClaim.ProtoReflect.Descriptor instead.
 func (*LockClaim) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LockClaim) GetToken() uint64 {
@@ -6316,7 +6726,7 @@ type AcquireLockRequest struct {
 
 func (x *AcquireLockRequest) Reset() {
 	*x = AcquireLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6328,7 +6738,7 @@ func (x *AcquireLockRequest) String() string {
 func (*AcquireLockRequest) ProtoMessage() {}
 
 func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6341,7 +6751,7 @@ func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockRequest.ProtoReflect.Descriptor instead.
 func (*AcquireLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *AcquireLockRequest) GetName() string {
@@ -6431,7 +6841,7 @@ type AcquireLockResponse struct {
 
 func (x *AcquireLockResponse) Reset() {
 	*x = AcquireLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6443,7 +6853,7 @@ func (x *AcquireLockResponse) String() string {
 func (*AcquireLockResponse) ProtoMessage() {}
 
 func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6456,7 +6866,7 @@ func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockResponse.ProtoReflect.Descriptor instead.
 func (*AcquireLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AcquireLockResponse) GetName() string {
@@ -6513,7 +6923,7 @@ type RenewLockRequest struct {
 
 func (x *RenewLockRequest) Reset() {
 	*x = RenewLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6525,7 +6935,7 @@ func (x *RenewLockRequest) String() string {
 func (*RenewLockRequest) ProtoMessage() {}
 
 func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6538,7 +6948,7 @@ func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockRequest.ProtoReflect.Descriptor instead.
 func (*RenewLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RenewLockRequest) GetName() string {
@@ -6575,7 +6985,7 @@ type RenewLockResponse struct {
 
 func (x *RenewLockResponse) Reset() {
 	*x = RenewLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6587,7 +6997,7 @@ func (x *RenewLockResponse) String() string {
 func (*RenewLockResponse) ProtoMessage() {}
 
 func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6600,7 +7010,7 @@ func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockResponse.ProtoReflect.Descriptor instead.
 func (*RenewLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RenewLockResponse) GetToken() uint64 {
@@ -6646,7 +7056,7 @@ type ReleaseLockRequest struct {
 
 func (x *ReleaseLockRequest) Reset() {
 	*x = ReleaseLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6658,7 +7068,7 @@ func (x *ReleaseLockRequest) String() string {
 func (*ReleaseLockRequest) ProtoMessage() {}
 
 func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6671,7 +7081,7 @@ func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReleaseLockRequest) GetName() string {
@@ -6732,7 +7142,7 @@ type ReleaseLockResponse struct {
 
 func (x *ReleaseLockResponse) Reset() {
 	*x = ReleaseLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6744,7 +7154,7 @@ func (x *ReleaseLockResponse) String() string {
 func (*ReleaseLockResponse) ProtoMessage() {}
 
 func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6757,7 +7167,7 @@ func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReleaseLockResponse) GetRead() *Read {
@@ -6779,7 +7189,7 @@ type BreakLockRequest struct {
 
 func (x *BreakLockRequest) Reset() {
 	*x = BreakLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6791,7 +7201,7 @@ func (x *BreakLockRequest) String() string {
 func (*BreakLockRequest) ProtoMessage() {}
 
 func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6804,7 +7214,7 @@ func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockRequest.ProtoReflect.Descriptor instead.
 func (*BreakLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *BreakLockRequest) GetName() string {
@@ -6843,7 +7253,7 @@ type BreakLockResponse struct {
 
 func (x *BreakLockResponse) Reset() {
 	*x = BreakLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6855,7 +7265,7 @@ func (x *BreakLockResponse) String() string {
 func (*BreakLockResponse) ProtoMessage() {}
 
 func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6868,7 +7278,7 @@ func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockResponse.ProtoReflect.Descriptor instead.
 func (*BreakLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *BreakLockResponse) GetLock() *Lock {
@@ -6908,7 +7318,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6920,7 +7330,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6933,7 +7343,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GetLockRequest) GetName() string {
@@ -6953,7 +7363,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6965,7 +7375,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6978,7 +7388,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -7009,7 +7419,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7021,7 +7431,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7034,7 +7444,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListLocksRequest) GetPageSize() uint32 {
@@ -7070,7 +7480,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7082,7 +7492,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7095,7 +7505,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -7137,7 +7547,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7149,7 +7559,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7162,7 +7572,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Held) GetKind() string {
@@ -7218,6 +7628,7 @@ type FromMember struct {
 	//	*FromMember_Started
 	//	*FromMember_Overflow
 	//	*FromMember_DeclareStopped
+	//	*FromMember_AlarmReports
 	Message       isFromMember_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7225,7 +7636,7 @@ type FromMember struct {
 
 func (x *FromMember) Reset() {
 	*x = FromMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7237,7 +7648,7 @@ func (x *FromMember) String() string {
 func (*FromMember) ProtoMessage() {}
 
 func (x *FromMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7250,7 +7661,7 @@ func (x *FromMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromMember.ProtoReflect.Descriptor instead.
 func (*FromMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FromMember) GetMessage() isFromMember_Message {
@@ -7377,6 +7788,15 @@ func (x *FromMember) GetDeclareStopped() *DeclareStopped {
 	return nil
 }
 
+func (x *FromMember) GetAlarmReports() *AlarmReports {
+	if x != nil {
+		if x, ok := x.Message.(*FromMember_AlarmReports); ok {
+			return x.AlarmReports
+		}
+	}
+	return nil
+}
+
 type isFromMember_Message interface {
 	isFromMember_Message()
 }
@@ -7433,6 +7853,10 @@ type FromMember_DeclareStopped struct {
 	DeclareStopped *DeclareStopped `protobuf:"bytes,81,opt,name=declare_stopped,json=declareStopped,proto3,oneof"`
 }
 
+type FromMember_AlarmReports struct {
+	AlarmReports *AlarmReports `protobuf:"bytes,60,opt,name=alarm_reports,json=alarmReports,proto3,oneof"`
+}
+
 func (*FromMember_Join) isFromMember_Message() {}
 
 func (*FromMember_Resume) isFromMember_Message() {}
@@ -7459,6 +7883,8 @@ func (*FromMember_Overflow) isFromMember_Message() {}
 
 func (*FromMember_DeclareStopped) isFromMember_Message() {}
 
+func (*FromMember_AlarmReports) isFromMember_Message() {}
+
 // Join creates a new incarnation.
 type Join struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7474,13 +7900,15 @@ type Join struct {
 	// The idle timeout, in milliseconds, of each kind that has one. The leader sends Owned for those
 	// of these kinds that settle on placement.
 	IdleTimeoutMs map[string]uint64 `protobuf:"bytes,30,rep,name=idle_timeout_ms,json=idleTimeoutMs,proto3" json:"idle_timeout_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The kinds for which the member has an alarm callback. It gets AlarmOrders only for these.
+	AlarmKinds    []string `protobuf:"bytes,60,rep,name=alarm_kinds,json=alarmKinds,proto3" json:"alarm_kinds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7492,7 +7920,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7505,7 +7933,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Join) GetMember() *Member {
@@ -7543,6 +7971,13 @@ func (x *Join) GetIdleTimeoutMs() map[string]uint64 {
 	return nil
 }
 
+func (x *Join) GetAlarmKinds() []string {
+	if x != nil {
+		return x.AlarmKinds
+	}
+	return nil
+}
+
 // Resume continues an incarnation after a lost connection or a leader change. The member must not
 // resume an incarnation whose lease has expired on its own clock.
 type Resume struct {
@@ -7557,13 +7992,14 @@ type Resume struct {
 	ReportsStarts bool              `protobuf:"varint,4,opt,name=reports_starts,json=reportsStarts,proto3" json:"reports_starts,omitempty"`
 	// The same as in the incarnation's Join.
 	IdleTimeoutMs map[string]uint64 `protobuf:"bytes,30,rep,name=idle_timeout_ms,json=idleTimeoutMs,proto3" json:"idle_timeout_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	AlarmKinds    []string          `protobuf:"bytes,60,rep,name=alarm_kinds,json=alarmKinds,proto3" json:"alarm_kinds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7575,7 +8011,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7588,7 +8024,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Resume) GetIncarnation() uint64 {
@@ -7633,6 +8069,13 @@ func (x *Resume) GetIdleTimeoutMs() map[string]uint64 {
 	return nil
 }
 
+func (x *Resume) GetAlarmKinds() []string {
+	if x != nil {
+		return x.AlarmKinds
+	}
+	return nil
+}
+
 // Keepalive requests a lease renewal. Send one every quarter of the TTL, each with a new nonce.
 // Only a response with the same nonce renews the lease.
 type Keepalive struct {
@@ -7647,7 +8090,7 @@ type Keepalive struct {
 
 func (x *Keepalive) Reset() {
 	*x = Keepalive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7659,7 +8102,7 @@ func (x *Keepalive) String() string {
 func (*Keepalive) ProtoMessage() {}
 
 func (x *Keepalive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7672,7 +8115,7 @@ func (x *Keepalive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keepalive.ProtoReflect.Descriptor instead.
 func (*Keepalive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Keepalive) GetNonce() uint64 {
@@ -7701,7 +8144,7 @@ type Confirm struct {
 
 func (x *Confirm) Reset() {
 	*x = Confirm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7713,7 +8156,7 @@ func (x *Confirm) String() string {
 func (*Confirm) ProtoMessage() {}
 
 func (x *Confirm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7726,7 +8169,7 @@ func (x *Confirm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirm.ProtoReflect.Descriptor instead.
 func (*Confirm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Confirm) GetHeld() []*Held {
@@ -7753,7 +8196,7 @@ type Failed struct {
 
 func (x *Failed) Reset() {
 	*x = Failed{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7765,7 +8208,7 @@ func (x *Failed) String() string {
 func (*Failed) ProtoMessage() {}
 
 func (x *Failed) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7778,7 +8221,7 @@ func (x *Failed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failed.ProtoReflect.Descriptor instead.
 func (*Failed) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Failed) GetFailures() []*Failure {
@@ -7806,7 +8249,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7818,7 +8261,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7831,7 +8274,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Failure) GetHeld() *Held {
@@ -7882,7 +8325,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7894,7 +8337,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7907,7 +8350,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Released) GetHeld() []*Held {
@@ -7935,7 +8378,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7947,7 +8390,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7960,7 +8403,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Drain) GetRate() uint32 {
@@ -7980,7 +8423,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7992,7 +8435,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8005,7 +8448,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
 }
 
 // Starting follows a Resume. It lists the activations that the member is starting and, during the
@@ -8021,7 +8464,7 @@ type Starting struct {
 
 func (x *Starting) Reset() {
 	*x = Starting{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8033,7 +8476,7 @@ func (x *Starting) String() string {
 func (*Starting) ProtoMessage() {}
 
 func (x *Starting) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8046,7 +8489,7 @@ func (x *Starting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Starting.ProtoReflect.Descriptor instead.
 func (*Starting) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Starting) GetHeld() []*Held {
@@ -8068,7 +8511,7 @@ type Started struct {
 
 func (x *Started) Reset() {
 	*x = Started{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8080,7 +8523,7 @@ func (x *Started) String() string {
 func (*Started) ProtoMessage() {}
 
 func (x *Started) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8093,7 +8536,7 @@ func (x *Started) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Started.ProtoReflect.Descriptor instead.
 func (*Started) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Started) GetHeld() []*Held {
@@ -8115,7 +8558,7 @@ type Overflow struct {
 
 func (x *Overflow) Reset() {
 	*x = Overflow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8127,7 +8570,7 @@ func (x *Overflow) String() string {
 func (*Overflow) ProtoMessage() {}
 
 func (x *Overflow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8140,7 +8583,7 @@ func (x *Overflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overflow.ProtoReflect.Descriptor instead.
 func (*Overflow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Overflow) GetHeld() []*Held {
@@ -8162,7 +8605,7 @@ type DeclareStopped struct {
 
 func (x *DeclareStopped) Reset() {
 	*x = DeclareStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8174,7 +8617,7 @@ func (x *DeclareStopped) String() string {
 func (*DeclareStopped) ProtoMessage() {}
 
 func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8187,7 +8630,7 @@ func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStopped.ProtoReflect.Descriptor instead.
 func (*DeclareStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DeclareStopped) GetIncarnation() uint64 {
@@ -8210,7 +8653,7 @@ type DeclaredStopped struct {
 
 func (x *DeclaredStopped) Reset() {
 	*x = DeclaredStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8222,7 +8665,7 @@ func (x *DeclaredStopped) String() string {
 func (*DeclaredStopped) ProtoMessage() {}
 
 func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8235,7 +8678,7 @@ func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclaredStopped.ProtoReflect.Descriptor instead.
 func (*DeclaredStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DeclaredStopped) GetIncarnation() uint64 {
@@ -8275,6 +8718,8 @@ type ToMember struct {
 	//	*ToMember_Cordoned
 	//	*ToMember_DeclaredStopped
 	//	*ToMember_Owned
+	//	*ToMember_AlarmOrders
+	//	*ToMember_AlarmOutcomes
 	Message       isToMember_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8282,7 +8727,7 @@ type ToMember struct {
 
 func (x *ToMember) Reset() {
 	*x = ToMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8294,7 +8739,7 @@ func (x *ToMember) String() string {
 func (*ToMember) ProtoMessage() {}
 
 func (x *ToMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8307,7 +8752,7 @@ func (x *ToMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToMember.ProtoReflect.Descriptor instead.
 func (*ToMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ToMember) GetMessage() isToMember_Message {
@@ -8416,6 +8861,24 @@ func (x *ToMember) GetOwned() *Owned {
 	return nil
 }
 
+func (x *ToMember) GetAlarmOrders() *AlarmOrders {
+	if x != nil {
+		if x, ok := x.Message.(*ToMember_AlarmOrders); ok {
+			return x.AlarmOrders
+		}
+	}
+	return nil
+}
+
+func (x *ToMember) GetAlarmOutcomes() *AlarmOutcomes {
+	if x != nil {
+		if x, ok := x.Message.(*ToMember_AlarmOutcomes); ok {
+			return x.AlarmOutcomes
+		}
+	}
+	return nil
+}
+
 type isToMember_Message interface {
 	isToMember_Message()
 }
@@ -8464,6 +8927,14 @@ type ToMember_Owned struct {
 	Owned *Owned `protobuf:"bytes,30,opt,name=owned,proto3,oneof"`
 }
 
+type ToMember_AlarmOrders struct {
+	AlarmOrders *AlarmOrders `protobuf:"bytes,60,opt,name=alarm_orders,json=alarmOrders,proto3,oneof"`
+}
+
+type ToMember_AlarmOutcomes struct {
+	AlarmOutcomes *AlarmOutcomes `protobuf:"bytes,61,opt,name=alarm_outcomes,json=alarmOutcomes,proto3,oneof"`
+}
+
 func (*ToMember_Welcome) isToMember_Message() {}
 
 func (*ToMember_Alive) isToMember_Message() {}
@@ -8486,6 +8957,10 @@ func (*ToMember_DeclaredStopped) isToMember_Message() {}
 
 func (*ToMember_Owned) isToMember_Message() {}
 
+func (*ToMember_AlarmOrders) isToMember_Message() {}
+
+func (*ToMember_AlarmOutcomes) isToMember_Message() {}
+
 // Welcome is the response to Join and Resume. The lease lasts for ttl from when the member sent the
 // request. If it expires before it is renewed, the member must stop all its activations.
 type Welcome struct {
@@ -8497,14 +8972,17 @@ type Welcome struct {
 	Nonce       uint64                 `protobuf:"varint,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// The leader's term. If Cluster.WatchLeader reports a later one, the member should resume at the
 	// new leader. Zero if the leader is too old to send it.
-	Term          uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
+	Term uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
+	// The leader responds to AlarmReports, whatever the cluster's feature level. An older leader
+	// ignores them.
+	KnowsAlarms   bool `protobuf:"varint,60,opt,name=knows_alarms,json=knowsAlarms,proto3" json:"knows_alarms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8516,7 +8994,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8529,7 +9007,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Welcome) GetIncarnation() uint64 {
@@ -8574,6 +9052,13 @@ func (x *Welcome) GetTerm() uint64 {
 	return 0
 }
 
+func (x *Welcome) GetKnowsAlarms() bool {
+	if x != nil {
+		return x.KnowsAlarms
+	}
+	return false
+}
+
 // Alive is the response to Keepalive. The lease lasts for ttl from when the member sent the request,
 // not from when the response arrives. A ttl of zero means that the lease is not extended: the member
 // is blocked, will be asked to stop its activations, and will end.
@@ -8589,7 +9074,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8601,7 +9086,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8614,7 +9099,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Alive) GetNonce() uint64 {
@@ -8649,7 +9134,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8661,7 +9146,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8674,7 +9159,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Gone) GetReason() string {
@@ -8695,7 +9180,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8707,7 +9192,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8720,7 +9205,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Activate) GetHeld() []*Held {
@@ -8742,7 +9227,7 @@ type Owned struct {
 
 func (x *Owned) Reset() {
 	*x = Owned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8754,7 +9239,7 @@ func (x *Owned) String() string {
 func (*Owned) ProtoMessage() {}
 
 func (x *Owned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8767,7 +9252,7 @@ func (x *Owned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owned.ProtoReflect.Descriptor instead.
 func (*Owned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Owned) GetHeld() []*Held {
@@ -8788,7 +9273,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8800,7 +9285,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8813,7 +9298,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Stop) GetHeld() []*Held {
@@ -8837,7 +9322,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8849,7 +9334,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8862,7 +9347,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
@@ -8891,7 +9376,7 @@ type HeldOutcome struct {
 
 func (x *HeldOutcome) Reset() {
 	*x = HeldOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8903,7 +9388,7 @@ func (x *HeldOutcome) String() string {
 func (*HeldOutcome) ProtoMessage() {}
 
 func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8916,7 +9401,7 @@ func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldOutcome.ProtoReflect.Descriptor instead.
 func (*HeldOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *HeldOutcome) GetHeld() *Held {
@@ -8940,6 +9425,364 @@ func (x *HeldOutcome) GetReason() string {
 	return ""
 }
 
+// AlarmOrders asks the member to call the alarm callbacks of settled placements. If the kind settles
+// on placement, the member may have to start the activation first.
+//
+// An order is open until the member reports END or FAIL for its identity and epoch, with any
+// version, or until the placement ends. At most 64 orders are open for each member and kind. The
+// leader repeats an open order on a new stream, and every 30 seconds. The member ignores an order
+// while that activation's callback runs.
+//
+// An order can overtake the Outcome of the activation's Confirm, and the AlarmOutcome of an earlier
+// report. In the first case the member waits for the Outcome.
+type AlarmOrders struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Orders        []*AlarmOrder          `protobuf:"bytes,1,rep,name=orders,proto3" json:"orders,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlarmOrders) Reset() {
+	*x = AlarmOrders{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlarmOrders) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlarmOrders) ProtoMessage() {}
+
+func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlarmOrders.ProtoReflect.Descriptor instead.
+func (*AlarmOrders) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *AlarmOrders) GetOrders() []*AlarmOrder {
+	if x != nil {
+		return x.Orders
+	}
+	return nil
+}
+
+type AlarmOrder struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Held  *Held                  `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
+	// The version of the alarm. Each change of an alarm gives it a higher version.
+	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlarmOrder) Reset() {
+	*x = AlarmOrder{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlarmOrder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlarmOrder) ProtoMessage() {}
+
+func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlarmOrder.ProtoReflect.Descriptor instead.
+func (*AlarmOrder) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *AlarmOrder) GetHeld() *Held {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *AlarmOrder) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// AlarmReports sets alarms, and reports the results of callbacks. Any report is safe to repeat.
+// The member repeats one that gets no AlarmOutcome, because an overloaded leader drops reports.
+// Reports may be applied in any order, so await the outcome of an END before sending Released.
+type AlarmReports struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1,000.
+	Reports       []*AlarmReport `protobuf:"bytes,1,rep,name=reports,proto3" json:"reports,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlarmReports) Reset() {
+	*x = AlarmReports{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlarmReports) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlarmReports) ProtoMessage() {}
+
+func (x *AlarmReports) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlarmReports.ProtoReflect.Descriptor instead.
+func (*AlarmReports) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *AlarmReports) GetReports() []*AlarmReport {
+	if x != nil {
+		return x.Reports
+	}
+	return nil
+}
+
+type AlarmReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Type  AlarmReport_Type       `protobuf:"varint,1,opt,name=type,proto3,enum=berth.v1.AlarmReport_Type" json:"type,omitempty"`
+	// The activation, which must be settled on this incarnation and may be draining, and a nonce.
+	Held *Held `protobuf:"bytes,2,opt,name=held,proto3" json:"held,omitempty"`
+	// For SET and END: a time in Unix milliseconds, from the year 2000 to 100 years ahead. An END with
+	// an invalid time counts as a FAIL.
+	AtMs int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// For END: the version of the order. If SETs succeeded during the callback, send the highest
+	// version, and the earliest of their times and the callback's result.
+	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	// For FAIL: the error text. The leader keeps 255 bytes.
+	Failure       string `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlarmReport) Reset() {
+	*x = AlarmReport{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlarmReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlarmReport) ProtoMessage() {}
+
+func (x *AlarmReport) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlarmReport.ProtoReflect.Descriptor instead.
+func (*AlarmReport) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+}
+
+func (x *AlarmReport) GetType() AlarmReport_Type {
+	if x != nil {
+		return x.Type
+	}
+	return AlarmReport_UNSPECIFIED
+}
+
+func (x *AlarmReport) GetHeld() *Held {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *AlarmReport) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *AlarmReport) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *AlarmReport) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+// AlarmOutcomes has the responses to AlarmReports, in any order and grouping.
+type AlarmOutcomes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Outcomes      []*AlarmOutcome        `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlarmOutcomes) Reset() {
+	*x = AlarmOutcomes{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlarmOutcomes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlarmOutcomes) ProtoMessage() {}
+
+func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlarmOutcomes.ProtoReflect.Descriptor instead.
+func (*AlarmOutcomes) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *AlarmOutcomes) GetOutcomes() []*AlarmOutcome {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+type AlarmOutcome struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nonce of the report.
+	Nonce uint64 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Empty if the report was accepted. An accepted SET is committed. Otherwise no alarm has changed:
+	//   - INVALID_ARGUMENT: an invalid type, identity or time, or a kind that is not in alarm_kinds.
+	//   - EPOCH_MISMATCH: the identity is not settled on this incarnation with that epoch.
+	//   - UNSUPPORTED_VERSION: the cluster is below feature level 5.
+	//   - LIMIT_REACHED: the identity has no alarm, and the cluster has --max-alarms.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// A human-readable description, if reason is set.
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// For an accepted SET: the new version of the alarm.
+	Version       uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlarmOutcome) Reset() {
+	*x = AlarmOutcome{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlarmOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlarmOutcome) ProtoMessage() {}
+
+func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlarmOutcome.ProtoReflect.Descriptor instead.
+func (*AlarmOutcome) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+}
+
+func (x *AlarmOutcome) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *AlarmOutcome) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AlarmOutcome) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *AlarmOutcome) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // Redirect has the name and gRPC address of the leader, if known.
 type Redirect struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8951,7 +9794,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8963,7 +9806,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8976,7 +9819,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Redirect) GetServer() string {
@@ -9004,7 +9847,7 @@ type Left struct {
 
 func (x *Left) Reset() {
 	*x = Left{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9016,7 +9859,7 @@ func (x *Left) String() string {
 func (*Left) ProtoMessage() {}
 
 func (x *Left) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9029,7 +9872,7 @@ func (x *Left) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Left.ProtoReflect.Descriptor instead.
 func (*Left) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Left) GetDraining() bool {
@@ -9049,7 +9892,7 @@ type Cordon struct {
 
 func (x *Cordon) Reset() {
 	*x = Cordon{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9061,7 +9904,7 @@ func (x *Cordon) String() string {
 func (*Cordon) ProtoMessage() {}
 
 func (x *Cordon) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9074,7 +9917,7 @@ func (x *Cordon) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordon.ProtoReflect.Descriptor instead.
 func (*Cordon) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 type Cordoned struct {
@@ -9088,7 +9931,7 @@ type Cordoned struct {
 
 func (x *Cordoned) Reset() {
 	*x = Cordoned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9100,7 +9943,7 @@ func (x *Cordoned) String() string {
 func (*Cordoned) ProtoMessage() {}
 
 func (x *Cordoned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9113,7 +9956,7 @@ func (x *Cordoned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordoned.ProtoReflect.Descriptor instead.
 func (*Cordoned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Cordoned) GetUnsupported() string {
@@ -9131,7 +9974,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9143,7 +9986,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9156,7 +9999,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 type StatusResponse struct {
@@ -9203,13 +10046,15 @@ type StatusResponse struct {
 	PendingUpgrade *PendingUpgrade `protobuf:"bytes,71,opt,name=pending_upgrade,json=pendingUpgrade,proto3" json:"pending_upgrade,omitempty"`
 	// The 20 highest rates of the past 30 to 60 seconds on the reachable servers, highest first.
 	BusiestCallers []*CallerRate `protobuf:"bytes,57,rep,name=busiest_callers,json=busiestCallers,proto3" json:"busiest_callers,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The number of alarms.
+	Alarms        uint64 `protobuf:"varint,80,opt,name=alarms,proto3" json:"alarms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9221,7 +10066,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9234,7 +10079,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -9412,6 +10257,13 @@ func (x *StatusResponse) GetBusiestCallers() []*CallerRate {
 	return nil
 }
 
+func (x *StatusResponse) GetAlarms() uint64 {
+	if x != nil {
+		return x.Alarms
+	}
+	return 0
+}
+
 // KeptWait is a group of kept identities of one kind that wait for the same thing.
 type KeptWait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9426,7 +10278,7 @@ type KeptWait struct {
 
 func (x *KeptWait) Reset() {
 	*x = KeptWait{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9438,7 +10290,7 @@ func (x *KeptWait) String() string {
 func (*KeptWait) ProtoMessage() {}
 
 func (x *KeptWait) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9451,7 +10303,7 @@ func (x *KeptWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptWait.ProtoReflect.Descriptor instead.
 func (*KeptWait) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *KeptWait) GetKind() string {
@@ -9497,7 +10349,7 @@ type PendingUpgrade struct {
 
 func (x *PendingUpgrade) Reset() {
 	*x = PendingUpgrade{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9509,7 +10361,7 @@ func (x *PendingUpgrade) String() string {
 func (*PendingUpgrade) ProtoMessage() {}
 
 func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9522,7 +10374,7 @@ func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingUpgrade.ProtoReflect.Descriptor instead.
 func (*PendingUpgrade) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *PendingUpgrade) GetFeatureLevel() uint32 {
@@ -9561,7 +10413,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9573,7 +10425,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9586,7 +10438,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Warning) GetCode() Warning_Code {
@@ -9631,7 +10483,7 @@ type CallerRate struct {
 
 func (x *CallerRate) Reset() {
 	*x = CallerRate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9643,7 +10495,7 @@ func (x *CallerRate) String() string {
 func (*CallerRate) ProtoMessage() {}
 
 func (x *CallerRate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9656,7 +10508,7 @@ func (x *CallerRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
 func (*CallerRate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *CallerRate) GetCaller() string {
@@ -9695,7 +10547,7 @@ type RequestFailures struct {
 
 func (x *RequestFailures) Reset() {
 	*x = RequestFailures{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9707,7 +10559,7 @@ func (x *RequestFailures) String() string {
 func (*RequestFailures) ProtoMessage() {}
 
 func (x *RequestFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9720,7 +10572,7 @@ func (x *RequestFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestFailures.ProtoReflect.Descriptor instead.
 func (*RequestFailures) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *RequestFailures) GetMethod() string {
@@ -9779,7 +10631,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9791,7 +10643,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9804,7 +10656,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -9901,7 +10753,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9913,7 +10765,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9926,7 +10778,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ServerStatusRequest) GetListServers() bool {
@@ -9974,7 +10826,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9986,7 +10838,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9999,7 +10851,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -10157,7 +11009,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10169,7 +11021,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10182,7 +11034,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 type DiscoverResponse struct {
@@ -10195,7 +11047,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10207,7 +11059,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10220,7 +11072,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -10243,7 +11095,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10255,7 +11107,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10268,7 +11120,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -10293,7 +11145,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10305,7 +11157,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10318,7 +11170,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 type WatchLeaderResponse struct {
@@ -10336,7 +11188,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10348,7 +11200,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10361,7 +11213,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -10401,7 +11253,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10413,7 +11265,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10426,7 +11278,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -10445,7 +11297,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10457,7 +11309,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10470,7 +11322,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -10490,7 +11342,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10502,7 +11354,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10515,7 +11367,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -10534,7 +11386,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10546,7 +11398,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10559,7 +11411,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -10577,7 +11429,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10589,7 +11441,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10602,7 +11454,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -10620,7 +11472,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10632,7 +11484,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10645,7 +11497,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -10693,7 +11545,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10705,7 +11557,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10718,7 +11570,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -10751,7 +11603,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10763,7 +11615,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10776,7 +11628,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -10819,6 +11671,8 @@ type SnapshotInfo struct {
 	FeatureLevel uint32 `protobuf:"varint,21,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// The number of kept identities.
 	Kept uint32 `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
+	// The number of alarms.
+	Alarms uint64 `protobuf:"varint,60,opt,name=alarms,proto3" json:"alarms,omitempty"`
 	// The numbers of open sessions and of locks that have a holder or a waiter.
 	Sessions      uint64 `protobuf:"varint,30,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Locks         uint64 `protobuf:"varint,31,opt,name=locks,proto3" json:"locks,omitempty"`
@@ -10828,7 +11682,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10840,7 +11694,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10853,7 +11707,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -11010,6 +11864,13 @@ func (x *SnapshotInfo) GetKept() uint32 {
 	return 0
 }
 
+func (x *SnapshotInfo) GetAlarms() uint64 {
+	if x != nil {
+		return x.Alarms
+	}
+	return 0
+}
+
 func (x *SnapshotInfo) GetSessions() uint64 {
 	if x != nil {
 		return x.Sessions
@@ -11050,7 +11911,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11062,7 +11923,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11075,7 +11936,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -11161,7 +12022,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11173,7 +12034,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11186,7 +12047,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -11295,7 +12156,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11307,7 +12168,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11320,7 +12181,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -11373,7 +12234,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11385,7 +12246,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11398,7 +12259,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -11493,7 +12354,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11505,7 +12366,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11518,7 +12379,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Plan) GetCluster() string {
@@ -11595,7 +12456,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11607,7 +12468,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11620,7 +12481,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -11693,7 +12554,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11705,7 +12566,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11718,7 +12579,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -11827,7 +12688,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11839,7 +12700,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11852,7 +12713,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -11932,7 +12793,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11944,7 +12805,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11957,7 +12818,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -12006,7 +12867,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12018,7 +12879,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12031,7 +12892,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -12100,7 +12961,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12112,7 +12973,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12125,7 +12986,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -12246,7 +13107,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12258,7 +13119,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12271,7 +13132,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -12350,7 +13211,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12362,7 +13223,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12375,7 +13236,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -12430,7 +13291,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12442,7 +13303,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12455,7 +13316,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -12505,7 +13366,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12517,7 +13378,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12530,7 +13391,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -12563,7 +13424,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12575,7 +13436,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12588,7 +13449,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -12689,7 +13550,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12701,7 +13562,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12714,7 +13575,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -12900,7 +13761,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12912,7 +13773,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12925,7 +13786,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -12979,7 +13840,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12991,7 +13852,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13004,7 +13865,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -13075,7 +13936,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13087,7 +13948,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13100,7 +13961,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Call) GetId() uint64 {
@@ -13172,7 +14033,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13184,7 +14045,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13197,7 +14058,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -13256,7 +14117,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13268,7 +14129,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13281,7 +14142,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -13325,7 +14186,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13337,7 +14198,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13350,7 +14211,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -13415,7 +14276,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13427,7 +14288,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13440,7 +14301,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -13524,7 +14385,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13536,7 +14397,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13627,7 +14488,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13639,7 +14500,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13652,7 +14513,7 @@ func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance_Member.ProtoReflect.Descriptor instead.
 func (*KindBalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58, 0}
 }
 
 func (x *KindBalance_Member) GetName() string {
@@ -13708,7 +14569,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13720,7 +14581,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13733,7 +14594,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -13777,7 +14638,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13789,7 +14650,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13802,7 +14663,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -13865,7 +14726,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13877,7 +14738,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13890,7 +14751,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -13907,13 +14768,13 @@ func (x *SnapshotDiff_KindChange) GetTo() *Kind {
 	return nil
 }
 
-// FactChange is a difference in a block, a server, a move in progress, a kept identity, or a
-// member that is live in both snapshots.
+// FactChange is a difference in a block, a server, a move in progress, a kept identity, an
+// alarm, or a member that is live in both snapshots.
 type SnapshotDiff_FactChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "block", "kept", "member", "move" or "server".
+	// "alarm", "block", "kept", "member", "move" or "server".
 	What string `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
-	// The blocked member or identity, the member, the kept or moving identity, or the server.
+	// The identity, the member or the server.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// A human-readable description of the item in each snapshot. Empty if it is absent there.
 	From          string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
@@ -13924,7 +14785,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13936,7 +14797,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13949,7 +14810,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -14003,7 +14864,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14015,7 +14876,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14028,7 +14889,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -14092,7 +14953,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14104,7 +14965,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14117,7 +14978,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -14182,7 +15043,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14194,7 +15055,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14207,7 +15068,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -14247,7 +15108,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14259,7 +15120,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14272,7 +15133,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -14318,7 +15179,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14330,7 +15191,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14343,7 +15204,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -14459,7 +15320,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0eLookupResponse\x121\n" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\"\n" +
 	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\x127\n" +
-	"\vexplanation\x18\x03 \x01(\v2\x15.berth.v1.ExplanationR\vexplanation\"\xe4\a\n" +
+	"\vexplanation\x18\x03 \x01(\v2\x15.berth.v1.ExplanationR\vexplanation\"\x8b\b\n" +
 	"\vExplanation\x12,\n" +
 	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x12!\n" +
 	"\fplaced_index\x18\x02 \x01(\x04R\vplacedIndex\x12;\n" +
@@ -14485,7 +15346,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"last_crash\x18) \x01(\v2\x1a.google.protobuf.TimestampR\tlastCrash\x12*\n" +
 	"\x11last_crash_member\x18\x10 \x01(\tR\x0flastCrashMember\x12\"\n" +
 	"\x04hold\x18\x0f \x01(\v2\x0e.berth.v1.HoldR\x04hold\x12*\n" +
-	"\x04kept\x182 \x01(\v2\x16.berth.v1.KeptIdentityR\x04kept\x1a\xd3\x01\n" +
+	"\x04kept\x182 \x01(\v2\x16.berth.v1.KeptIdentityR\x04kept\x12%\n" +
+	"\x05alarm\x18< \x01(\v2\x0f.berth.v1.AlarmR\x05alarm\x1a\xd3\x01\n" +
 	"\tCandidate\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +
@@ -14616,7 +15478,32 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x10ListKeptResponse\x12*\n" +
 	"\x04kept\x18\x01 \x03(\v2\x16.berth.v1.KeptIdentityR\x04kept\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x9d\x05\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xec\x01\n" +
+	"\x05Alarm\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12,\n" +
+	"\x03due\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x123\n" +
+	"\aoverdue\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\aoverdue\x12\x1b\n" +
+	"\twaits_for\x18\x05 \x01(\tR\bwaitsFor\x12\x1a\n" +
+	"\bfailures\x18\x06 \x01(\rR\bfailures\x12!\n" +
+	"\flast_failure\x18\a \x01(\tR\vlastFailure\"}\n" +
+	"\x11ListAlarmsRequest\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\aoverdue\x18\x02 \x01(\bR\aoverdue\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\"\x89\x01\n" +
+	"\x12ListAlarmsResponse\x12'\n" +
+	"\x06alarms\x18\x01 \x03(\v2\x0f.berth.v1.AlarmR\x06alarms\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"`\n" +
+	"\x11ClearAlarmRequest\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12%\n" +
+	"\x05retry\x18\x03 \x01(\v2\x0f.berth.v1.RetryR\x05retry\"R\n" +
+	"\x12ClearAlarmResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\x12\"\n" +
+	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x9d\x05\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
@@ -14964,7 +15851,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\x12\x12\n" +
-	"\x04kept\x182 \x01(\bR\x04kept\"\x81\x05\n" +
+	"\x04kept\x182 \x01(\bR\x04kept\"\xc0\x05\n" +
 	"\n" +
 	"FromMember\x12$\n" +
 	"\x04join\x18\x01 \x01(\v2\x0e.berth.v1.JoinH\x00R\x04join\x12*\n" +
@@ -14980,27 +15867,32 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\astarted\x18\n" +
 	" \x01(\v2\x11.berth.v1.StartedH\x00R\astarted\x120\n" +
 	"\boverflow\x18P \x01(\v2\x12.berth.v1.OverflowH\x00R\boverflow\x12C\n" +
-	"\x0fdeclare_stopped\x18Q \x01(\v2\x18.berth.v1.DeclareStoppedH\x00R\x0edeclareStoppedB\t\n" +
-	"\amessage\"\x97\x03\n" +
+	"\x0fdeclare_stopped\x18Q \x01(\v2\x18.berth.v1.DeclareStoppedH\x00R\x0edeclareStopped\x12=\n" +
+	"\ralarm_reports\x18< \x01(\v2\x16.berth.v1.AlarmReportsH\x00R\falarmReportsB\t\n" +
+	"\amessage\"\xb8\x03\n" +
 	"\x04Join\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.berth.v1.MemberR\x06member\x12%\n" +
 	"\x05retry\x18\x02 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12H\n" +
 	"\x0emax_activating\x18P \x03(\v2!.berth.v1.Join.MaxActivatingEntryR\rmaxActivating\x12%\n" +
 	"\x0ereports_starts\x18\x03 \x01(\bR\rreportsStarts\x12I\n" +
-	"\x0fidle_timeout_ms\x18\x1e \x03(\v2!.berth.v1.Join.IdleTimeoutMsEntryR\ridleTimeoutMs\x1a@\n" +
+	"\x0fidle_timeout_ms\x18\x1e \x03(\v2!.berth.v1.Join.IdleTimeoutMsEntryR\ridleTimeoutMs\x12\x1f\n" +
+	"\valarm_kinds\x18< \x03(\tR\n" +
+	"alarmKinds\x1a@\n" +
 	"\x12MaxActivatingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a@\n" +
 	"\x12IdleTimeoutMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9e\x03\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbf\x03\n" +
 	"\x06Resume\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x12\x18\n" +
 	"\acluster\x18\x03 \x01(\tR\acluster\x12J\n" +
 	"\x0emax_activating\x18P \x03(\v2#.berth.v1.Resume.MaxActivatingEntryR\rmaxActivating\x12%\n" +
 	"\x0ereports_starts\x18\x04 \x01(\bR\rreportsStarts\x12K\n" +
-	"\x0fidle_timeout_ms\x18\x1e \x03(\v2#.berth.v1.Resume.IdleTimeoutMsEntryR\ridleTimeoutMs\x1a@\n" +
+	"\x0fidle_timeout_ms\x18\x1e \x03(\v2#.berth.v1.Resume.IdleTimeoutMsEntryR\ridleTimeoutMs\x12\x1f\n" +
+	"\valarm_kinds\x18< \x03(\tR\n" +
+	"alarmKinds\x1a@\n" +
 	"\x12MaxActivatingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a@\n" +
@@ -15039,7 +15931,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0fDeclaredStopped\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\x95\x04\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\x93\x05\n" +
 	"\bToMember\x12-\n" +
 	"\awelcome\x18\x01 \x01(\v2\x11.berth.v1.WelcomeH\x00R\awelcome\x12'\n" +
 	"\x05alive\x18\x02 \x01(\v2\x0f.berth.v1.AliveH\x00R\x05alive\x12$\n" +
@@ -15051,15 +15943,18 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04left\x18\b \x01(\v2\x0e.berth.v1.LeftH\x00R\x04left\x120\n" +
 	"\bcordoned\x18( \x01(\v2\x12.berth.v1.CordonedH\x00R\bcordoned\x12F\n" +
 	"\x10declared_stopped\x18P \x01(\v2\x19.berth.v1.DeclaredStoppedH\x00R\x0fdeclaredStopped\x12'\n" +
-	"\x05owned\x18\x1e \x01(\v2\x0f.berth.v1.OwnedH\x00R\x05ownedB\t\n" +
-	"\amessage\"\xb4\x01\n" +
+	"\x05owned\x18\x1e \x01(\v2\x0f.berth.v1.OwnedH\x00R\x05owned\x12:\n" +
+	"\falarm_orders\x18< \x01(\v2\x15.berth.v1.AlarmOrdersH\x00R\valarmOrders\x12@\n" +
+	"\x0ealarm_outcomes\x18= \x01(\v2\x17.berth.v1.AlarmOutcomesH\x00R\ralarmOutcomesB\t\n" +
+	"\amessage\"\xd7\x01\n" +
 	"\aWelcome\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x18\n" +
 	"\acluster\x18\x03 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x04 \x01(\tR\x06server\x12\x14\n" +
 	"\x05nonce\x18\x05 \x01(\x04R\x05nonce\x12\x12\n" +
-	"\x04term\x18\x06 \x01(\x04R\x04term\"w\n" +
+	"\x04term\x18\x06 \x01(\x04R\x04term\x12!\n" +
+	"\fknows_alarms\x18< \x01(\bR\vknowsAlarms\"w\n" +
 	"\x05Alive\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12+\n" +
@@ -15078,7 +15973,33 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\vHeldOutcome\x12\"\n" +
 	"\x04held\x18\x01 \x01(\v2\x0e.berth.v1.HeldR\x04held\x12\x0e\n" +
 	"\x02ok\x18\x02 \x01(\bR\x02ok\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"<\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\";\n" +
+	"\vAlarmOrders\x12,\n" +
+	"\x06orders\x18\x01 \x03(\v2\x14.berth.v1.AlarmOrderR\x06orders\"J\n" +
+	"\n" +
+	"AlarmOrder\x12\"\n" +
+	"\x04held\x18\x01 \x01(\v2\x0e.berth.v1.HeldR\x04held\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"?\n" +
+	"\fAlarmReports\x12/\n" +
+	"\areports\x18\x01 \x03(\v2\x15.berth.v1.AlarmReportR\areports\"\xdf\x01\n" +
+	"\vAlarmReport\x12.\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x1a.berth.v1.AlarmReport.TypeR\x04type\x12\"\n" +
+	"\x04held\x18\x02 \x01(\v2\x0e.berth.v1.HeldR\x04held\x12\x13\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x18\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\"3\n" +
+	"\x04Type\x12\x0f\n" +
+	"\vUNSPECIFIED\x10\x00\x12\a\n" +
+	"\x03SET\x10\x01\x12\a\n" +
+	"\x03END\x10\x02\x12\b\n" +
+	"\x04FAIL\x10\x03\"C\n" +
+	"\rAlarmOutcomes\x122\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x16.berth.v1.AlarmOutcomeR\boutcomes\"p\n" +
+	"\fAlarmOutcome\x12\x14\n" +
+	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\"<\n" +
 	"\bRedirect\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"\"\n" +
@@ -15087,7 +16008,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06Cordon\",\n" +
 	"\bCordoned\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\tR\vunsupported\"\x0f\n" +
-	"\rStatusRequest\"\xcb\a\n" +
+	"\rStatusRequest\"\xe3\a\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -15118,7 +16039,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\bfailures\x188 \x03(\v2\x19.berth.v1.RequestFailuresR\bfailures\x12#\n" +
 	"\rfeature_level\x18F \x01(\rR\ffeatureLevel\x12A\n" +
 	"\x0fpending_upgrade\x18G \x01(\v2\x18.berth.v1.PendingUpgradeR\x0ependingUpgrade\x12=\n" +
-	"\x0fbusiest_callers\x189 \x03(\v2\x14.berth.v1.CallerRateR\x0ebusiestCallersB\r\n" +
+	"\x0fbusiest_callers\x189 \x03(\v2\x14.berth.v1.CallerRateR\x0ebusiestCallers\x12\x16\n" +
+	"\x06alarms\x18P \x01(\x04R\x06alarmsB\r\n" +
 	"\v_generation\"r\n" +
 	"\bKeptWait\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
@@ -15240,7 +16162,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\ttransient\x182 \x01(\bR\ttransient\x12\x16\n" +
 	"\x06stored\x183 \x01(\bR\x06stored\"\"\n" +
 	"\fSaveResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\x8d\x06\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xa5\x06\n" +
 	"\fSnapshotInfo\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
@@ -15268,7 +16190,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06blocks\x18\x13 \x01(\x04R\x06blocks\x12\x14\n" +
 	"\x05moves\x18\x14 \x01(\x04R\x05moves\x12#\n" +
 	"\rfeature_level\x18\x15 \x01(\rR\ffeatureLevel\x12\x12\n" +
-	"\x04kept\x182 \x01(\rR\x04kept\x12\x1a\n" +
+	"\x04kept\x182 \x01(\rR\x04kept\x12\x16\n" +
+	"\x06alarms\x18< \x01(\x04R\x06alarms\x12\x1a\n" +
 	"\bsessions\x18\x1e \x01(\x04R\bsessions\x12\x14\n" +
 	"\x05locks\x18\x1f \x01(\x04R\x05locks\x1aS\n" +
 	"\tKindCount\x12\x12\n" +
@@ -15624,7 +16547,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06lookup\x18\x05 \x01(\v2\x18.berth.v1.LookupResponseR\x06lookup\x12-\n" +
 	"\x05place\x18\x06 \x01(\v2\x17.berth.v1.PlaceResponseR\x05place\x12@\n" +
 	"\facquire_lock\x18\a \x01(\v2\x1d.berth.v1.AcquireLockResponseR\vacquireLock\x12@\n" +
-	"\frelease_lock\x18\b \x01(\v2\x1d.berth.v1.ReleaseLockResponseR\vreleaseLock2\xf7\a\n" +
+	"\frelease_lock\x18\b \x01(\v2\x1d.berth.v1.ReleaseLockResponseR\vreleaseLock2\xca\t\n" +
 	"\n" +
 	"Placements\x12c\n" +
 	"\x06Lookup\x12\x17.berth.v1.LookupRequest\x1a\x18.berth.v1.LookupResponse\"&\x82\xd3\xe4\x93\x02 \x12\x1e/v1/placements/{kind}/{key=**}\x12q\n" +
@@ -15636,7 +16559,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04Move\x12\x15.berth.v1.MoveRequest\x1a\x16.berth.v1.MoveResponse\".\x82\xd3\xe4\x93\x02(:\x01*\"#/v1/placements/{kind}/{key=**}:move\x12M\n" +
 	"\x04List\x12\x15.berth.v1.ListRequest\x1a\x16.berth.v1.ListResponse\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/v1/placements\x12S\n" +
 	"\bListKept\x12\x19.berth.v1.ListKeptRequest\x1a\x1a.berth.v1.ListKeptResponse\"\x10\x82\xd3\xe4\x93\x02\n" +
-	"\x12\b/v1/kept\x12c\n" +
+	"\x12\b/v1/kept\x12[\n" +
+	"\n" +
+	"ListAlarms\x12\x1b.berth.v1.ListAlarmsRequest\x1a\x1c.berth.v1.ListAlarmsResponse\"\x12\x82\xd3\xe4\x93\x02\f\x12\n" +
+	"/v1/alarms\x12t\n" +
+	"\n" +
+	"ClearAlarm\x12\x1b.berth.v1.ClearAlarmRequest\x1a\x1c.berth.v1.ClearAlarmResponse\"+\x82\xd3\xe4\x93\x02%:\x01*\" /v1/alarms/{kind}/{key=**}:clear\x12c\n" +
 	"\aHistory\x12\x18.berth.v1.HistoryRequest\x1a\x19.berth.v1.HistoryResponse\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/v1/history/{kind}/{key=**}\x12X\n" +
 	"\x05Watch\x12\x16.berth.v1.WatchRequest\x1a\x17.berth.v1.WatchResponse\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/v1/placements:watch0\x012\xfe\x03\n" +
 	"\aMembers\x12_\n" +
@@ -15697,8 +16625,8 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 	return file_lookupclient_apiv1_berth_proto_rawDescData
 }
 
-var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 177)
+var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 188)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -15707,556 +16635,588 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(KindBalance_State)(0),             // 4: berth.v1.KindBalance.State
 	(LockMode_Name)(0),                 // 5: berth.v1.LockMode.Name
 	(LockClaim_Loss)(0),                // 6: berth.v1.LockClaim.Loss
-	(Warning_Code)(0),                  // 7: berth.v1.Warning.Code
-	(LockChange_Type)(0),               // 8: berth.v1.LockChange.Type
-	(SnapshotChange_Type)(0),           // 9: berth.v1.SnapshotChange.Type
-	(RebalanceMove_Outcome)(0),         // 10: berth.v1.RebalanceMove.Outcome
-	(PlacementEvent_Type)(0),           // 11: berth.v1.PlacementEvent.Type
-	(WatchReset_Why)(0),                // 12: berth.v1.WatchReset.Why
-	(Event_Type)(0),                    // 13: berth.v1.Event.Type
-	(*Identity)(nil),                   // 14: berth.v1.Identity
-	(*Placement)(nil),                  // 15: berth.v1.Placement
-	(*Role)(nil),                       // 16: berth.v1.Role
-	(*Level)(nil),                      // 17: berth.v1.Level
-	(*Read)(nil),                       // 18: berth.v1.Read
-	(*Error)(nil),                      // 19: berth.v1.Error
-	(*LookupRequest)(nil),              // 20: berth.v1.LookupRequest
-	(*LookupResponse)(nil),             // 21: berth.v1.LookupResponse
-	(*Explanation)(nil),                // 22: berth.v1.Explanation
-	(*Hold)(nil),                       // 23: berth.v1.Hold
-	(*BatchLookupRequest)(nil),         // 24: berth.v1.BatchLookupRequest
-	(*BatchLookupResponse)(nil),        // 25: berth.v1.BatchLookupResponse
-	(*LookupResult)(nil),               // 26: berth.v1.LookupResult
-	(*Retry)(nil),                      // 27: berth.v1.Retry
-	(*Near)(nil),                       // 28: berth.v1.Near
-	(*PlaceRequest)(nil),               // 29: berth.v1.PlaceRequest
-	(*PlaceResponse)(nil),              // 30: berth.v1.PlaceResponse
-	(*BatchPlaceRequest)(nil),          // 31: berth.v1.BatchPlaceRequest
-	(*BatchPlaceResponse)(nil),         // 32: berth.v1.BatchPlaceResponse
-	(*PlaceResult)(nil),                // 33: berth.v1.PlaceResult
-	(*RemoveRequest)(nil),              // 34: berth.v1.RemoveRequest
-	(*RemoveResponse)(nil),             // 35: berth.v1.RemoveResponse
-	(*MoveRequest)(nil),                // 36: berth.v1.MoveRequest
-	(*MoveResponse)(nil),               // 37: berth.v1.MoveResponse
-	(*ListRequest)(nil),                // 38: berth.v1.ListRequest
-	(*ListResponse)(nil),               // 39: berth.v1.ListResponse
-	(*KeptIdentity)(nil),               // 40: berth.v1.KeptIdentity
-	(*ListKeptRequest)(nil),            // 41: berth.v1.ListKeptRequest
-	(*ListKeptResponse)(nil),           // 42: berth.v1.ListKeptResponse
-	(*Member)(nil),                     // 43: berth.v1.Member
-	(*ListMembersRequest)(nil),         // 44: berth.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 45: berth.v1.ListMembersResponse
-	(*DrainMemberRequest)(nil),         // 46: berth.v1.DrainMemberRequest
-	(*DrainMemberResponse)(nil),        // 47: berth.v1.DrainMemberResponse
-	(*CordonMemberRequest)(nil),        // 48: berth.v1.CordonMemberRequest
-	(*CordonMemberResponse)(nil),       // 49: berth.v1.CordonMemberResponse
-	(*ExpireMemberRequest)(nil),        // 50: berth.v1.ExpireMemberRequest
-	(*ExpireMemberResponse)(nil),       // 51: berth.v1.ExpireMemberResponse
-	(*BlockEntry)(nil),                 // 52: berth.v1.BlockEntry
-	(*ListBlocksRequest)(nil),          // 53: berth.v1.ListBlocksRequest
-	(*ListBlocksResponse)(nil),         // 54: berth.v1.ListBlocksResponse
-	(*BlockRequest)(nil),               // 55: berth.v1.BlockRequest
-	(*BlockResponse)(nil),              // 56: berth.v1.BlockResponse
-	(*UnblockRequest)(nil),             // 57: berth.v1.UnblockRequest
-	(*UnblockResponse)(nil),            // 58: berth.v1.UnblockResponse
-	(*Kind)(nil),                       // 59: berth.v1.Kind
-	(*ListKindsRequest)(nil),           // 60: berth.v1.ListKindsRequest
-	(*ListKindsResponse)(nil),          // 61: berth.v1.ListKindsResponse
-	(*SetKindRequest)(nil),             // 62: berth.v1.SetKindRequest
-	(*SetKindResponse)(nil),            // 63: berth.v1.SetKindResponse
-	(*RebalancerSettings)(nil),         // 64: berth.v1.RebalancerSettings
-	(*GetRebalancerRequest)(nil),       // 65: berth.v1.GetRebalancerRequest
-	(*GetRebalancerResponse)(nil),      // 66: berth.v1.GetRebalancerResponse
-	(*KindBalance)(nil),                // 67: berth.v1.KindBalance
-	(*SetRebalancerRequest)(nil),       // 68: berth.v1.SetRebalancerRequest
-	(*SetRebalancerResponse)(nil),      // 69: berth.v1.SetRebalancerResponse
-	(*Session)(nil),                    // 70: berth.v1.Session
-	(*OpenSessionRequest)(nil),         // 71: berth.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 72: berth.v1.OpenSessionResponse
-	(*KeepSessionRequest)(nil),         // 73: berth.v1.KeepSessionRequest
-	(*KeepSessionResponse)(nil),        // 74: berth.v1.KeepSessionResponse
-	(*LostLock)(nil),                   // 75: berth.v1.LostLock
-	(*CloseSessionRequest)(nil),        // 76: berth.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),       // 77: berth.v1.CloseSessionResponse
-	(*ListSessionsRequest)(nil),        // 78: berth.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 79: berth.v1.ListSessionsResponse
-	(*LockMode)(nil),                   // 80: berth.v1.LockMode
-	(*Lock)(nil),                       // 81: berth.v1.Lock
-	(*LockClaim)(nil),                  // 82: berth.v1.LockClaim
-	(*AcquireLockRequest)(nil),         // 83: berth.v1.AcquireLockRequest
-	(*AcquireLockResponse)(nil),        // 84: berth.v1.AcquireLockResponse
-	(*RenewLockRequest)(nil),           // 85: berth.v1.RenewLockRequest
-	(*RenewLockResponse)(nil),          // 86: berth.v1.RenewLockResponse
-	(*ReleaseLockRequest)(nil),         // 87: berth.v1.ReleaseLockRequest
-	(*ReleaseLockResponse)(nil),        // 88: berth.v1.ReleaseLockResponse
-	(*BreakLockRequest)(nil),           // 89: berth.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),          // 90: berth.v1.BreakLockResponse
-	(*GetLockRequest)(nil),             // 91: berth.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 92: berth.v1.GetLockResponse
-	(*ListLocksRequest)(nil),           // 93: berth.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 94: berth.v1.ListLocksResponse
-	(*Held)(nil),                       // 95: berth.v1.Held
-	(*FromMember)(nil),                 // 96: berth.v1.FromMember
-	(*Join)(nil),                       // 97: berth.v1.Join
-	(*Resume)(nil),                     // 98: berth.v1.Resume
-	(*Keepalive)(nil),                  // 99: berth.v1.Keepalive
-	(*Confirm)(nil),                    // 100: berth.v1.Confirm
-	(*Failed)(nil),                     // 101: berth.v1.Failed
-	(*Failure)(nil),                    // 102: berth.v1.Failure
-	(*Released)(nil),                   // 103: berth.v1.Released
-	(*Drain)(nil),                      // 104: berth.v1.Drain
-	(*Leave)(nil),                      // 105: berth.v1.Leave
-	(*Starting)(nil),                   // 106: berth.v1.Starting
-	(*Started)(nil),                    // 107: berth.v1.Started
-	(*Overflow)(nil),                   // 108: berth.v1.Overflow
-	(*DeclareStopped)(nil),             // 109: berth.v1.DeclareStopped
-	(*DeclaredStopped)(nil),            // 110: berth.v1.DeclaredStopped
-	(*ToMember)(nil),                   // 111: berth.v1.ToMember
-	(*Welcome)(nil),                    // 112: berth.v1.Welcome
-	(*Alive)(nil),                      // 113: berth.v1.Alive
-	(*Gone)(nil),                       // 114: berth.v1.Gone
-	(*Activate)(nil),                   // 115: berth.v1.Activate
-	(*Owned)(nil),                      // 116: berth.v1.Owned
-	(*Stop)(nil),                       // 117: berth.v1.Stop
-	(*Outcome)(nil),                    // 118: berth.v1.Outcome
-	(*HeldOutcome)(nil),                // 119: berth.v1.HeldOutcome
-	(*Redirect)(nil),                   // 120: berth.v1.Redirect
-	(*Left)(nil),                       // 121: berth.v1.Left
-	(*Cordon)(nil),                     // 122: berth.v1.Cordon
-	(*Cordoned)(nil),                   // 123: berth.v1.Cordoned
-	(*StatusRequest)(nil),              // 124: berth.v1.StatusRequest
-	(*StatusResponse)(nil),             // 125: berth.v1.StatusResponse
-	(*KeptWait)(nil),                   // 126: berth.v1.KeptWait
-	(*PendingUpgrade)(nil),             // 127: berth.v1.PendingUpgrade
-	(*Warning)(nil),                    // 128: berth.v1.Warning
-	(*CallerRate)(nil),                 // 129: berth.v1.CallerRate
-	(*RequestFailures)(nil),            // 130: berth.v1.RequestFailures
-	(*ServerInfo)(nil),                 // 131: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 132: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 133: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 134: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 135: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 136: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 137: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 138: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 139: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 140: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 141: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 142: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 143: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 144: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 145: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 146: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 147: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 148: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 149: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 150: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 151: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 152: berth.v1.Plan
-	(*PlanMove)(nil),                   // 153: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 154: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 155: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 156: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 157: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 158: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 159: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 160: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 161: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 162: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 163: berth.v1.WatchRecord
-	(*Event)(nil),                      // 164: berth.v1.Event
-	(*CallBatch)(nil),                  // 165: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 166: berth.v1.CallGroup
-	(*Call)(nil),                       // 167: berth.v1.Call
-	(*ResultBatch)(nil),                // 168: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 169: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 170: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 171: berth.v1.CallResult
-	nil,                                // 172: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 173: berth.v1.Explanation.Candidate
-	nil,                                // 174: berth.v1.Member.LabelsEntry
-	nil,                                // 175: berth.v1.Kind.RequireEntry
-	nil,                                // 176: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 177: berth.v1.KindBalance.Member
-	nil,                                // 178: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 179: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 180: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 181: berth.v1.Resume.IdleTimeoutMsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 182: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 183: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 184: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 185: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 186: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 187: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 188: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 189: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 190: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 191: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 192: google.protobuf.Duration
+	(AlarmReport_Type)(0),              // 7: berth.v1.AlarmReport.Type
+	(Warning_Code)(0),                  // 8: berth.v1.Warning.Code
+	(LockChange_Type)(0),               // 9: berth.v1.LockChange.Type
+	(SnapshotChange_Type)(0),           // 10: berth.v1.SnapshotChange.Type
+	(RebalanceMove_Outcome)(0),         // 11: berth.v1.RebalanceMove.Outcome
+	(PlacementEvent_Type)(0),           // 12: berth.v1.PlacementEvent.Type
+	(WatchReset_Why)(0),                // 13: berth.v1.WatchReset.Why
+	(Event_Type)(0),                    // 14: berth.v1.Event.Type
+	(*Identity)(nil),                   // 15: berth.v1.Identity
+	(*Placement)(nil),                  // 16: berth.v1.Placement
+	(*Role)(nil),                       // 17: berth.v1.Role
+	(*Level)(nil),                      // 18: berth.v1.Level
+	(*Read)(nil),                       // 19: berth.v1.Read
+	(*Error)(nil),                      // 20: berth.v1.Error
+	(*LookupRequest)(nil),              // 21: berth.v1.LookupRequest
+	(*LookupResponse)(nil),             // 22: berth.v1.LookupResponse
+	(*Explanation)(nil),                // 23: berth.v1.Explanation
+	(*Hold)(nil),                       // 24: berth.v1.Hold
+	(*BatchLookupRequest)(nil),         // 25: berth.v1.BatchLookupRequest
+	(*BatchLookupResponse)(nil),        // 26: berth.v1.BatchLookupResponse
+	(*LookupResult)(nil),               // 27: berth.v1.LookupResult
+	(*Retry)(nil),                      // 28: berth.v1.Retry
+	(*Near)(nil),                       // 29: berth.v1.Near
+	(*PlaceRequest)(nil),               // 30: berth.v1.PlaceRequest
+	(*PlaceResponse)(nil),              // 31: berth.v1.PlaceResponse
+	(*BatchPlaceRequest)(nil),          // 32: berth.v1.BatchPlaceRequest
+	(*BatchPlaceResponse)(nil),         // 33: berth.v1.BatchPlaceResponse
+	(*PlaceResult)(nil),                // 34: berth.v1.PlaceResult
+	(*RemoveRequest)(nil),              // 35: berth.v1.RemoveRequest
+	(*RemoveResponse)(nil),             // 36: berth.v1.RemoveResponse
+	(*MoveRequest)(nil),                // 37: berth.v1.MoveRequest
+	(*MoveResponse)(nil),               // 38: berth.v1.MoveResponse
+	(*ListRequest)(nil),                // 39: berth.v1.ListRequest
+	(*ListResponse)(nil),               // 40: berth.v1.ListResponse
+	(*KeptIdentity)(nil),               // 41: berth.v1.KeptIdentity
+	(*ListKeptRequest)(nil),            // 42: berth.v1.ListKeptRequest
+	(*ListKeptResponse)(nil),           // 43: berth.v1.ListKeptResponse
+	(*Alarm)(nil),                      // 44: berth.v1.Alarm
+	(*ListAlarmsRequest)(nil),          // 45: berth.v1.ListAlarmsRequest
+	(*ListAlarmsResponse)(nil),         // 46: berth.v1.ListAlarmsResponse
+	(*ClearAlarmRequest)(nil),          // 47: berth.v1.ClearAlarmRequest
+	(*ClearAlarmResponse)(nil),         // 48: berth.v1.ClearAlarmResponse
+	(*Member)(nil),                     // 49: berth.v1.Member
+	(*ListMembersRequest)(nil),         // 50: berth.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 51: berth.v1.ListMembersResponse
+	(*DrainMemberRequest)(nil),         // 52: berth.v1.DrainMemberRequest
+	(*DrainMemberResponse)(nil),        // 53: berth.v1.DrainMemberResponse
+	(*CordonMemberRequest)(nil),        // 54: berth.v1.CordonMemberRequest
+	(*CordonMemberResponse)(nil),       // 55: berth.v1.CordonMemberResponse
+	(*ExpireMemberRequest)(nil),        // 56: berth.v1.ExpireMemberRequest
+	(*ExpireMemberResponse)(nil),       // 57: berth.v1.ExpireMemberResponse
+	(*BlockEntry)(nil),                 // 58: berth.v1.BlockEntry
+	(*ListBlocksRequest)(nil),          // 59: berth.v1.ListBlocksRequest
+	(*ListBlocksResponse)(nil),         // 60: berth.v1.ListBlocksResponse
+	(*BlockRequest)(nil),               // 61: berth.v1.BlockRequest
+	(*BlockResponse)(nil),              // 62: berth.v1.BlockResponse
+	(*UnblockRequest)(nil),             // 63: berth.v1.UnblockRequest
+	(*UnblockResponse)(nil),            // 64: berth.v1.UnblockResponse
+	(*Kind)(nil),                       // 65: berth.v1.Kind
+	(*ListKindsRequest)(nil),           // 66: berth.v1.ListKindsRequest
+	(*ListKindsResponse)(nil),          // 67: berth.v1.ListKindsResponse
+	(*SetKindRequest)(nil),             // 68: berth.v1.SetKindRequest
+	(*SetKindResponse)(nil),            // 69: berth.v1.SetKindResponse
+	(*RebalancerSettings)(nil),         // 70: berth.v1.RebalancerSettings
+	(*GetRebalancerRequest)(nil),       // 71: berth.v1.GetRebalancerRequest
+	(*GetRebalancerResponse)(nil),      // 72: berth.v1.GetRebalancerResponse
+	(*KindBalance)(nil),                // 73: berth.v1.KindBalance
+	(*SetRebalancerRequest)(nil),       // 74: berth.v1.SetRebalancerRequest
+	(*SetRebalancerResponse)(nil),      // 75: berth.v1.SetRebalancerResponse
+	(*Session)(nil),                    // 76: berth.v1.Session
+	(*OpenSessionRequest)(nil),         // 77: berth.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 78: berth.v1.OpenSessionResponse
+	(*KeepSessionRequest)(nil),         // 79: berth.v1.KeepSessionRequest
+	(*KeepSessionResponse)(nil),        // 80: berth.v1.KeepSessionResponse
+	(*LostLock)(nil),                   // 81: berth.v1.LostLock
+	(*CloseSessionRequest)(nil),        // 82: berth.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 83: berth.v1.CloseSessionResponse
+	(*ListSessionsRequest)(nil),        // 84: berth.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 85: berth.v1.ListSessionsResponse
+	(*LockMode)(nil),                   // 86: berth.v1.LockMode
+	(*Lock)(nil),                       // 87: berth.v1.Lock
+	(*LockClaim)(nil),                  // 88: berth.v1.LockClaim
+	(*AcquireLockRequest)(nil),         // 89: berth.v1.AcquireLockRequest
+	(*AcquireLockResponse)(nil),        // 90: berth.v1.AcquireLockResponse
+	(*RenewLockRequest)(nil),           // 91: berth.v1.RenewLockRequest
+	(*RenewLockResponse)(nil),          // 92: berth.v1.RenewLockResponse
+	(*ReleaseLockRequest)(nil),         // 93: berth.v1.ReleaseLockRequest
+	(*ReleaseLockResponse)(nil),        // 94: berth.v1.ReleaseLockResponse
+	(*BreakLockRequest)(nil),           // 95: berth.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),          // 96: berth.v1.BreakLockResponse
+	(*GetLockRequest)(nil),             // 97: berth.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 98: berth.v1.GetLockResponse
+	(*ListLocksRequest)(nil),           // 99: berth.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 100: berth.v1.ListLocksResponse
+	(*Held)(nil),                       // 101: berth.v1.Held
+	(*FromMember)(nil),                 // 102: berth.v1.FromMember
+	(*Join)(nil),                       // 103: berth.v1.Join
+	(*Resume)(nil),                     // 104: berth.v1.Resume
+	(*Keepalive)(nil),                  // 105: berth.v1.Keepalive
+	(*Confirm)(nil),                    // 106: berth.v1.Confirm
+	(*Failed)(nil),                     // 107: berth.v1.Failed
+	(*Failure)(nil),                    // 108: berth.v1.Failure
+	(*Released)(nil),                   // 109: berth.v1.Released
+	(*Drain)(nil),                      // 110: berth.v1.Drain
+	(*Leave)(nil),                      // 111: berth.v1.Leave
+	(*Starting)(nil),                   // 112: berth.v1.Starting
+	(*Started)(nil),                    // 113: berth.v1.Started
+	(*Overflow)(nil),                   // 114: berth.v1.Overflow
+	(*DeclareStopped)(nil),             // 115: berth.v1.DeclareStopped
+	(*DeclaredStopped)(nil),            // 116: berth.v1.DeclaredStopped
+	(*ToMember)(nil),                   // 117: berth.v1.ToMember
+	(*Welcome)(nil),                    // 118: berth.v1.Welcome
+	(*Alive)(nil),                      // 119: berth.v1.Alive
+	(*Gone)(nil),                       // 120: berth.v1.Gone
+	(*Activate)(nil),                   // 121: berth.v1.Activate
+	(*Owned)(nil),                      // 122: berth.v1.Owned
+	(*Stop)(nil),                       // 123: berth.v1.Stop
+	(*Outcome)(nil),                    // 124: berth.v1.Outcome
+	(*HeldOutcome)(nil),                // 125: berth.v1.HeldOutcome
+	(*AlarmOrders)(nil),                // 126: berth.v1.AlarmOrders
+	(*AlarmOrder)(nil),                 // 127: berth.v1.AlarmOrder
+	(*AlarmReports)(nil),               // 128: berth.v1.AlarmReports
+	(*AlarmReport)(nil),                // 129: berth.v1.AlarmReport
+	(*AlarmOutcomes)(nil),              // 130: berth.v1.AlarmOutcomes
+	(*AlarmOutcome)(nil),               // 131: berth.v1.AlarmOutcome
+	(*Redirect)(nil),                   // 132: berth.v1.Redirect
+	(*Left)(nil),                       // 133: berth.v1.Left
+	(*Cordon)(nil),                     // 134: berth.v1.Cordon
+	(*Cordoned)(nil),                   // 135: berth.v1.Cordoned
+	(*StatusRequest)(nil),              // 136: berth.v1.StatusRequest
+	(*StatusResponse)(nil),             // 137: berth.v1.StatusResponse
+	(*KeptWait)(nil),                   // 138: berth.v1.KeptWait
+	(*PendingUpgrade)(nil),             // 139: berth.v1.PendingUpgrade
+	(*Warning)(nil),                    // 140: berth.v1.Warning
+	(*CallerRate)(nil),                 // 141: berth.v1.CallerRate
+	(*RequestFailures)(nil),            // 142: berth.v1.RequestFailures
+	(*ServerInfo)(nil),                 // 143: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 144: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 145: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 146: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 147: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 148: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 149: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 150: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 151: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 152: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 153: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 154: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 155: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 156: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 157: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 158: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 159: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 160: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 161: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 162: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 163: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 164: berth.v1.Plan
+	(*PlanMove)(nil),                   // 165: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 166: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 167: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 168: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 169: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 170: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 171: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 172: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 173: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 174: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 175: berth.v1.WatchRecord
+	(*Event)(nil),                      // 176: berth.v1.Event
+	(*CallBatch)(nil),                  // 177: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 178: berth.v1.CallGroup
+	(*Call)(nil),                       // 179: berth.v1.Call
+	(*ResultBatch)(nil),                // 180: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 181: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 182: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 183: berth.v1.CallResult
+	nil,                                // 184: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 185: berth.v1.Explanation.Candidate
+	nil,                                // 186: berth.v1.Member.LabelsEntry
+	nil,                                // 187: berth.v1.Kind.RequireEntry
+	nil,                                // 188: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 189: berth.v1.KindBalance.Member
+	nil,                                // 190: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 191: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 192: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 193: berth.v1.Resume.IdleTimeoutMsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 194: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 195: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 196: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 197: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 198: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 199: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 200: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 201: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 202: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 203: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 204: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	191, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	203, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	192, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	192, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	172, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	192, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	204, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	204, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	184, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	204, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	192, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
-	15,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
-	18,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
-	22,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	191, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	191, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	191, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	191, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	173, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	191, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
-	23,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
-	40,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
-	192, // 21: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	192, // 22: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	192, // 23: berth.v1.Hold.former:type_name -> google.protobuf.Duration
-	14,  // 24: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
-	2,   // 25: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	192, // 26: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
-	26,  // 27: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
-	18,  // 28: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
-	15,  // 29: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
-	19,  // 30: berth.v1.LookupResult.error:type_name -> berth.v1.Error
-	27,  // 31: berth.v1.PlaceRequest.retry:type_name -> berth.v1.Retry
-	28,  // 32: berth.v1.PlaceRequest.near:type_name -> berth.v1.Near
-	15,  // 33: berth.v1.PlaceResponse.placement:type_name -> berth.v1.Placement
-	18,  // 34: berth.v1.PlaceResponse.read:type_name -> berth.v1.Read
-	14,  // 35: berth.v1.BatchPlaceRequest.identities:type_name -> berth.v1.Identity
-	27,  // 36: berth.v1.BatchPlaceRequest.retry:type_name -> berth.v1.Retry
-	28,  // 37: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
-	33,  // 38: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
-	18,  // 39: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	170, // 40: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
-	15,  // 41: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
-	19,  // 42: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
-	27,  // 43: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	192, // 44: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
-	15,  // 45: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
-	18,  // 46: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
-	27,  // 47: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	192, // 48: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
-	15,  // 49: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
-	18,  // 50: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
-	0,   // 51: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
-	15,  // 52: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
-	18,  // 53: berth.v1.ListResponse.read:type_name -> berth.v1.Read
-	23,  // 54: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
-	15,  // 55: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
-	28,  // 56: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	191, // 57: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
-	40,  // 58: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
-	18,  // 59: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	174, // 60: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
-	3,   // 61: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	192, // 62: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
-	43,  // 63: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
-	18,  // 64: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
-	27,  // 65: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
-	43,  // 66: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
-	18,  // 67: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
-	27,  // 68: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
-	43,  // 69: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
-	18,  // 70: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	192, // 71: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
-	18,  // 72: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
-	191, // 73: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	191, // 74: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
-	52,  // 75: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
-	18,  // 76: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	192, // 77: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
-	27,  // 78: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
-	52,  // 79: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
-	15,  // 80: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
-	18,  // 81: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
-	27,  // 82: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
-	18,  // 83: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	175, // 84: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	192, // 85: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
-	59,  // 86: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
-	18,  // 87: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
-	27,  // 88: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	176, // 89: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	192, // 90: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
-	59,  // 91: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
-	18,  // 92: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	192, // 93: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
-	64,  // 94: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	67,  // 95: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
-	18,  // 96: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
-	4,   // 97: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	177, // 98: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	192, // 99: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
-	27,  // 100: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
-	64,  // 101: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	18,  // 102: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	192, // 103: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	192, // 104: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	192, // 105: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	27,  // 106: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
-	70,  // 107: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
-	18,  // 108: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	192, // 109: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
-	75,  // 110: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
-	27,  // 111: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
-	18,  // 112: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
-	70,  // 113: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
-	18,  // 114: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
-	82,  // 115: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
-	5,   // 116: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
-	6,   // 117: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	192, // 118: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	191, // 119: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
-	5,   // 120: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	192, // 121: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	192, // 122: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
-	27,  // 123: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	192, // 124: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	192, // 125: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
-	18,  // 126: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	192, // 127: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
-	75,  // 128: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
-	27,  // 129: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
-	18,  // 130: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
-	27,  // 131: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
-	81,  // 132: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	192, // 133: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
-	18,  // 134: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
-	81,  // 135: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
-	18,  // 136: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
-	81,  // 137: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
-	18,  // 138: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
-	97,  // 139: berth.v1.FromMember.join:type_name -> berth.v1.Join
-	98,  // 140: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
-	99,  // 141: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
-	100, // 142: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
-	101, // 143: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
-	103, // 144: berth.v1.FromMember.released:type_name -> berth.v1.Released
-	104, // 145: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
-	105, // 146: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	122, // 147: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
-	106, // 148: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	107, // 149: berth.v1.FromMember.started:type_name -> berth.v1.Started
-	108, // 150: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
-	109, // 151: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	43,  // 152: berth.v1.Join.member:type_name -> berth.v1.Member
-	27,  // 153: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	178, // 154: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	179, // 155: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	180, // 156: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	181, // 157: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
-	95,  // 158: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	102, // 159: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	95,  // 160: berth.v1.Failure.held:type_name -> berth.v1.Held
-	95,  // 161: berth.v1.Released.held:type_name -> berth.v1.Held
-	102, // 162: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	95,  // 163: berth.v1.Starting.held:type_name -> berth.v1.Held
-	95,  // 164: berth.v1.Started.held:type_name -> berth.v1.Held
-	95,  // 165: berth.v1.Overflow.held:type_name -> berth.v1.Held
-	112, // 166: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	113, // 167: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	114, // 168: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	115, // 169: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	117, // 170: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	118, // 171: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	120, // 172: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	121, // 173: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	123, // 174: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
-	110, // 175: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	116, // 176: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
-	192, // 177: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	192, // 178: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	136, // 179: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	95,  // 180: berth.v1.Activate.held:type_name -> berth.v1.Held
-	95,  // 181: berth.v1.Owned.held:type_name -> berth.v1.Held
-	95,  // 182: berth.v1.Stop.held:type_name -> berth.v1.Held
-	119, // 183: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	95,  // 184: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	131, // 185: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	18,  // 186: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	23,  // 187: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	126, // 188: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	128, // 189: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	191, // 190: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	130, // 191: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	127, // 192: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	129, // 193: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	7,   // 194: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 195: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	192, // 196: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 197: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	191, // 198: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	192, // 199: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	192, // 200: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	131, // 201: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	136, // 202: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	18,  // 203: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	18,  // 204: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	182, // 205: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	43,  // 206: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	59,  // 207: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	147, // 208: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	147, // 209: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	147, // 210: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	183, // 211: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	183, // 212: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	184, // 213: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	185, // 214: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	150, // 215: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	8,   // 216: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	82,  // 217: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	82,  // 218: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	9,   // 219: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	15,  // 220: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	15,  // 221: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	150, // 222: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	184, // 223: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	185, // 224: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	186, // 225: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	187, // 226: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	188, // 227: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	189, // 228: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	155, // 229: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	10,  // 230: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	19,  // 231: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	158, // 232: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	18,  // 233: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	191, // 234: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	11,  // 235: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	13,  // 236: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	162, // 237: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	163, // 238: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	164, // 239: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	161, // 240: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	191, // 241: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	12,  // 242: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	15,  // 243: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	43,  // 244: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	81,  // 245: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	70,  // 246: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	59,  // 247: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	52,  // 248: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	191, // 249: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	13,  // 250: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	43,  // 251: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 252: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	52,  // 253: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	191, // 254: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	167, // 255: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	166, // 256: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	167, // 257: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	20,  // 258: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	29,  // 259: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	83,  // 260: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	87,  // 261: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	171, // 262: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	18,  // 263: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	170, // 264: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	169, // 265: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	15,  // 266: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	19,  // 267: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	21,  // 268: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	30,  // 269: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	84,  // 270: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	88,  // 271: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	59,  // 272: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	59,  // 273: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	190, // 274: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	20,  // 275: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	24,  // 276: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	29,  // 277: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	31,  // 278: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	34,  // 279: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	36,  // 280: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	38,  // 281: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	41,  // 282: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	156, // 283: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	159, // 284: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	44,  // 285: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	46,  // 286: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	48,  // 287: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	50,  // 288: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	96,  // 289: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	53,  // 290: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	55,  // 291: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	57,  // 292: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	60,  // 293: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	62,  // 294: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	65,  // 295: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	68,  // 296: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	71,  // 297: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	73,  // 298: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	76,  // 299: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	78,  // 300: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	83,  // 301: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	85,  // 302: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	87,  // 303: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	89,  // 304: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	91,  // 305: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	93,  // 306: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	124, // 307: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	132, // 308: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	134, // 309: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	137, // 310: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	139, // 311: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	141, // 312: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	143, // 313: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	145, // 314: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	165, // 315: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	21,  // 316: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	25,  // 317: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	30,  // 318: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	32,  // 319: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	35,  // 320: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	37,  // 321: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	39,  // 322: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	42,  // 323: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	157, // 324: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	160, // 325: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	45,  // 326: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	47,  // 327: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	49,  // 328: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	51,  // 329: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	111, // 330: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	54,  // 331: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	56,  // 332: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	58,  // 333: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	61,  // 334: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	63,  // 335: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	66,  // 336: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	69,  // 337: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	72,  // 338: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	74,  // 339: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	77,  // 340: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	79,  // 341: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	84,  // 342: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	86,  // 343: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	88,  // 344: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	90,  // 345: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	92,  // 346: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	94,  // 347: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	125, // 348: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	133, // 349: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	135, // 350: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	138, // 351: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	140, // 352: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	142, // 353: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	144, // 354: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	146, // 355: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	168, // 356: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	316, // [316:357] is the sub-list for method output_type
-	275, // [275:316] is the sub-list for method input_type
-	275, // [275:275] is the sub-list for extension type_name
-	275, // [275:275] is the sub-list for extension extendee
-	0,   // [0:275] is the sub-list for field type_name
+	204, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
+	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
+	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
+	203, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	203, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	203, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	203, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	185, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	203, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
+	41,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
+	44,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
+	204, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	204, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	204, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
+	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
+	204, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
+	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
+	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
+	20,  // 31: berth.v1.LookupResult.error:type_name -> berth.v1.Error
+	28,  // 32: berth.v1.PlaceRequest.retry:type_name -> berth.v1.Retry
+	29,  // 33: berth.v1.PlaceRequest.near:type_name -> berth.v1.Near
+	16,  // 34: berth.v1.PlaceResponse.placement:type_name -> berth.v1.Placement
+	19,  // 35: berth.v1.PlaceResponse.read:type_name -> berth.v1.Read
+	15,  // 36: berth.v1.BatchPlaceRequest.identities:type_name -> berth.v1.Identity
+	28,  // 37: berth.v1.BatchPlaceRequest.retry:type_name -> berth.v1.Retry
+	29,  // 38: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
+	34,  // 39: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
+	19,  // 40: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
+	182, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
+	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
+	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
+	204, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
+	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
+	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
+	204, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
+	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
+	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
+	16,  // 53: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
+	19,  // 54: berth.v1.ListResponse.read:type_name -> berth.v1.Read
+	24,  // 55: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
+	16,  // 56: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
+	29,  // 57: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
+	203, // 58: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	41,  // 59: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
+	19,  // 60: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
+	203, // 61: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	204, // 62: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	44,  // 63: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
+	19,  // 64: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
+	28,  // 65: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
+	19,  // 66: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
+	186, // 67: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	3,   // 68: berth.v1.Member.state:type_name -> berth.v1.Member.State
+	204, // 69: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	49,  // 70: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
+	19,  // 71: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
+	28,  // 72: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
+	49,  // 73: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
+	19,  // 74: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
+	28,  // 75: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
+	49,  // 76: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
+	19,  // 77: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
+	204, // 78: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	19,  // 79: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
+	203, // 80: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	203, // 81: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	58,  // 82: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
+	19,  // 83: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
+	204, // 84: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	28,  // 85: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
+	58,  // 86: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
+	16,  // 87: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
+	19,  // 88: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
+	28,  // 89: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
+	19,  // 90: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
+	187, // 91: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	204, // 92: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	65,  // 93: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
+	19,  // 94: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
+	28,  // 95: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
+	188, // 96: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	204, // 97: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	65,  // 98: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
+	19,  // 99: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
+	204, // 100: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	70,  // 101: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	73,  // 102: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
+	19,  // 103: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
+	4,   // 104: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
+	189, // 105: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	204, // 106: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	28,  // 107: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
+	70,  // 108: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	19,  // 109: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
+	204, // 110: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	204, // 111: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	204, // 112: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	28,  // 113: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
+	76,  // 114: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
+	19,  // 115: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
+	204, // 116: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	81,  // 117: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 118: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
+	19,  // 119: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
+	76,  // 120: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
+	19,  // 121: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
+	88,  // 122: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
+	5,   // 123: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
+	6,   // 124: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
+	204, // 125: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	203, // 126: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	5,   // 127: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
+	204, // 128: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	204, // 129: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	28,  // 130: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
+	204, // 131: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	204, // 132: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	19,  // 133: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
+	204, // 134: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	81,  // 135: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 136: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
+	19,  // 137: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
+	28,  // 138: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
+	87,  // 139: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
+	204, // 140: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	19,  // 141: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
+	87,  // 142: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
+	19,  // 143: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
+	87,  // 144: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
+	19,  // 145: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
+	103, // 146: berth.v1.FromMember.join:type_name -> berth.v1.Join
+	104, // 147: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
+	105, // 148: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
+	106, // 149: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
+	107, // 150: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
+	109, // 151: berth.v1.FromMember.released:type_name -> berth.v1.Released
+	110, // 152: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
+	111, // 153: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
+	134, // 154: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
+	112, // 155: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
+	113, // 156: berth.v1.FromMember.started:type_name -> berth.v1.Started
+	114, // 157: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
+	115, // 158: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	128, // 159: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
+	49,  // 160: berth.v1.Join.member:type_name -> berth.v1.Member
+	28,  // 161: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	190, // 162: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	191, // 163: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	192, // 164: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	193, // 165: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	101, // 166: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	108, // 167: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	101, // 168: berth.v1.Failure.held:type_name -> berth.v1.Held
+	101, // 169: berth.v1.Released.held:type_name -> berth.v1.Held
+	108, // 170: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	101, // 171: berth.v1.Starting.held:type_name -> berth.v1.Held
+	101, // 172: berth.v1.Started.held:type_name -> berth.v1.Held
+	101, // 173: berth.v1.Overflow.held:type_name -> berth.v1.Held
+	118, // 174: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	119, // 175: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	120, // 176: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	121, // 177: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	123, // 178: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	124, // 179: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	132, // 180: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	133, // 181: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	135, // 182: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
+	116, // 183: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	122, // 184: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
+	126, // 185: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
+	130, // 186: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
+	204, // 187: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	204, // 188: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	148, // 189: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	101, // 190: berth.v1.Activate.held:type_name -> berth.v1.Held
+	101, // 191: berth.v1.Owned.held:type_name -> berth.v1.Held
+	101, // 192: berth.v1.Stop.held:type_name -> berth.v1.Held
+	125, // 193: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	101, // 194: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	127, // 195: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	101, // 196: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	129, // 197: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	7,   // 198: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	101, // 199: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	131, // 200: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	143, // 201: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	19,  // 202: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	24,  // 203: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	138, // 204: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	140, // 205: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	203, // 206: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	142, // 207: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	139, // 208: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	141, // 209: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	8,   // 210: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 211: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	204, // 212: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 213: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	203, // 214: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	204, // 215: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	204, // 216: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	143, // 217: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	148, // 218: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	19,  // 219: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 220: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	194, // 221: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	49,  // 222: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	65,  // 223: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	159, // 224: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	159, // 225: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	159, // 226: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	195, // 227: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	195, // 228: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	196, // 229: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	197, // 230: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	162, // 231: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 232: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	88,  // 233: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	88,  // 234: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 235: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 236: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 237: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	162, // 238: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	196, // 239: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	197, // 240: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	198, // 241: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	199, // 242: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	200, // 243: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	201, // 244: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	167, // 245: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 246: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 247: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	170, // 248: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 249: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	203, // 250: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 251: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 252: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	174, // 253: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	175, // 254: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	176, // 255: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	173, // 256: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	203, // 257: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 258: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 259: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	49,  // 260: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	87,  // 261: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	76,  // 262: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	65,  // 263: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	58,  // 264: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	203, // 265: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 266: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	49,  // 267: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 268: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	58,  // 269: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	203, // 270: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	179, // 271: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	178, // 272: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	179, // 273: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 274: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 275: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	89,  // 276: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	93,  // 277: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	183, // 278: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 279: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	182, // 280: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	181, // 281: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 282: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 283: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 284: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 285: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	90,  // 286: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	94,  // 287: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	65,  // 288: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	65,  // 289: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	202, // 290: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 291: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 292: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 293: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 294: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 295: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 296: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 297: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	42,  // 298: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	45,  // 299: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	47,  // 300: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	168, // 301: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	171, // 302: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	50,  // 303: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	52,  // 304: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	54,  // 305: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	56,  // 306: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	102, // 307: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	59,  // 308: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	61,  // 309: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	63,  // 310: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	66,  // 311: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	68,  // 312: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	71,  // 313: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	74,  // 314: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	77,  // 315: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	79,  // 316: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	82,  // 317: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	84,  // 318: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	89,  // 319: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	91,  // 320: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	93,  // 321: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	95,  // 322: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	97,  // 323: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	99,  // 324: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	136, // 325: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	144, // 326: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	146, // 327: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	149, // 328: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	151, // 329: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	153, // 330: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	155, // 331: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	157, // 332: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	177, // 333: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 334: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 335: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 336: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 337: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 338: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 339: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 340: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	43,  // 341: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	46,  // 342: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	48,  // 343: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	169, // 344: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	172, // 345: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	51,  // 346: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	53,  // 347: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	55,  // 348: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	57,  // 349: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	117, // 350: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	60,  // 351: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	62,  // 352: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	64,  // 353: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	67,  // 354: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	69,  // 355: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	72,  // 356: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	75,  // 357: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	78,  // 358: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	80,  // 359: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	83,  // 360: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	85,  // 361: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	90,  // 362: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	92,  // 363: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	94,  // 364: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	96,  // 365: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	98,  // 366: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	100, // 367: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	137, // 368: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	145, // 369: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	147, // 370: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	150, // 371: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	152, // 372: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	154, // 373: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	156, // 374: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	158, // 375: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	180, // 376: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	334, // [334:377] is the sub-list for method output_type
+	291, // [291:334] is the sub-list for method input_type
+	291, // [291:291] is the sub-list for extension type_name
+	291, // [291:291] is the sub-list for extension extendee
+	0,   // [0:291] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -16264,9 +17224,9 @@ func file_lookupclient_apiv1_berth_proto_init() {
 	if File_lookupclient_apiv1_berth_proto != nil {
 		return
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[48].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[54].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[82].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[53].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[59].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[87].OneofWrappers = []any{
 		(*FromMember_Join)(nil),
 		(*FromMember_Resume)(nil),
 		(*FromMember_Keepalive)(nil),
@@ -16280,9 +17240,10 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_Started)(nil),
 		(*FromMember_Overflow)(nil),
 		(*FromMember_DeclareStopped)(nil),
+		(*FromMember_AlarmReports)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[85].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[97].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[90].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[102].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
 		(*ToMember_Alive)(nil),
 		(*ToMember_Gone)(nil),
@@ -16294,18 +17255,20 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_Cordoned)(nil),
 		(*ToMember_DeclaredStopped)(nil),
 		(*ToMember_Owned)(nil),
+		(*ToMember_AlarmOrders)(nil),
+		(*ToMember_AlarmOutcomes)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[111].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[119].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[145].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[163].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[122].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[130].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[156].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[174].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
-			NumEnums:      14,
-			NumMessages:   177,
+			NumEnums:      15,
+			NumMessages:   188,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

@@ -50,6 +50,8 @@ const (
 	Placements_Move_FullMethodName        = "/berth.v1.Placements/Move"
 	Placements_List_FullMethodName        = "/berth.v1.Placements/List"
 	Placements_ListKept_FullMethodName    = "/berth.v1.Placements/ListKept"
+	Placements_ListAlarms_FullMethodName  = "/berth.v1.Placements/ListAlarms"
+	Placements_ClearAlarm_FullMethodName  = "/berth.v1.Placements/ClearAlarm"
 	Placements_History_FullMethodName     = "/berth.v1.Placements/History"
 	Placements_Watch_FullMethodName       = "/berth.v1.Placements/Watch"
 )
@@ -111,6 +113,17 @@ type PlacementsClient interface {
 	// ListKept returns the kept identities in pages, sorted by their string form. It includes those
 	// that have no owner at the moment.
 	ListKept(ctx context.Context, in *ListKeptRequest, opts ...grpc.CallOption) (*ListKeptResponse, error)
+	// ListAlarms returns the alarms in pages, sorted by kind, time and key.
+	//
+	// Errors: INVALID_ARGUMENT, NO_LEADER.
+	ListAlarms(ctx context.Context, in *ListAlarmsRequest, opts ...grpc.CallOption) (*ListAlarmsResponse, error)
+	// ClearAlarm deletes the alarm of an identity without calling it. The identity must have no
+	// owner, because an owner relies on the alarm that it has set. To ensure that, block the identity
+	// first. It needs feature level 5.
+	//
+	// Errors: EPOCH_MISMATCH if the identity has an owner, UNSUPPORTED_VERSION, OUTCOME_UNKNOWN,
+	// NO_LEADER.
+	ClearAlarm(ctx context.Context, in *ClearAlarmRequest, opts ...grpc.CallOption) (*ClearAlarmResponse, error)
 	// History returns the recent events of an identity from the responding server's memory. The
 	// history is bounded and goes back no further than the start of that process; the response
 	// reports where it starts. An identity with no retained events yields an empty list, not an
@@ -220,6 +233,26 @@ func (c *placementsClient) ListKept(ctx context.Context, in *ListKeptRequest, op
 	return out, nil
 }
 
+func (c *placementsClient) ListAlarms(ctx context.Context, in *ListAlarmsRequest, opts ...grpc.CallOption) (*ListAlarmsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListAlarmsResponse)
+	err := c.cc.Invoke(ctx, Placements_ListAlarms_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementsClient) ClearAlarm(ctx context.Context, in *ClearAlarmRequest, opts ...grpc.CallOption) (*ClearAlarmResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClearAlarmResponse)
+	err := c.cc.Invoke(ctx, Placements_ClearAlarm_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementsClient) History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HistoryResponse)
@@ -306,6 +339,17 @@ type PlacementsServer interface {
 	// ListKept returns the kept identities in pages, sorted by their string form. It includes those
 	// that have no owner at the moment.
 	ListKept(context.Context, *ListKeptRequest) (*ListKeptResponse, error)
+	// ListAlarms returns the alarms in pages, sorted by kind, time and key.
+	//
+	// Errors: INVALID_ARGUMENT, NO_LEADER.
+	ListAlarms(context.Context, *ListAlarmsRequest) (*ListAlarmsResponse, error)
+	// ClearAlarm deletes the alarm of an identity without calling it. The identity must have no
+	// owner, because an owner relies on the alarm that it has set. To ensure that, block the identity
+	// first. It needs feature level 5.
+	//
+	// Errors: EPOCH_MISMATCH if the identity has an owner, UNSUPPORTED_VERSION, OUTCOME_UNKNOWN,
+	// NO_LEADER.
+	ClearAlarm(context.Context, *ClearAlarmRequest) (*ClearAlarmResponse, error)
 	// History returns the recent events of an identity from the responding server's memory. The
 	// history is bounded and goes back no further than the start of that process; the response
 	// reports where it starts. An identity with no retained events yields an empty list, not an
@@ -358,6 +402,12 @@ func (UnimplementedPlacementsServer) List(context.Context, *ListRequest) (*ListR
 }
 func (UnimplementedPlacementsServer) ListKept(context.Context, *ListKeptRequest) (*ListKeptResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListKept not implemented")
+}
+func (UnimplementedPlacementsServer) ListAlarms(context.Context, *ListAlarmsRequest) (*ListAlarmsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListAlarms not implemented")
+}
+func (UnimplementedPlacementsServer) ClearAlarm(context.Context, *ClearAlarmRequest) (*ClearAlarmResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ClearAlarm not implemented")
 }
 func (UnimplementedPlacementsServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method History not implemented")
@@ -530,6 +580,42 @@ func _Placements_ListKept_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placements_ListAlarms_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListAlarmsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementsServer).ListAlarms(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placements_ListAlarms_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementsServer).ListAlarms(ctx, req.(*ListAlarmsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placements_ClearAlarm_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClearAlarmRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementsServer).ClearAlarm(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placements_ClearAlarm_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementsServer).ClearAlarm(ctx, req.(*ClearAlarmRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placements_History_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HistoryRequest)
 	if err := dec(in); err != nil {
@@ -597,6 +683,14 @@ var Placements_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListKept",
 			Handler:    _Placements_ListKept_Handler,
+		},
+		{
+			MethodName: "ListAlarms",
+			Handler:    _Placements_ListAlarms_Handler,
+		},
+		{
+			MethodName: "ClearAlarm",
+			Handler:    _Placements_ClearAlarm_Handler,
 		},
 		{
 			MethodName: "History",

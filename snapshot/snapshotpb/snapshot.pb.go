@@ -1560,6 +1560,122 @@ func (x *Kept) GetSinceMs() uint64 {
 	return 0
 }
 
+// Alarms is a frame payload. Feature level 5.
+type Alarms struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Alarms        []*Alarm               `protobuf:"bytes,1,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Alarms) Reset() {
+	*x = Alarms{}
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Alarms) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Alarms) ProtoMessage() {}
+
+func (x *Alarms) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Alarms.ProtoReflect.Descriptor instead.
+func (*Alarms) Descriptor() ([]byte, []int) {
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Alarms) GetAlarms() []*Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
+// Alarm is the time at which the leader wakes an identity.
+type Alarm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// In Unix milliseconds.
+	DueMs uint64 `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	// The epoch of the last command that set or postponed the alarm.
+	Version       uint64 `protobuf:"fixed64,4,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Alarm) Reset() {
+	*x = Alarm{}
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Alarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Alarm) ProtoMessage() {}
+
+func (x *Alarm) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
+func (*Alarm) Descriptor() ([]byte, []int) {
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Alarm) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Alarm) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Alarm) GetDueMs() uint64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+func (x *Alarm) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // Result is the retained result of one request.
 type Result struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1589,7 +1705,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1717,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1730,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Result) GetRequestId() []byte {
@@ -1739,7 +1855,7 @@ type Sessions struct {
 
 func (x *Sessions) Reset() {
 	*x = Sessions{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1867,7 @@ func (x *Sessions) String() string {
 func (*Sessions) ProtoMessage() {}
 
 func (x *Sessions) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1880,7 @@ func (x *Sessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sessions.ProtoReflect.Descriptor instead.
 func (*Sessions) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Sessions) GetSessions() []*Session {
@@ -1783,7 +1899,7 @@ type Locks struct {
 
 func (x *Locks) Reset() {
 	*x = Locks{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1911,7 @@ func (x *Locks) String() string {
 func (*Locks) ProtoMessage() {}
 
 func (x *Locks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1924,7 @@ func (x *Locks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Locks.ProtoReflect.Descriptor instead.
 func (*Locks) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Locks) GetLocks() []*Lock {
@@ -1833,7 +1949,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1961,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1974,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Session) GetId() uint64 {
@@ -1912,7 +2028,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +2040,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2053,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Lock) GetName() string {
@@ -1985,7 +2101,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +2113,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2126,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{26}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Claim) GetToken() uint64 {
@@ -2067,7 +2183,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2195,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2208,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{27}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Timeline) GetIndexes() []uint64 {
@@ -2241,7 +2357,14 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"near_value\x18\x05 \x01(\tR\tnearValue\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\x06R\x05epoch\x12\x19\n" +
-	"\bsince_ms\x18\a \x01(\x04R\asinceMs\"\x9e\x03\n" +
+	"\bsince_ms\x18\a \x01(\x04R\asinceMs\":\n" +
+	"\x06Alarms\x120\n" +
+	"\x06alarms\x18\x01 \x03(\v2\x18.berth.snapshot.v1.AlarmR\x06alarms\"^\n" +
+	"\x05Alarm\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x15\n" +
+	"\x06due_ms\x18\x03 \x01(\x04R\x05dueMs\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x06R\aversion\"\x9e\x03\n" +
 	"\x06Result\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1b\n" +
@@ -2300,7 +2423,7 @@ func file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_snapshotpb_snapshot_proto_rawDescData
 }
 
-var file_snapshot_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_snapshot_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_snapshot_snapshotpb_snapshot_proto_goTypes = []any{
 	(*Header)(nil),         // 0: berth.snapshot.v1.Header
 	(*Cluster)(nil),        // 1: berth.snapshot.v1.Cluster
@@ -2323,13 +2446,15 @@ var file_snapshot_snapshotpb_snapshot_proto_goTypes = []any{
 	(*Move)(nil),           // 18: berth.snapshot.v1.Move
 	(*KeptIdentities)(nil), // 19: berth.snapshot.v1.KeptIdentities
 	(*Kept)(nil),           // 20: berth.snapshot.v1.Kept
-	(*Result)(nil),         // 21: berth.snapshot.v1.Result
-	(*Sessions)(nil),       // 22: berth.snapshot.v1.Sessions
-	(*Locks)(nil),          // 23: berth.snapshot.v1.Locks
-	(*Session)(nil),        // 24: berth.snapshot.v1.Session
-	(*Lock)(nil),           // 25: berth.snapshot.v1.Lock
-	(*Claim)(nil),          // 26: berth.snapshot.v1.Claim
-	(*Timeline)(nil),       // 27: berth.snapshot.v1.Timeline
+	(*Alarms)(nil),         // 21: berth.snapshot.v1.Alarms
+	(*Alarm)(nil),          // 22: berth.snapshot.v1.Alarm
+	(*Result)(nil),         // 23: berth.snapshot.v1.Result
+	(*Sessions)(nil),       // 24: berth.snapshot.v1.Sessions
+	(*Locks)(nil),          // 25: berth.snapshot.v1.Locks
+	(*Session)(nil),        // 26: berth.snapshot.v1.Session
+	(*Lock)(nil),           // 27: berth.snapshot.v1.Lock
+	(*Claim)(nil),          // 28: berth.snapshot.v1.Claim
+	(*Timeline)(nil),       // 29: berth.snapshot.v1.Timeline
 }
 var file_snapshot_snapshotpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: berth.snapshot.v1.Header.cluster:type_name -> berth.snapshot.v1.Cluster
@@ -2341,19 +2466,20 @@ var file_snapshot_snapshotpb_snapshot_proto_depIdxs = []int32{
 	3,  // 6: berth.snapshot.v1.Slots.slots:type_name -> berth.snapshot.v1.Slot
 	7,  // 7: berth.snapshot.v1.Kinds.kinds:type_name -> berth.snapshot.v1.Kind
 	8,  // 8: berth.snapshot.v1.Servers.servers:type_name -> berth.snapshot.v1.Server
-	21, // 9: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
+	23, // 9: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
 	17, // 10: berth.snapshot.v1.Blocks.blocks:type_name -> berth.snapshot.v1.Block
 	18, // 11: berth.snapshot.v1.Moves.moves:type_name -> berth.snapshot.v1.Move
 	16, // 12: berth.snapshot.v1.Crashes.crashes:type_name -> berth.snapshot.v1.Crash
 	20, // 13: berth.snapshot.v1.KeptIdentities.kept:type_name -> berth.snapshot.v1.Kept
-	24, // 14: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
-	25, // 15: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
-	26, // 16: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	22, // 14: berth.snapshot.v1.Alarms.alarms:type_name -> berth.snapshot.v1.Alarm
+	26, // 15: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
+	27, // 16: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
+	28, // 17: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_snapshotpb_snapshot_proto_init() }
@@ -2367,7 +2493,7 @@ func file_snapshot_snapshotpb_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_snapshotpb_snapshot_proto_rawDesc), len(file_snapshot_snapshotpb_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -79,6 +79,9 @@ var needs = map[string]role.Role{
 	apiv1.Rebalancer_GetRebalancer_FullMethodName: role.Reader,
 	apiv1.Rebalancer_SetRebalancer_FullMethodName: role.Operator,
 
+	apiv1.Placements_ListAlarms_FullMethodName: role.Reader,
+	apiv1.Placements_ClearAlarm_FullMethodName: role.Operator,
+
 	PprofMethod:  role.Admin,
 	ReportMethod: role.Admin,
 	apiv1.Cluster_FinalizeUpgrade_FullMethodName:    role.Admin,

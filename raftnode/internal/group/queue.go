@@ -29,6 +29,7 @@ var priorityByName = map[protoreflect.Name]priority{
 	"register_server": liveness, "remove_server": liveness, "set_feature_level": liveness,
 
 	"confirm": completion, "fail": completion, "release": completion,
+	"set_alarm": completion, "end_alarm": completion, "clear_alarm": completion,
 	"release_lock": completion, "close_session": completion, "break_lock": completion,
 	"block": completion, "unblock": completion, "set_kind": completion, "set_rebalancer": completion,
 
