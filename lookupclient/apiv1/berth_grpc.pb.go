@@ -708,11 +708,12 @@ var Placements_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Members_ListMembers_FullMethodName  = "/berth.v1.Members/ListMembers"
-	Members_DrainMember_FullMethodName  = "/berth.v1.Members/DrainMember"
-	Members_CordonMember_FullMethodName = "/berth.v1.Members/CordonMember"
-	Members_ExpireMember_FullMethodName = "/berth.v1.Members/ExpireMember"
-	Members_Session_FullMethodName      = "/berth.v1.Members/Session"
+	Members_ListMembers_FullMethodName    = "/berth.v1.Members/ListMembers"
+	Members_DrainMember_FullMethodName    = "/berth.v1.Members/DrainMember"
+	Members_CordonMember_FullMethodName   = "/berth.v1.Members/CordonMember"
+	Members_ExpireMember_FullMethodName   = "/berth.v1.Members/ExpireMember"
+	Members_DeclareStopped_FullMethodName = "/berth.v1.Members/DeclareStopped"
+	Members_Session_FullMethodName        = "/berth.v1.Members/Session"
 )
 
 // MembersClient is the client API for Members service.
@@ -745,6 +746,16 @@ type MembersClient interface {
 	//
 	// Errors: MEMBER_UNKNOWN, OUTCOME_UNKNOWN, NO_LEADER.
 	ExpireMember(ctx context.Context, in *ExpireMemberRequest, opts ...grpc.CallOption) (*ExpireMemberResponse, error)
+	// DeclareStopped asserts that nothing acts any longer for an incarnation, so that the leader ends
+	// it without waiting for its lease. The caller needs proof, such as the exit of a child process.
+	// A timeout or a refused connection is no proof: a wrong call gives identities two owners.
+	//
+	// The leader does not end an incarnation that is connected. If another member of one of its kinds
+	// has died in the last 15 s, the leader waits until 6.25 s after the stream broke. The call waits
+	// for at most 1 s; repeat it until ended is set. It is always safe to retry.
+	//
+	// Errors: INVALID_ARGUMENT, CLUSTER_MISMATCH, PERMISSION_DENIED, OUTCOME_UNKNOWN, NO_LEADER.
+	DeclareStopped(ctx context.Context, in *DeclareStoppedRequest, opts ...grpc.CallOption) (*DeclareStoppedResponse, error)
 	// Session is a member's stream to the leader. The member uses it to join, renew its lease,
 	// receive requests to start and stop activations, and report the results. A server that is not
 	// the leader responds with Redirect. If the member cannot reach the leader, it calls that server
@@ -817,6 +828,16 @@ func (c *membersClient) ExpireMember(ctx context.Context, in *ExpireMemberReques
 	return out, nil
 }
 
+func (c *membersClient) DeclareStopped(ctx context.Context, in *DeclareStoppedRequest, opts ...grpc.CallOption) (*DeclareStoppedResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeclareStoppedResponse)
+	err := c.cc.Invoke(ctx, Members_DeclareStopped_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *membersClient) Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FromMember, ToMember], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Members_ServiceDesc.Streams[0], Members_Session_FullMethodName, cOpts...)
@@ -860,6 +881,16 @@ type MembersServer interface {
 	//
 	// Errors: MEMBER_UNKNOWN, OUTCOME_UNKNOWN, NO_LEADER.
 	ExpireMember(context.Context, *ExpireMemberRequest) (*ExpireMemberResponse, error)
+	// DeclareStopped asserts that nothing acts any longer for an incarnation, so that the leader ends
+	// it without waiting for its lease. The caller needs proof, such as the exit of a child process.
+	// A timeout or a refused connection is no proof: a wrong call gives identities two owners.
+	//
+	// The leader does not end an incarnation that is connected. If another member of one of its kinds
+	// has died in the last 15 s, the leader waits until 6.25 s after the stream broke. The call waits
+	// for at most 1 s; repeat it until ended is set. It is always safe to retry.
+	//
+	// Errors: INVALID_ARGUMENT, CLUSTER_MISMATCH, PERMISSION_DENIED, OUTCOME_UNKNOWN, NO_LEADER.
+	DeclareStopped(context.Context, *DeclareStoppedRequest) (*DeclareStoppedResponse, error)
 	// Session is a member's stream to the leader. The member uses it to join, renew its lease,
 	// receive requests to start and stop activations, and report the results. A server that is not
 	// the leader responds with Redirect. If the member cannot reach the leader, it calls that server
@@ -903,6 +934,9 @@ func (UnimplementedMembersServer) CordonMember(context.Context, *CordonMemberReq
 }
 func (UnimplementedMembersServer) ExpireMember(context.Context, *ExpireMemberRequest) (*ExpireMemberResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExpireMember not implemented")
+}
+func (UnimplementedMembersServer) DeclareStopped(context.Context, *DeclareStoppedRequest) (*DeclareStoppedResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeclareStopped not implemented")
 }
 func (UnimplementedMembersServer) Session(grpc.BidiStreamingServer[FromMember, ToMember]) error {
 	return status.Error(codes.Unimplemented, "method Session not implemented")
@@ -1000,6 +1034,24 @@ func _Members_ExpireMember_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Members_DeclareStopped_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeclareStoppedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembersServer).DeclareStopped(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Members_DeclareStopped_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembersServer).DeclareStopped(ctx, req.(*DeclareStoppedRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Members_Session_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(MembersServer).Session(&grpc.GenericServerStream[FromMember, ToMember]{ServerStream: stream})
 }
@@ -1029,6 +1081,10 @@ var Members_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExpireMember",
 			Handler:    _Members_ExpireMember_Handler,
+		},
+		{
+			MethodName: "DeclareStopped",
+			Handler:    _Members_DeclareStopped_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -29,7 +29,7 @@ func Repeatable(request any) bool {
 	switch r := request.(type) {
 	case *ExpireMemberRequest:
 		return len(r.Incarnations) > 0
-	case *FinalizeUpgradeRequest:
+	case *DeclareStoppedRequest, *FinalizeUpgradeRequest:
 		return true
 	}
 	return false

@@ -94,10 +94,10 @@ func (m *Members) Expiring() []placement.Incarnation {
 }
 
 // Left returns the maximum time remaining on an incarnation's lease, or zero if it is not in the
-// table.
+// table or is marked to expire.
 func (m *Members) Left(inc placement.Incarnation, now Instant) time.Duration {
 	end, ok := m.deadlines[inc]
-	if !ok {
+	if !ok || m.expiring[inc] {
 		return 0
 	}
 	return max(0, end.Sub(now))

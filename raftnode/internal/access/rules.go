@@ -65,7 +65,8 @@ var needs = map[string]role.Role{
 	apiv1.Locks_RenewLock_FullMethodName:       role.Client,
 	apiv1.Locks_ReleaseLock_FullMethodName:     role.Client,
 
-	apiv1.Members_Session_FullMethodName: role.Member,
+	apiv1.Members_DeclareStopped_FullMethodName: role.Member,
+	apiv1.Members_Session_FullMethodName:        role.Member,
 
 	apiv1.Placements_Move_FullMethodName:      role.Operator,
 	apiv1.Members_DrainMember_FullMethodName:  role.Operator,
