@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -46,6 +45,7 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 		}
 	}
 	x.proxy.Rewrite(out)
+	keepRawPath(out.URL)
 }
 
 func (x *exchange) inspect(resp *http.Response) error {
@@ -117,6 +117,7 @@ func (x *exchange) finish() {
 		x.applyWriteTimeout() // for what net/http has buffered
 		return
 	}
+	_ = x.FlushError() // the client gets all that has arrived
 	// Middleware may recover from the panic, and net/http would then end the response as if it were whole.
 	_ = http.NewResponseController(x.client).SetWriteDeadline(time.Unix(1, 0))
 }
@@ -141,20 +142,13 @@ func (x *exchange) Write(p []byte) (int, error) {
 	return x.client.Write(p)
 }
 
-// FlushError may run on a timer's goroutine, where a panic would end the process. The writers of
-// some frameworks panic if they cannot flush.
-func (x *exchange) FlushError() (err error) {
+func (x *exchange) FlushError() error {
 	if x.length == 0 {
 		return nil
 	}
-	defer func() {
-		if v := recover(); v != nil {
-			err = fmt.Errorf("%w: %v", http.ErrNotSupported, v)
-		}
-	}()
 	x.applyWriteTimeout()
 	defer x.liftWriteTimeout()
-	return http.NewResponseController(x.client).Flush()
+	return Flush(x.client)
 }
 
 func (x *exchange) WriteHeader(status int) {

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -13,6 +14,17 @@ func CloseAfterResponse(w http.ResponseWriter) {
 	// Closing a connection with unread data resets it, and the client may lose the response. After a
 	// body has exceeded a limit, net/http half-closes the connection first, and waits.
 	_, _ = io.ReadAll(http.MaxBytesReader(innermost(w), io.NopCloser(strings.NewReader("x")), 0))
+}
+
+// Flush flushes w. The writers of some frameworks panic if they cannot flush, which would end the
+// process on a timer's goroutine. Flush returns an error instead.
+func Flush(w http.ResponseWriter) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("%w: %v", http.ErrNotSupported, v)
+		}
+	}()
+	return http.NewResponseController(w).Flush()
 }
 
 // innermost returns the writer inside all wrappers that have an Unwrap method.

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/berth/berth/internal/relay"
 )
 
 // responseSource is the part of a response that holds a key which the service has generated.
@@ -74,9 +76,9 @@ func (s location) key(resp *http.Response) (string, error) {
 
 // splitPath returns the decoded segments of an absolute path.
 func splitPath(u *url.URL) []string {
-	segments := strings.Split(strings.TrimPrefix(u.EscapedPath(), "/"), "/")
+	segments := strings.Split(strings.TrimPrefix(relay.RawPath(u), "/"), "/")
 	for i, s := range segments {
-		segments[i], _ = url.PathUnescape(s) // EscapedPath returns a valid encoding
+		segments[i], _ = url.PathUnescape(s) // RawPath returns a valid encoding
 	}
 	return segments
 }

@@ -75,6 +75,7 @@ func TestMatch(t *testing.T) {
 		"/docs//42":                         "400",
 		"/docs/%FF":                         "400",
 		"/docs/a%0Ab":                       "400",
+		"/docs/a%2Fedit/|":                  "400",
 		"/docs/a%2Fedit":                    "400",
 		"/t/x%2Ffiles%2Fb/files/a":          "400",
 		"/docs/a/../b":                      "400",

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -116,10 +117,15 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 	proxy.ServeHTTP(w, req)
 }
 
+// delimiterEscaper encodes the characters at which some URL parsers end a segment. The service would
+// otherwise read another key than the agent.
+var delimiterEscaper = strings.NewReplacer(`\`, "%5C", "#", "%23")
+
 // rewrite runs after the hop-by-hop headers are removed, so a client cannot have the agent's headers
 // removed by naming them in Connection.
 func (p *serviceProxy) rewrite(out *http.Request, a *lookupclient.Activation) {
 	out.URL.Scheme, out.URL.Host = "http", p.address.host()
+	out.URL.RawPath = delimiterEscaper.Replace(out.URL.RawPath)
 	header := out.Header
 	for name := range header {
 		if sameHeader(name, headerIdentity) || sameHeader(name, headerEpoch) {
