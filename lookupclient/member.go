@@ -113,6 +113,7 @@ type Member struct {
 	events             chan func()             // functions to run on the loop; see post
 	firstLeave         atomic.Pointer[leaveOp] // nil before Leave is called
 	endLingerRequested atomic.Bool             // see EndLinger
+	relayed            atomic.Int64            // streams that its routers relay to other members
 	busy               busiest.Keys            // counts the calls of Do
 
 	mu          sync.Mutex
@@ -235,7 +236,8 @@ func (m *Member) Err() error {
 // With [MemberConfig.Linger], the member first cordons itself, so that it gets no new placements,
 // and stops only its always-on identities. It serves the others until they have stopped, for example
 // through [Activation.Stop] or [Kind.IdleTimeout], or until Linger has passed. If ctx has a deadline,
-// this wait ends early enough to stop the rest. [Member.EndLinger] ends it immediately.
+// this wait ends early enough to stop the rest. [Member.EndLinger] ends it immediately. Within the
+// same limits, Leave then waits for the streams that the member's HTTP routers relay.
 //
 // If ctx is done first, the member stops as in [Member.Close], which cancels any saves in progress,
 // and Leave returns a [*LeaveError] that lists the remaining identities. They
@@ -275,6 +277,9 @@ func (m *Member) Leave(ctx context.Context) error {
 	case <-m.done:
 	case <-ctx.Done(): // l.err lists what has not stopped
 	}
+	if l == x {
+		routerHost{m}.awaitRelayed(ctx)
+	}
 	return l.err
 }
 
@@ -283,6 +288,7 @@ func (m *Member) Leave(ctx context.Context) error {
 // handlers and Deactivate. The cluster is not notified, and finds out when the lease expires.
 func (m *Member) Close() {
 	m.cancel(ErrClosed)
+	m.EndLinger()
 	<-m.done
 }
 

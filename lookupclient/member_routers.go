@@ -1,9 +1,11 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
@@ -16,6 +18,28 @@ func init() {
 type routerHost struct{ m *Member }
 
 func (h routerHost) IsSerial(kind string) bool { return h.m.config.Kinds[kind].Serial }
+
+func (h routerHost) QueueTimeout(kind string) time.Duration {
+	return cmp.Or(h.m.config.Kinds[kind].QueueTimeout, defaultQueueTimeout)
+}
+
+func (h routerHost) HasQueue(activation routing.Activation) bool {
+	a := activation.(*Activation)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.gate.count > 1
+}
+
+func (h routerHost) AddRelayed(delta int64) { h.m.relayed.Add(delta) }
+
+// awaitRelayed waits until the relayed streams have finished, or the linger has ended.
+func (h routerHost) awaitRelayed(ctx context.Context) {
+	for h.m.relayed.Load() > 0 && h.IsLingering() {
+		if routing.DeadlineIsNear(ctx) || !ctxtime.Wait(ctx, routing.DrainPollInterval) {
+			h.m.EndLinger()
+		}
+	}
+}
 
 func (h routerHost) IsLingering() bool {
 	leave := h.m.firstLeave.Load()

@@ -66,6 +66,9 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	a.stock = stock
 	if !stock || a.url.Scheme != "http" || t.Protocols != nil && t.Protocols.UnencryptedHTTP2() {
 		ctx, a.cancel = context.WithCancelCause(ctx)
+		if stock {
+			a.transport = transportFor(req, t)
+		}
 	}
 	a.hooks.GetConn, a.hooks.GotConn = a.getConn, a.gotConn
 	if trace := httptrace.ContextClientTrace(ctx); trace != nil && trace.Got1xxResponse != nil {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
@@ -30,15 +31,16 @@ type exchange struct {
 
 	marked   bool // the response is marked as the owner's
 	hijacked bool
+	flushed  atomic.Bool
 	status   int // of the response, or zero before the handler has begun it
-	response heldResponse
+	response output
 	queued   *replayBuffer // the body that was read while the request waited, or nil
 
 	mu               sync.Mutex
 	streamDone       chan struct{} // non-nil for a stream; closed when the handler has returned
 	reading, writing int           // calls in flight
 	events           bool          // the response is an event stream, which must not outlast the lease
-	interrupted      bool
+	interruption     error         // why reads fail, or nil
 	readAborted      bool
 	detached         bool // the handler has returned, or has taken over the connection
 }
@@ -70,7 +72,7 @@ func (x *exchange) endQueueing() {
 }
 
 // Revoked implements [route.Observer].
-func (x *exchange) Revoked() { go x.interrupt() }
+func (x *exchange) Revoked() { go x.interrupt(route.ErrStreamEnded) }
 
 // run calls the handler.
 func (x *exchange) run(ctx context.Context, a *lookupclient.Activation, stream bool, serve HandlerFunc) {
@@ -88,7 +90,7 @@ func (x *exchange) run(ctx context.Context, a *lookupclient.Activation, stream b
 		x.beginStream()
 	}
 	defer x.finish()
-	serve(&x.writer, &x.req, a)
+	serve(x.writer.withCapabilities(), &x.req, a)
 }
 
 // beginStream makes the exchange end when its activation stops.
@@ -101,7 +103,7 @@ func (x *exchange) beginStream() {
 	x.streamDone = make(chan struct{})
 	go func(done <-chan struct{}) {
 		if route.AwaitStreamEnd(x.activation, done, nil) {
-			x.interrupt()
+			x.interrupt(route.ErrStreamEnded)
 			x.cancelHandler()
 		}
 	}(x.streamDone)
@@ -115,13 +117,13 @@ func (x *exchange) cancelHandler() {
 
 // interrupt ends the reads and writes that block. It touches no deadline unless one does, so that
 // the handler of an ordinary request can still respond.
-func (x *exchange) interrupt() {
+func (x *exchange) interrupt(cause error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.interrupted || x.detached {
+	if x.interruption != nil || x.detached {
 		return
 	}
-	x.interrupted = true
+	x.interruption = cause
 	if x.reading > 0 {
 		x.readAborted = true
 		_ = http.NewResponseController(x.w).SetReadDeadline(time.Unix(1, 0))
@@ -129,6 +131,15 @@ func (x *exchange) interrupt() {
 	if x.writing > 0 {
 		x.limitWrite()
 	}
+}
+
+// waitsForClient reports whether the handler is in a write, or reads an upload. After a flush, the
+// body is one side of a dialogue, in which the client may have nothing to send.
+func (x *exchange) waitsForClient() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	uploading := x.reading > 0 && !x.flushed.Load()
+	return uploading || x.writing > 0
 }
 
 func (x *exchange) limitWrite() {
@@ -139,7 +150,7 @@ func (x *exchange) limitWrite() {
 // clock, so it is accurate just after a process pause. The caller holds mu.
 func (x *exchange) streamEnded() bool {
 	isStream := x.streamDone != nil || x.events
-	return isStream && (x.interrupted || x.activation.LeaseLeft() <= 0)
+	return isStream && (x.interruption != nil || x.activation.LeaseLeft() <= 0)
 }
 
 // beginWrite returns nil if the handler may write. The caller must then call endWrite.
@@ -153,7 +164,7 @@ func (x *exchange) beginWrite() error {
 	if x.status == 0 {
 		x.status = http.StatusOK
 	}
-	if x.interrupted && !x.detached {
+	if x.interruption != nil && !x.detached {
 		x.limitWrite()
 	}
 	return nil
@@ -172,7 +183,7 @@ func (x *exchange) finish() {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.interrupted && !x.detached {
+	if x.interruption != nil && !x.detached {
 		x.limitWrite() // for the end of the response
 	}
 	if x.readAborted && x.in.ProtoMajor == 1 {
@@ -194,14 +205,18 @@ func (b *requestBody) Read(p []byte) (n int, err error) {
 	x := b.exchange
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if !x.interrupted {
+	if x.interruption == nil {
 		x.reading++
 		x.mu.Unlock()
 		n, err = b.ReadCloser.Read(p)
 		x.mu.Lock()
 		x.reading--
+		x.response.pace.record(n)
 	}
-	if x.interrupted && err != io.EOF || x.streamEnded() {
+	if x.interruption != nil && err != io.EOF {
+		return 0, x.interruption
+	}
+	if x.streamEnded() {
 		return 0, route.ErrStreamEnded
 	}
 	return n, err

@@ -2,6 +2,7 @@ package httproute
 
 import (
 	"bufio"
+	"errors"
 	"io"
 	"mime"
 	"mime/multipart"
@@ -14,10 +15,14 @@ const (
 	typeMultipartForm = "multipart/form-data"
 )
 
-// hasParsedForm reports whether middleware has read a form from the body of req.
+// hasParsedForm reports whether middleware may have read a form from the body of req.
 func hasParsedForm(req *http.Request) bool {
-	hasFiles := req.MultipartForm != nil && len(req.MultipartForm.File) > 0
-	return req.Body != nil && (hasFiles || len(req.PostForm) > 0)
+	parsed := req.PostForm != nil || req.MultipartForm != nil
+	if !parsed || req.Body == nil || req.ContentLength == 0 {
+		return false
+	}
+	mediaType, _, _ := mime.ParseMediaType(req.Header.Get("Content-Type"))
+	return mediaType == typeEncodedForm || mediaType == typeMultipartForm
 }
 
 // isOverriddenPost reports whether middleware has parsed the encoded form of a POST, and has then
@@ -34,24 +39,48 @@ func isOverriddenPost(req *http.Request) bool {
 		strings.EqualFold(req.Header.Get("X-HTTP-Method-Override"), req.Method)
 }
 
-// restoreForm gives req a body with its parsed form again. The caller must close that body.
+// restoreForm gives req a body with its parsed form again, if the parser has consumed the original.
+// The caller must close the body.
 func restoreForm(req *http.Request) {
-	body := bufio.NewReader(req.Body)
-	req.Body = io.NopCloser(body)
-	if _, err := body.Peek(1); err == nil {
-		return // the middleware has put the original back
-	}
 	mediaType, parameters, _ := mime.ParseMediaType(req.Header.Get("Content-Type"))
-	if mediaType == typeEncodedForm {
-		text := req.PostForm.Encode()
-		req.Body = io.NopCloser(strings.NewReader(text))
-		req.ContentLength = int64(len(text))
-	} else if form := req.MultipartForm; form != nil {
+	if !probeConsumed(req, parameters["boundary"]) {
+		return
+	}
+	if form := req.MultipartForm; form != nil && mediaType == typeMultipartForm {
 		r, w := io.Pipe()
 		go func() { w.CloseWithError(writeMultipart(w, form, parameters["boundary"])) }()
 		req.Body = r
 		req.ContentLength = -1
+		return
 	}
+	text := req.PostForm.Encode() // empty for a malformed multipart form, which the owner rejects too
+	req.Body = io.NopCloser(strings.NewReader(text))
+	req.ContentLength = int64(len(text))
+}
+
+// probeConsumed reports whether the start of a form is missing from the body of req. A parser stops
+// at an error, ParseForm skips some forms, and middleware may put the original back. If the result
+// is false, req has a body and a length that can be sent.
+func probeConsumed(req *http.Request, boundary string) bool {
+	body := bufio.NewReader(req.Body)
+	req.Body = io.NopCloser(body)
+	if _, err := body.Peek(1); err != nil {
+		return !errors.As(err, new(*http.MaxBytesError))
+	}
+	delimiter := "--" + boundary
+	if start, _ := body.Peek(len(delimiter)); string(start) == delimiter {
+		return false
+	}
+	if req.MultipartForm == nil && len(req.PostForm) > 0 {
+		return false // an encoded form has fields only if it was read to its end
+	}
+	rest := prefetch(req).Body.(*prefetchedBody)
+	req.Body = rest
+	if rest.err == io.EOF && req.ContentLength > 0 {
+		return int64(rest.start.Len()) < req.ContentLength
+	}
+	req.ContentLength = -1
+	return len(req.PostForm) > 0
 }
 
 func writeMultipart(to io.Writer, form *multipart.Form, boundary string) error {

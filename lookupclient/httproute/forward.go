@@ -36,12 +36,14 @@ type forwarding struct {
 	in       *http.Request
 	cancel   context.CancelFunc
 	isStream bool
+	ofServer *streamSet // or nil
 }
 
 func (fw *forwarder) forward(w http.ResponseWriter, req *http.Request, id placement.Identity, from route.Route) {
 	ctx, cancel := context.WithCancel(req.Context())
 	scope := from.Enter(ctx)
 	f := &forwarding{forwarder: fw, id: id, w: w, in: req.WithContext(&scope), cancel: cancel}
+	f.ofServer = fw.serverStreams(req) // now, because the server may shut down before the response
 	defer f.finish()
 	if hasParsedForm(f.in) {
 		restoreForm(f.in)
@@ -79,21 +81,7 @@ func (f *forwarding) target() *url.URL {
 			from = original
 		}
 	}
-	to := &url.URL{Path: from.Path, RawPath: from.RawPath, RawQuery: from.RawQuery, ForceQuery: from.ForceQuery}
-	if hasUnescapedCharacters(to) {
-		to.Opaque = to.RawPath
-	}
-	return to
-}
-
-// hasUnescapedCharacters reports whether the raw path has a character such as "|", and can be sent
-// as it is. Package url would encode the whole path again, which turns "%2F" into a slash.
-func hasUnescapedCharacters(u *url.URL) bool {
-	if u.RawPath == "" || u.RawPath == u.EscapedPath() {
-		return false
-	}
-	decoded, _ := url.PathUnescape(u.RawPath)
-	return decoded == u.Path && !strings.HasPrefix(u.RawPath, "//") && !strings.ContainsAny(u.RawPath, " ?#")
+	return &url.URL{Path: from.Path, RawPath: from.RawPath, RawQuery: from.RawQuery, ForceQuery: from.ForceQuery}
 }
 
 // RoundTrip implements [http.RoundTripper].
@@ -129,6 +117,9 @@ func (f *forwarding) inspect(resp *http.Response) error {
 	if resp.StatusCode == http.StatusSwitchingProtocols || isSubscription(f.in, resp.Header) {
 		f.beginStream()
 	}
+	if resp.StatusCode == http.StatusSwitchingProtocols && f.ofServer != nil {
+		f.ofServer.remove(f) // the server does not wait for it
+	}
 	return nil
 }
 
@@ -136,6 +127,9 @@ func (f *forwarding) inspect(resp *http.Response) error {
 func (f *forwarding) beginStream() {
 	f.isStream = true
 	f.streams.add(f)
+	if f.ofServer != nil {
+		f.ofServer.add(f)
+	}
 	if f.in.ProtoMajor == 2 { // over HTTP/1.1, net/http would wait for the rest of the body for ever
 		_ = http.NewResponseController(f.w).SetReadDeadline(time.Time{})
 	}
@@ -150,6 +144,9 @@ func (f *forwarding) endStream() {
 func (f *forwarding) finish() {
 	if f.isStream {
 		f.streams.remove(f)
+		if f.ofServer != nil {
+			f.ofServer.remove(f)
+		}
 	}
 	f.cancel()
 }

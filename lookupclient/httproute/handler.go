@@ -52,7 +52,8 @@ type HandlerFunc func(w http.ResponseWriter, r *http.Request, a *lookupclient.Ac
 // as a crash, and the response has status 500 unless serve has already set one.
 //
 // For a serial kind, a body of up to 1 MiB is read before the turn, and a response that serve does
-// not flush is sent after it.
+// not flush is sent after it. If a client stalls in any other transfer while requests wait for the
+// turn, the read or write fails after half of the kind's QueueTimeout.
 //
 // Upgraded connections, such as WebSockets, and flushed responses of type text/event-stream to a GET
 // are streams. Half a second after the activation begins to stop, or as soon as it loses its lease,
@@ -179,7 +180,8 @@ func (h *memberHandler) serveIfOwner(w http.ResponseWriter, req *http.Request, i
 // serve runs the handler in the activation. It returns an error only if the handler did not start.
 func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route.Route) (err error) {
 	x := &exchange{Scope: to.Enter(req.Context()), w: w, in: req, marked: to.Mark}
-	x.response = heldResponse{w: w, holding: h.takesTurn(to.Identity)}
+	routedOverHTTP2 := to.Attempt != "" && req.ProtoMajor == 2
+	x.response = newOutput(w, h.takesTurn(to.Identity), routedOverHTTP2)
 	defer x.response.memory.release()
 	var started, aborted bool
 	run := func(ctx context.Context, a *lookupclient.Activation) error {
@@ -192,6 +194,10 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 				panic(v)
 			}
 		}()
+		if pace := x.response.pace; pace != nil {
+			watchPace(h.host, x, a)
+			defer pace.stop()
+		}
 		x.run(ctx, a, h.subscriber, h.handler)
 		if x.status >= http.StatusInternalServerError {
 			return route.ErrHandlerFailed
@@ -223,5 +229,8 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 		panic(fmt.Errorf("%w\n\n%s", crash, crash.Stack))
 	}
 	_ = x.response.send() // fails only if the client has gone
+	if routedOverHTTP2 {
+		keepUndeclaredTrailers(w)
+	}
 	return nil
 }

@@ -2,22 +2,17 @@ package httproute
 
 import (
 	"context"
+	"net/http"
 	"sync"
 	"time"
 
 	"github.com/berth/berth/lookupclient/internal/route"
 )
 
-const (
-	shutdownPollInterval = 20 * time.Millisecond
-	// shutdownMargin is how long before its deadline Shutdown ends the streams.
-	shutdownMargin = time.Second
-)
-
 // Shutdown ends the streams that this process relays to other members: upgraded connections, event
 // streams that respond to a GET, and the requests of [Router.SubscriberHandler]. Call it after
-// [lookupclient.Member.Leave], and before [net/http.Server.Shutdown], which would wait for the event
-// streams and ignore the WebSockets.
+// [lookupclient.Member.Leave], and before [net/http.Server.Shutdown], which ignores WebSockets.
+// If the router has a Member, a server's Shutdown ends the other streams by itself.
 //
 // Streams may finish by themselves for half a second, or until the member's Linger has passed since
 // Leave was called, but only until a second before the deadline of ctx. A WebSocket then gets close
@@ -25,9 +20,13 @@ const (
 //
 // Shutdown returns when no stream is left, or with the cause of ctx if that is done first.
 func (r *Router) Shutdown(ctx context.Context) error {
-	streams, begin := r.relayedStreams(), time.Now()
+	return r.drain(ctx, r.relayedStreams())
+}
+
+func (r *Router) drain(ctx context.Context, streams *streamSet) error {
+	begin := time.Now()
 	defer streams.end()
-	poll := time.NewTicker(shutdownPollInterval)
+	poll := time.NewTicker(route.DrainPollInterval)
 	defer poll.Stop()
 	for !streams.isEmpty() {
 		if !r.streamsMayContinue(ctx, begin) {
@@ -43,7 +42,7 @@ func (r *Router) Shutdown(ctx context.Context) error {
 }
 
 func (r *Router) streamsMayContinue(ctx context.Context, begin time.Time) bool {
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < shutdownMargin {
+	if route.DeadlineIsNear(ctx) {
 		return false
 	}
 	lingering := r.Member != nil && route.HostOf(r.Member).IsLingering()
@@ -58,12 +57,38 @@ func (r *Router) relayedStreams() *streamSet {
 	defer streamsMu.Unlock()
 	if r.streams == nil {
 		r.streams = &streamSet{open: map[*forwarding]bool{}}
+		if r.Member != nil {
+			r.streams.host = route.HostOf(r.Member)
+		}
 	}
 	return r.streams
 }
 
+// serverStreams returns the set that ends when the server of req shuts down. It returns nil if only
+// [Router.Shutdown] ends the forwarder's streams.
+func (fw *forwarder) serverStreams(req *http.Request) *streamSet {
+	server, ok := req.Context().Value(http.ServerContextKey).(*http.Server)
+	if !ok || fw.streams.host == nil {
+		return nil
+	}
+	set, known := fw.streams.byServer.Load(server)
+	if !known {
+		set, known = fw.streams.byServer.LoadOrStore(server, &streamSet{open: map[*forwarding]bool{}})
+	}
+	streams := set.(*streamSet)
+	if !known {
+		server.RegisterOnShutdown(func() { _ = fw.router.drain(context.Background(), streams) })
+	}
+	return streams
+}
+
 // streamSet has the streams that a router relays.
 type streamSet struct {
+	// host is the member whose Leave waits for the streams. It is nil if the set is older than the
+	// member, as in a process that stands by: such a process outlives its members.
+	host     route.Host
+	byServer sync.Map // for each *http.Server, the *streamSet that its Shutdown waits for
+
 	mu    sync.Mutex
 	open  map[*forwarding]bool
 	ended bool
@@ -72,6 +97,9 @@ type streamSet struct {
 func (s *streamSet) add(f *forwarding) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.host != nil && !s.open[f] {
+		s.host.AddRelayed(1)
+	}
 	s.open[f] = true
 	if s.ended {
 		f.endStream()
@@ -81,6 +109,9 @@ func (s *streamSet) add(f *forwarding) {
 func (s *streamSet) remove(f *forwarding) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.host != nil && s.open[f] {
+		s.host.AddRelayed(-1)
+	}
 	delete(s.open, f)
 }
 

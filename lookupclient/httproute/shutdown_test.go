@@ -2,6 +2,8 @@ package httproute_test
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -82,11 +84,8 @@ func TestShutdown_EndsRelayedStreamsAfterLinger(t *testing.T) {
 	server := httptest.NewServer(router.Handler(firstCart, serveStreams))
 	t.Cleanup(server.Close)
 	events, socket := openStream(t, server.URL+"/carts/1"), openWebSocket(t, server)
-	if err := member.Leave(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	done := make(chan error, 1)
-	go func() { done <- router.Shutdown(t.Context()) }()
+	go func() { done <- errors.Join(member.Leave(t.Context()), router.Shutdown(t.Context())) }()
 	select {
 	case err := <-done:
 		t.Fatalf("Shutdown returned %v during the linger", err)
@@ -101,5 +100,31 @@ func TestShutdown_EndsRelayedStreamsAfterLinger(t *testing.T) {
 	if resp, err := server.Client().Get(server.URL + "/carts/1"); err == nil { // a client reconnects
 		defer resp.Body.Close()
 		_ = awaitEnd(t, resp.Body)
+	}
+}
+
+// A program may stop without a call of Router.Shutdown.
+func TestLeaveAndServerShutdown_EndRelayedStreams(t *testing.T) {
+	t.Parallel()
+	s := newService(t, patient, serveStreams)
+	s.place(t, "1")
+	member := s.cluster.Join(lookupclient.MemberConfig{Name: "m2", Linger: time.Hour, Kinds: map[string]lookupclient.Kind{"cart": {}}})
+	router := &httproute.Router{Client: s.router.Client, Member: member}
+	server := startServer(t, router.Handler(firstCart, serveStreams), false)
+	openStream(t, server.URL+"/carts/1")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- member.Leave(ctx) }()
+	select {
+	case err := <-done:
+		t.Fatalf("Leave returned %v while it relayed a stream", err)
+	case <-time.After(500 * time.Millisecond):
+	}
+	cancel()
+	_ = await(t, "Leave", done) // an error if the member had not left yet
+	go func() { done <- server.Config.Shutdown(t.Context()) }()
+	if err := await(t, "the server's Shutdown", done); err != nil {
+		t.Error(err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // This file keeps a client's network out of the turn of a serial kind. The request's body is read
-// before the turn, and the response is sent after it.
+// before the turn, and the response is sent after it. A [paceMonitor] watches what does not fit.
 
 // prefetchBytesMax is how much of a body is read before the turn. A sender can replay that much.
 const prefetchBytesMax = ReplayBytesDefault
@@ -92,50 +92,9 @@ func prefetchRouted(host route.Host, req *http.Request, to route.Route) (*http.R
 	}
 }
 
-// passedBytesMax is how much of a response net/http buffers, so that a write cannot block.
-const passedBytesMax = 2048
-
-// heldResponse holds back the body of a response. It passes on the start, so that the headers are
-// fixed by the first write, as usual.
-type heldResponse struct {
-	w       io.Writer
-	holding bool
-	passed  int
-	rest    []byte
-	memory  reservation
-}
-
-func (h *heldResponse) Write(p []byte) (n int, err error) {
-	if !h.holding {
-		return h.w.Write(p)
-	}
-	if h.passed < passedBytesMax {
-		n, err = h.w.Write(p[:min(len(p), passedBytesMax-h.passed)])
-		h.passed += n
-		if err != nil || n == len(p) {
-			return n, err
-		}
-	}
-	if more := p[n:]; len(h.rest)+len(more) <= messageBytesMax && h.memory.grow(len(more)) {
-		h.rest = append(h.rest, more...)
-		return len(p), nil
-	}
-	if err := h.send(); err != nil {
-		return n, err
-	}
-	m, err := h.w.Write(p[n:])
-	return n + m, err
-}
-
-// send writes what is held, and passes on all later writes.
-func (h *heldResponse) send() (err error) {
-	if !h.holding {
-		return nil
-	}
-	defer h.memory.release()
-	if len(h.rest) > 0 {
-		_, err = h.w.Write(h.rest)
-	}
-	h.holding, h.rest = false, nil
-	return err
+// watchPace interrupts x if its client is too slow, early enough for the requests that wait.
+func watchPace(host route.Host, x *exchange, a *lookupclient.Activation) {
+	delaysOthers := func() bool { return x.waitsForClient() && host.HasQueue(a) }
+	expire := func() { x.interrupt(errClientTooSlow) }
+	x.response.pace.start(host.QueueTimeout(a.Identity.Kind)/2, delaysOthers, expire)
 }

@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// responseWriter is the writer that a handler gets. It notices when a response becomes a stream,
-// and has the optional methods of net/http's writers.
+// responseWriter is the writer that a handler gets. It notices when a response becomes a stream.
 type responseWriter struct{ exchange *exchange }
 
 // Unwrap is for [http.ResponseController].
@@ -33,7 +32,7 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 }
 
 func (w *responseWriter) WriteString(s string) (int, error) {
-	if w.exchange.response.holding {
+	if !w.exchange.response.isDirect() {
 		return w.Write([]byte(s))
 	}
 	if err := w.exchange.beginWrite(); err != nil {
@@ -49,7 +48,7 @@ func (w *responseWriter) ReadFrom(r io.Reader) (int64, error) {
 	x.mu.Lock()
 	stream := x.streamDone != nil || x.events
 	x.mu.Unlock()
-	if stream || x.response.holding {
+	if stream || !x.response.isDirect() {
 		return io.Copy(struct{ io.Writer }{w}, r)
 	}
 	if err := x.beginWrite(); err != nil {
@@ -59,9 +58,11 @@ func (w *responseWriter) ReadFrom(r io.Reader) (int64, error) {
 	return io.Copy(x.w, r)
 }
 
-func (w *responseWriter) Flush() { _ = w.FlushError() }
+type flusher struct{ exchange *exchange }
 
-func (w *responseWriter) FlushError() error {
+func (w flusher) Flush() { _ = w.FlushError() }
+
+func (w flusher) FlushError() error {
 	x := w.exchange
 	if isSubscription(x.in, x.w.Header()) {
 		x.beginStream()
@@ -74,6 +75,7 @@ func (w *responseWriter) FlushError() error {
 		return err
 	}
 	defer x.endWrite()
+	x.flushed.Store(true)
 	if err := x.response.send(); err != nil {
 		return err
 	}
@@ -92,7 +94,9 @@ func isSubscription(req *http.Request, response http.Header) bool {
 	return req.Method == http.MethodGet && isEventStream(response)
 }
 
-func (w *responseWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+type hijacker struct{ exchange *exchange }
+
+func (w hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	x := w.exchange
 	if gin, ok := x.w.(interface{ WriteHeaderNow() }); ok && x.status == http.StatusSwitchingProtocols {
 		gin.WriteHeaderNow() // gin defers the status, and a library cannot find this method behind w
@@ -110,15 +114,10 @@ func (w *responseWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return newUpgradedConn(x, conn, buffers), buffers, nil
 }
 
-func (w *responseWriter) Push(target string, options *http.PushOptions) error {
-	if p, ok := w.exchange.w.(http.Pusher); ok {
-		return p.Push(target, options)
-	}
-	return http.ErrNotSupported
-}
+type closeNotifier struct{ exchange *exchange }
 
 // CloseNotify is for web frameworks that require it.
-func (w *responseWriter) CloseNotify() <-chan bool {
+func (w closeNotifier) CloseNotify() <-chan bool {
 	closed := make(chan bool, 1)
 	go func(done <-chan struct{}) {
 		<-done

@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"time"
 
 	"github.com/berth/berth/placement"
 )
@@ -10,6 +11,13 @@ import (
 type Host interface {
 	// IsSerial reports whether the member hosts the kind, and its requests take turns.
 	IsSerial(kind string) bool
+	// QueueTimeout returns how long a request of the kind may wait for its turn.
+	QueueTimeout(kind string) time.Duration
+	// HasQueue reports whether a request waits for the turn of a serial activation.
+	HasQueue(a Activation) bool
+	// AddRelayed changes the number of streams that this process relays to other members. Leave
+	// waits for them while the member lingers.
+	AddRelayed(delta int64)
 	// IsLingering reports whether Leave has been called, and the member's Linger has not ended. The
 	// member may have left already.
 	IsLingering() bool

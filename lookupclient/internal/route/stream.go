@@ -52,3 +52,13 @@ func AwaitStreamEnd(a Activation, done <-chan struct{}, extend func() bool) bool
 	}
 	return true
 }
+
+// DrainPollInterval is how often a process that stops counts the streams that it relays.
+const DrainPollInterval = 20 * time.Millisecond
+
+// DeadlineIsNear reports whether a process that stops must end the streams that it relays, to
+// finish before the deadline of ctx.
+func DeadlineIsNear(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ok && time.Until(deadline) < time.Second
+}
