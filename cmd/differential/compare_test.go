@@ -29,6 +29,7 @@ func inMiddleware(x exchange, p path, framework string) bool {
 
 var exceptions = []exception{
 	{"Connection", isRelayed, []string{"request protocol", "request header Proxy-Authorization", "response header Connection"}},
+	{"Connection", func(_ exchange, p path) bool { return p.secure }, []string{"request header Expect"}},
 	{"Framing", func(x exchange, p path) bool {
 		declared := x.declareLength && x.header.Get("Accept-Encoding") == "" // compression removes the header
 		return p.relayed && !declared
@@ -64,7 +65,6 @@ var exceptions = []exception{
 	{"Middleware around the router", func(x exchange, p path) bool {
 		return inMiddleware(x, p, "echo") && x.responseHeader.Get("Content-Type") == "" // Gzip guesses one
 	}, []string{"response header Content-Type"}},
-	{"The agent", func(x exchange, p path) bool { return p.agent && strings.Contains(x.rest, "|") }, []string{"request line"}},
 	{"The agent", func(x exchange, p path) bool { return p.agent && (x.http2 || strings.Contains(x.key, "%2F")) }, nil},
 	{"The agent", func(_ exchange, p path) bool { return p.agent }, []string{
 		"request header Berth-Identity", "request header Berth-Epoch", "request header X-Forwarded-For",

@@ -69,7 +69,7 @@ var (
 	methods = []string{"GET", "HEAD", "OPTIONS", "DELETE", "POST", "PUT", "PATCH", "PROPFIND"}
 	keys    = []string{"7", "%37", "ann@example.com", "ann%40example.com", "eu%2F7", "100%25", "%c3%a9%20x", "a%2540b"}
 	rests   = []string{
-		"", "bids", "bids/", "bids?", "a%2Fb", "a;v=1,2", "%7Ea%c3%A9", "a:b@c*(d)", "a|b[1]",
+		"", "bids", "bids/", "bids?", "a%2Fb", "a;v=1,2", "%7Ea%c3%A9", "a:b@c*(d)", "a|b[1]", "a%2Fb|{é}",
 		"?a=1&a=2&b", "?a=1;b=2", "?q=%zz", "?q=a+b%20c&r=/?", "?amount=3",
 	}
 	requestHeaders = []http.Header{

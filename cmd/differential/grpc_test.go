@@ -5,11 +5,13 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/encoding/gzip"
 	testpb "google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/metadata"
@@ -92,40 +94,78 @@ func (c grpcCall) send(ctx context.Context, conn grpc.ClientConnInterface) obser
 	return r.finish()
 }
 
-func testGRPC(t *testing.T, c *cluster) {
-	client, l := c.client(t), listen(t)
-	member, err := client.Join(t.Context(), lookupclient.MemberConfig{
-		Name: "grpc", Address: l.Addr().String(), Kinds: map[string]lookupclient.Kind{"rpc": {Serial: true}},
-	})
-	check(t, err)
-	defer member.Close()
-	// The interceptors leave a call alone unless it comes from a router.
-	server := grpc.NewServer(grpc.UnaryInterceptor(grpcroute.UnaryInterceptor(member)), grpc.StreamInterceptor(grpcroute.StreamInterceptor(member)))
+var grpcIdentity = placement.Identity{Kind: "rpc", Key: "7"}
+
+func grpcMember(i int) placement.MemberID { return placement.MemberID(fmt.Sprint("grpc-", i)) }
+
+// grpcSite is the gRPC service with TLS: a bare server, and two members.
+type grpcSite struct {
+	bare, routed grpc.ClientConnInterface
+	members      [2]*lookupclient.Member
+}
+
+func serveGRPC(t *testing.T, l net.Listener, options ...grpc.ServerOption) {
+	server := grpc.NewServer(append(options, grpc.Creds(credentials.NewTLS(serverTLS)))...)
 	testpb.RegisterTestServiceServer(server, grpcService{})
 	go func() { _ = server.Serve(l) }()
-	defer server.Stop()
-	plaintext := grpc.WithTransportCredentials(insecure.NewCredentials())
-	bare, err := grpc.NewClient(l.Addr().String(), plaintext)
-	check(t, err)
-	defer bare.Close()
-	router := grpcroute.NewRouter(client, plaintext)
-	defer router.Close()
+	t.Cleanup(server.Stop)
+}
 
-	id := placement.Identity{Kind: "rpc", Key: "7"}
+func (c *cluster) startGRPC(t *testing.T) *grpcSite {
+	options := []grpc.DialOption{grpc.WithTransportCredentials(credentials.NewTLS(clientTLS)), grpc.WithAuthority("example.com")}
+	l := listen(t)
+	serveGRPC(t, l)
+	bare, err := grpc.NewClient(l.Addr().String(), options...)
+	check(t, err)
+	t.Cleanup(func() { _ = bare.Close() })
+	router := grpcroute.NewRouter(c.client(t), options...)
+	t.Cleanup(func() { _ = router.Close() })
+	s := &grpcSite{bare: bare, routed: router.Conn(grpcIdentity)}
+	for i := range s.members {
+		l := listen(t)
+		m, err := c.client(t).Join(t.Context(), lookupclient.MemberConfig{
+			Name: grpcMember(i), Address: l.Addr().String(), Kinds: map[string]lookupclient.Kind{"rpc": {Serial: true}},
+		})
+		check(t, err)
+		t.Cleanup(m.Close)
+		serveGRPC(t, l, grpc.UnaryInterceptor(grpcroute.UnaryInterceptor(m)), grpc.StreamInterceptor(grpcroute.StreamInterceptor(m)))
+		s.members[i] = m
+	}
+	return s
+}
+
+func (g generator) unaryCall() grpcCall {
+	return grpcCall{compress: g.oneIn(4), size: min(g.size(), 1<<20), code: pick(g, codes.OK, codes.Code(g.IntN(17)))}
+}
+
+func (s *grpcSite) compare(t *testing.T, call grpcCall) {
+	want := call.send(t.Context(), s.bare)
+	want["handler runs"] = "1"
+	if diff := differences(call.send(t.Context(), s.routed), want, nil); diff != "" {
+		t.Errorf("%+v:\n%s", call, diff)
+	}
+}
+
+// stop makes the next call meet a graceful stop. It reports whether the identity was active.
+func (s *grpcSite) stop(ctx context.Context) bool {
+	return slices.ContainsFunc(s.members[:], func(m *lookupclient.Member) bool {
+		err := m.Do(ctx, grpcIdentity, 0, func(_ context.Context, a *lookupclient.Activation) error {
+			a.Stop()
+			return nil
+		})
+		return err == nil
+	})
+}
+
+// testGRPC compares n calls and streams. Every tenth meets a graceful stop.
+func testGRPC(t *testing.T, s *grpcSite, n int) {
 	g := generator{rand.New(rand.NewPCG(testseed.Get(t), 0))}
-	for i := range 100 {
-		call := grpcCall{stream: g.oneIn(2), compress: g.oneIn(4), size: min(g.size(), 1<<20)}
-		call.code = pick(g, codes.OK, codes.Code(g.IntN(17)))
-		want := call.send(t.Context(), bare)
-		want["handler runs"] = "1"
-		if diff := differences(call.send(t.Context(), router.Conn(id)), want, nil); diff != "" {
-			t.Errorf("%+v:\n%s", call, diff)
-		}
-		if i%10 == 0 { // the next call meets a graceful stop
-			check(t, member.Do(t.Context(), id, 0, func(_ context.Context, a *lookupclient.Activation) error {
-				a.Stop()
-				return nil
-			}))
+	for i := range n {
+		call := g.unaryCall()
+		call.stream = g.oneIn(2)
+		s.compare(t, call)
+		if i%10 == 0 && !s.stop(t.Context()) {
+			t.Error("no member has the identity after a call")
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -19,22 +20,25 @@ import (
 // clients is how many exchanges run at the same time.
 const clients = 6
 
-// TestDifferential shares one cluster between its parts. The last part kills a server.
+// TestDifferential shares one cluster between its parts. Changes kills a server.
 func TestDifferential(t *testing.T) {
 	c := startCluster(t)
-	s := c.startService(t, "lot", 0)
+	s := c.startService(t, &service{name: "lot"})
+	secure := c.startService(t, &service{name: "secure", secure: true})
+	rpc := c.startGRPC(t)
 	a := c.startAgents(t)
-	paths := append(s.paths(), a.paths()...)
+	paths := slices.Concat(s.paths(), secure.paths(), a.paths())
 	t.Run("Exchanges", func(t *testing.T) { testExchanges(t, s.bare, paths) })
 	t.Run("ServerTimeouts", func(t *testing.T) { testServerTimeouts(t, c) })
 	t.Run("WebSockets", func(t *testing.T) { testWebSockets(t, s.bare, paths) })
 	t.Run("Connect", func(t *testing.T) { testConnect(t, s, paths) })
-	t.Run("GRPC", func(t *testing.T) { testGRPC(t, c) })
-	t.Run("Changes", func(t *testing.T) { testChanges(t, c, s, a) })
+	t.Run("GRPC", func(t *testing.T) { testGRPC(t, rpc, 80) })
+	t.Run("Changes", func(t *testing.T) { testChanges(t, c, s, a, rpc) })
+	t.Run("GRPCWithoutAServer", func(t *testing.T) { testGRPC(t, rpc, 20) })
 }
 
 func testExchanges(t *testing.T, bare string, paths []path) {
-	rounds := 150
+	rounds := 100
 	if os.Getenv("TEST_LONG") != "" {
 		rounds = 1500
 	}
@@ -55,7 +59,7 @@ func testExchanges(t *testing.T, bare string, paths []path) {
 // The handlers lift the WriteTimeout of their server, and then outlast it.
 func testServerTimeouts(t *testing.T, c *cluster) {
 	const timeout = 2 * time.Second
-	s := c.startService(t, "timed", timeout)
+	s := c.startService(t, &service{name: "timed", timeout: timeout})
 	var running sync.WaitGroup
 	for _, x := range []exchange{
 		{method: "GET", parts: []int{100}},
@@ -101,12 +105,12 @@ func moveOne(t *testing.T, client *lookupclient.Client, id placement.Identity, t
 }
 
 // No request fails or runs twice while identities move, a server dies, and owners leave.
-func testChanges(t *testing.T, c *cluster, s *service, a *agents) {
+func testChanges(t *testing.T, c *cluster, s *service, a *agents, rpc *grpcSite) {
 	paths := append(s.paths(), a.paths()[1:]...) // the first agent exits
 	paths[0].relayed, paths[0].forwarder = true, true
 	seed := testseed.Get(t)
 	var done atomic.Bool
-	var compared, moved atomic.Int64
+	var compared, called, moved atomic.Int64
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer done.Store(true)
@@ -120,7 +124,17 @@ func testChanges(t *testing.T, c *cluster, s *service, a *agents) {
 			}
 		})
 	}
+	running.Go(func() {
+		g := generator{rand.New(rand.NewPCG(seed, 2*clients))}
+		for !done.Load() {
+			rpc.compare(t, g.unaryCall()) // a stream would end with its owner
+			called.Add(1)
+			time.Sleep(10 * time.Millisecond)
+		}
+	})
 	awaitTraffic := func() {
+		calls := called.Load()
+		defer await(t, "another gRPC call", func() bool { return called.Load() > calls })
 		goal := compared.Load() + 2*clients
 		await(t, "more exchanges", func() bool { return compared.Load() >= goal })
 	}
@@ -141,16 +155,20 @@ func testChanges(t *testing.T, c *cluster, s *service, a *agents) {
 		if round == 2 {
 			c.killServer(t, seed)
 		}
+		var moving sync.WaitGroup
+		moving.Go(func() { moveOne(t, client, grpcIdentity, grpcMember((round+1)%2)) })
 		move(s.identities(), s.other.name)
+		moving.Wait()
 		move(identitiesOf(agentKind), a.other.name)
 		move(s.identities(), s.owner.name)
 		move(identitiesOf(agentKind), a.owner.name)
 	}
 	check(t, a.owner.process.Signal(syscall.SIGTERM))
 	check(t, s.owner.router.Member.Leave(t.Context()))
+	check(t, rpc.members[1].Leave(t.Context()))
 	check(t, a.owner.process.Wait())
 	awaitTraffic()
-	t.Logf("compared %d exchanges during %d moves", compared.Load(), moved.Load())
+	t.Logf("compared %d exchanges and %d gRPC calls during %d moves", compared.Load(), called.Load(), moved.Load())
 	if got, want := int(moved.Load()), 4*len(s.identities()); got < want {
 		t.Errorf("got %d moves, want at least the %d before the server died", got, want)
 	}

@@ -1,11 +1,13 @@
 package differential
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
 	"log"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"testing"
 	"time"
@@ -55,6 +57,7 @@ type path struct {
 	relayed       bool // it has a proxy
 	forwarder     bool // the proxy is a member that runs the application
 	agent         bool
+	secure        bool
 }
 
 // service is the application with its routers: two members and a gateway.
@@ -62,6 +65,8 @@ type service struct {
 	t       *testing.T
 	name    string
 	timeout time.Duration // the ReadTimeout and WriteTimeout of the application's servers
+
+	secure bool // members use TLS between them, and therefore HTTP/2
 
 	bare, gateway string
 	owner, other  *member
@@ -74,17 +79,34 @@ type member struct {
 }
 
 // startService starts a service, and places all keys on its first member.
-func (c *cluster) startService(t *testing.T, name string, timeout time.Duration) *service {
-	s := &service{t: t, name: name, timeout: timeout}
-	s.bare = serve(t, listen(t), bareApplication(), timeout)
+func (c *cluster) startService(t *testing.T, s *service) *service {
+	s.t = t
+	s.bare = serve(t, listen(t), bareApplication(), s.timeout)
 	s.owner = s.join(c.client(t), "owner")
 	for _, id := range s.identities() {
 		_, _, err := s.owner.router.Client.Place(t.Context(), id)
 		check(t, err)
 	}
 	s.other = s.join(c.client(t), "other")
-	s.gateway = s.startGateway(&httproute.Router{Client: c.client(t)})
+	s.gateway = s.startGateway(s.newRouter(c.client(t), nil))
 	return s
+}
+
+// serverTLS and clientTLS have the certificate of package httptest.
+var serverTLS, clientTLS = func() (_, _ *tls.Config) {
+	server := httptest.NewUnstartedServer(nil)
+	server.TLS = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
+	server.StartTLS()
+	defer server.Close()
+	return server.TLS, &tls.Config{RootCAs: server.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs}
+}()
+
+func (s *service) newRouter(client *lookupclient.Client, member *lookupclient.Member) *httproute.Router {
+	router := &httproute.Router{Client: client, Member: member}
+	if s.secure {
+		router.Scheme, router.Transport = "https", httproute.NewTransport(clientTLS)
+	}
+	return router
 }
 
 func (s *service) kind(serial bool) string { return fmt.Sprint(s.name, "-", serial) }
@@ -102,6 +124,9 @@ func identitiesOf(kind string) (ids []placement.Identity) {
 }
 
 func (s *service) paths() []path {
+	if s.secure {
+		return []path{{name: "forwarder with TLS", address: s.other.address, relayed: true, forwarder: true, secure: true}}
+	}
 	return []path{
 		{name: "owner", address: s.owner.address},
 		{name: "forwarder", address: s.other.address, relayed: true, forwarder: true},
@@ -116,23 +141,28 @@ func (s *service) startGateway(router *httproute.Router) string {
 }
 
 func (s *service) join(client *lookupclient.Client, role string) *member {
-	l := listen(s.t)
+	l, peers := listen(s.t), listen(s.t)
+	if s.secure {
+		peers = tls.NewListener(peers, serverTLS)
+	}
 	m := &member{name: placement.MemberID(s.name + "-" + role), address: l.Addr().String()}
 	joined, err := client.Join(s.t.Context(), lookupclient.MemberConfig{
-		Name: m.name, Address: m.address,
+		Name: m.name, Address: peers.Addr().String(),
 		Kinds: map[string]lookupclient.Kind{s.kind(false): {}, s.kind(true): {Serial: true, QueueTimeout: time.Minute}},
 	})
 	check(s.t, err)
 	s.t.Cleanup(joined.Close)
-	m.router = &httproute.Router{Client: client, Member: joined}
-	serve(s.t, l, virtualHosts(func(site site) http.Handler {
+	m.router = s.newRouter(client, joined)
+	handler := virtualHosts(func(site site) http.Handler {
 		identify := httproute.PathValue(s.kind(site.serial), "key")
 		app := http.HandlerFunc(routedApplication)
 		if site.inside {
 			return site.mount(m.router.Handler(identify, httproute.Wrap(app)))
 		}
 		return inServeMux(m.router.Handler(identify, httproute.Wrap(site.mount(app))))
-	}), s.timeout)
+	})
+	serve(s.t, l, handler, s.timeout)
+	serve(s.t, peers, handler, s.timeout)
 	return m
 }
 
@@ -156,6 +186,7 @@ func serve(t *testing.T, l net.Listener, h http.Handler, timeout time.Duration) 
 		ReadTimeout: timeout, WriteTimeout: timeout, ReadHeaderTimeout: time.Hour, IdleTimeout: time.Hour,
 	}
 	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { _ = server.Close() })
