@@ -22,9 +22,11 @@ type exchange struct {
 	header http.Header
 
 	writeTimeout time.Duration // of the server
-	length       int64         // of the response's body, or -1
-	trailer      http.Header   // of the response
-	complete     bool          // the response was not cut
+	hasBody      bool          // over HTTP/2, even an empty body ends only when the handler returns
+	flushed      bool
+	length       int64       // of the response's body, or -1
+	trailer      http.Header // of the response
+	complete     bool        // the response was not cut
 }
 
 func (x *exchange) rewrite(r *httputil.ProxyRequest) {
@@ -63,7 +65,7 @@ func (x *exchange) inspect(resp *http.Response) error {
 	}
 	x.keepTrailer(resp)
 	if resp.Body != http.NoBody && resp.StatusCode != http.StatusSwitchingProtocols {
-		x.length = resp.ContentLength
+		x.hasBody, x.length = true, resp.ContentLength
 	}
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		x.keepUpload()
@@ -110,7 +112,7 @@ func (x *exchange) fail(_ http.ResponseWriter, _ *http.Request, err error) {
 }
 
 func (x *exchange) finish() {
-	if x.complete && x.length < 0 {
+	if x.complete && x.flushed {
 		_, _ = x.Write(nil) // echo's Gzip truncates a response that was flushed and never written
 	}
 	if x.complete {
@@ -143,9 +145,10 @@ func (x *exchange) Write(p []byte) (int, error) {
 }
 
 func (x *exchange) FlushError() error {
-	if x.length == 0 {
+	if !x.hasBody {
 		return nil
 	}
+	x.flushed = true
 	x.applyWriteTimeout()
 	defer x.liftWriteTimeout()
 	return Flush(x.client)
