@@ -30,6 +30,15 @@ func (h routerHost) HasQueue(activation routing.Activation) bool {
 	return a.gate.count > 1
 }
 
+func (h routerHost) Hold(activation routing.Activation) (release func(), err error) {
+	a := activation.(*Activation)
+	r := newRequest(context.Background(), a, modeSubscriber)
+	if err := a.admit(r); err != nil {
+		return nil, err
+	}
+	return func() { a.finish(r) }, nil
+}
+
 func (h routerHost) AddRelayed(delta int64) { h.m.relayed.Add(delta) }
 
 // awaitRelayed waits until the relayed streams have finished, or the linger has ended.

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-const smallBytes, largeBytes = 2 << 10, 32 << 10
+const smallBytes, largeBytes = 512, 32 << 10
 
 var pool = sync.Pool{New: func() any { return new([largeBytes]byte) }}
 
@@ -19,8 +19,7 @@ func (buffers) Get() []byte { return pool.Get().(*[largeBytes]byte)[:] }
 func (buffers) Put(b []byte) { pool.Put((*[largeBytes]byte)(b)) }
 
 // copyIdle is like [io.Copy] for a connection that is idle most of the time. It waits with a small
-// buffer, and borrows a large one only while the data keeps filling it. It uses only Read and Write,
-// so it can implement WriteTo.
+// buffer, and borrows a large one only while the data keeps filling it.
 func copyIdle(dst io.Writer, src io.Reader) (written int64, err error) {
 	small := make([]byte, smallBytes)
 	for buffer := small; ; {

@@ -17,6 +17,9 @@ type exchange struct {
 	in     *http.Request
 	upload *upload // nil if the request has no body
 
+	protocol string         // that the client wants to upgrade to
+	upgrade  *http.Response // nil unless the server has agreed
+
 	// header is the client's once the final response has arrived. Until then it is a separate map,
 	// because ReverseProxy clears it after each informational response.
 	header http.Header
@@ -31,6 +34,7 @@ type exchange struct {
 
 func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 	out := r.Out
+	x.protocol = out.Header.Get("Upgrade")
 	out.URL.RawQuery = x.in.URL.RawQuery // ReverseProxy drops parameters that it cannot parse
 	for _, name := range [...]string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
 		if values, ok := x.in.Header[name]; ok {
@@ -63,15 +67,14 @@ func (x *exchange) inspect(resp *http.Response) error {
 			x.header[name] = nil // net/http must not add it if the response has none
 		}
 	}
+	if resp.StatusCode == http.StatusSwitchingProtocols {
+		return x.takeUpgrade(resp)
+	}
 	x.keepTrailer(resp)
-	if resp.Body != http.NoBody && resp.StatusCode != http.StatusSwitchingProtocols {
+	if resp.Body != http.NoBody {
 		x.hasBody, x.length = true, resp.ContentLength
 	}
-	if resp.StatusCode != http.StatusSwitchingProtocols {
-		x.keepUpload()
-	} else if conn, ok := resp.Body.(io.ReadWriteCloser); ok {
-		resp.Body = serverConn{conn}
-	}
+	x.keepUpload()
 	return nil
 }
 
@@ -107,11 +110,17 @@ func (x *exchange) keepUpload() {
 }
 
 func (x *exchange) fail(_ http.ResponseWriter, _ *http.Request, err error) {
+	if err == errUpgraded {
+		return
+	}
 	x.keepUpload() // or net/http would wait for the body before it responds
 	x.proxy.Fail(x.client, x.in, err)
 }
 
 func (x *exchange) finish() {
+	if x.upgrade != nil {
+		return
+	}
 	if x.complete && x.flushed {
 		_, _ = x.Write(nil) // echo's Gzip truncates a response that was flushed and never written
 	}
@@ -136,7 +145,12 @@ func (x *exchange) liftWriteTimeout() {
 	}
 }
 
-func (x *exchange) Header() http.Header { return x.header }
+func (x *exchange) Header() http.Header {
+	if x.header == nil {
+		x.header = http.Header{}
+	}
+	return x.header
+}
 
 func (x *exchange) Write(p []byte) (int, error) {
 	x.applyWriteTimeout()

@@ -38,7 +38,7 @@ type Proxy struct {
 // The server's WriteTimeout limits each write, and not the whole response, because the handler at
 // the other end may have lifted it. If the request's context ends, a WebSocket gets close code 1012.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, in *http.Request) {
-	x := &exchange{proxy: p, client: w, in: in, header: http.Header{}}
+	x := &exchange{proxy: p, client: w, in: in}
 	proxy := httputil.ReverseProxy{
 		Transport:      p.Transport,
 		Rewrite:        x.rewrite,
@@ -55,4 +55,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 	defer x.finish()
 	proxy.ServeHTTP(x, in)
 	x.complete = true
+	if x.upgrade != nil {
+		x.serveUpgrade()
+	}
 }

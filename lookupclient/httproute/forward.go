@@ -135,14 +135,19 @@ func (f *forwarding) beginStream() {
 	}
 }
 
-// endStream interrupts the stream. It must not be called after finish.
-func (f *forwarding) endStream() {
+// End interrupts the stream. It must not be called after finish.
+func (f *forwarding) End() {
 	f.cancel()
 	_ = http.NewResponseController(f.w).SetWriteDeadline(time.Now().Add(writeGrace))
 }
 
 func (f *forwarding) finish() {
 	if f.isStream {
+		if t := relay.TunnelOf(f.in.Context()); t.IsOpen() {
+			streams := f.streams
+			streams.add(t)
+			t.AfterClose(func() { streams.remove(t) })
+		}
 		f.streams.remove(f)
 		if f.ofServer != nil {
 			f.ofServer.remove(f)

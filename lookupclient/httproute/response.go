@@ -1,8 +1,11 @@
 package httproute
 
 import (
+	"context"
+	"fmt"
 	"io"
 	"net/http"
+	"sync/atomic"
 
 	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient/internal/route"
@@ -12,10 +15,15 @@ import (
 // The body releases the attempt.
 func (a *attempt) watchBody(resp *http.Response) {
 	if conn, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
-		t := &tunnel{ReadWriteCloser: conn, attempt: a}
-		t.wait.Target, t.wait.Call = &a.target, t
+		t := &tunnel{ReadWriteCloser: conn, owners: a.owners, target: a.target}
+		t.wait.Target, t.wait.Call = &t.target, t
 		a.owners.Waits.Begin(&t.wait)
 		resp.Body = t
+		if a.stock {
+			a.release() // net/http has handed the connection over, so nothing need retain the request
+		} else {
+			t.cancel = a.cancel
+		}
 	} else if resp.Body == nil || resp.Body == http.NoBody {
 		a.release()
 	} else {
@@ -56,16 +64,41 @@ func (b *responseBody) Close() error {
 // it is in use, because a member of an earlier release leaves it open.
 type tunnel struct {
 	io.ReadWriteCloser
-	attempt *attempt
+	owners  *route.Owners
+	target  route.Target
 	wait    route.Wait
+	cancel  context.CancelCauseFunc // of the attempt, or nil
+	aborted atomic.Bool
 }
 
 // Abort closes the connection in the background, because closing TLS can block.
-func (t *tunnel) Abort() { go t.Close() }
+func (t *tunnel) Abort() {
+	t.aborted.Store(true)
+	go t.Close()
+}
+
+func (t *tunnel) Read(p []byte) (int, error) {
+	n, err := t.ReadWriteCloser.Read(p)
+	return n, t.explain(err)
+}
+
+func (t *tunnel) Write(p []byte) (int, error) {
+	n, err := t.ReadWriteCloser.Write(p)
+	return n, t.explain(err)
+}
+
+func (t *tunnel) explain(err error) error {
+	if err != nil && t.aborted.Load() {
+		return fmt.Errorf("%w: %w", relay.ErrServerGone, err)
+	}
+	return err
+}
 
 func (t *tunnel) Close() error {
-	t.attempt.owners.Waits.End(&t.wait)
-	defer t.attempt.release()
+	t.owners.Waits.End(&t.wait)
+	if t.cancel != nil {
+		defer t.cancel(nil)
+	}
 	return t.ReadWriteCloser.Close()
 }
 

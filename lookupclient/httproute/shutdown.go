@@ -56,7 +56,7 @@ func (r *Router) relayedStreams() *streamSet {
 	streamsMu.Lock()
 	defer streamsMu.Unlock()
 	if r.streams == nil {
-		r.streams = &streamSet{open: map[*forwarding]bool{}}
+		r.streams = &streamSet{open: map[stream]bool{}}
 		if r.Member != nil {
 			r.streams.host = route.HostOf(r.Member)
 		}
@@ -73,7 +73,7 @@ func (fw *forwarder) serverStreams(req *http.Request) *streamSet {
 	}
 	set, known := fw.streams.byServer.Load(server)
 	if !known {
-		set, known = fw.streams.byServer.LoadOrStore(server, &streamSet{open: map[*forwarding]bool{}})
+		set, known = fw.streams.byServer.LoadOrStore(server, &streamSet{open: map[stream]bool{}})
 	}
 	streams := set.(*streamSet)
 	if !known {
@@ -81,6 +81,9 @@ func (fw *forwarder) serverStreams(req *http.Request) *streamSet {
 	}
 	return streams
 }
+
+// stream is a relayed request or tunnel. End interrupts it, and does not block.
+type stream interface{ End() }
 
 // streamSet has the streams that a router relays.
 type streamSet struct {
@@ -90,11 +93,11 @@ type streamSet struct {
 	byServer sync.Map // for each *http.Server, the *streamSet that its Shutdown waits for
 
 	mu    sync.Mutex
-	open  map[*forwarding]bool
+	open  map[stream]bool
 	ended bool
 }
 
-func (s *streamSet) add(f *forwarding) {
+func (s *streamSet) add(f stream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.host != nil && !s.open[f] {
@@ -102,11 +105,11 @@ func (s *streamSet) add(f *forwarding) {
 	}
 	s.open[f] = true
 	if s.ended {
-		f.endStream()
+		f.End()
 	}
 }
 
-func (s *streamSet) remove(f *forwarding) {
+func (s *streamSet) remove(f stream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.host != nil && s.open[f] {
@@ -130,6 +133,6 @@ func (s *streamSet) end() {
 	}
 	s.ended = true
 	for f := range s.open {
-		f.endStream()
+		f.End()
 	}
 }

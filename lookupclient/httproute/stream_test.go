@@ -171,6 +171,9 @@ func TestFrozenOwner(t *testing.T) {
 		switch r.PathValue("how") {
 		case "upgrade":
 			go upgrade(w)()
+		case "socket":
+			serveStreams(w, r, nil)
+			return
 		case "body":
 			w.(http.Flusher).Flush()
 		}
@@ -179,6 +182,11 @@ func TestFrozenOwner(t *testing.T) {
 	})
 	other.mux.Handle("/frozen/", other.router.Forward(func(*http.Request) placement.Identity { return cart("1") }))
 	tunnel := openStream(t, other.server.URL+"/frozen/upgrade")
+	gateway := s.router.Forward(firstCart)
+	socket := openWebSocket(t, startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.URL.Path = "/frozen/socket"
+		gateway.ServeHTTP(w, r)
+	}), false))
 	wrapped := &httproute.Router{Client: s.cluster.Client(), Transport: transportFunc(httproute.NewTransport(nil).RoundTrip)}
 	errs := make(chan error, 4)
 	for _, router := range []*httproute.Router{s.router, wrapped} { // with and without a cache
@@ -204,6 +212,7 @@ func TestFrozenOwner(t *testing.T) {
 		}
 	}
 	_ = awaitEnd(t, tunnel)
+	wantRestartCode(t, socket)
 }
 
 func TestCallbackDuringStop(t *testing.T) {

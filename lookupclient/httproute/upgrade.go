@@ -35,13 +35,29 @@ func newUpgradedConn(x *exchange, conn net.Conn, buffers *bufio.ReadWriter) *upg
 	_, _ = buffers.Peek(len(pending)) // callers rely on Buffered
 	_ = buffers.Flush()
 	buffers.Writer.Reset(c)
+	cancel := x.cancelHandler
+	if t := relay.TunnelOf(x.in.Context()); t != nil {
+		cancel = t.End // which does not retain the request
+	}
 	go func() {
 		if route.AwaitStreamEnd(c.activation, c.closed, nil) {
-			x.cancelHandler()
+			cancel()
 			_ = c.Close()
 		}
 	}()
 	return c
+}
+
+// holdForTunnel keeps a in use until t has closed. t may be nil.
+func holdForTunnel(host route.Host, a *lookupclient.Activation, t *relay.Tunnel) {
+	if !t.IsOpen() {
+		return
+	}
+	if release, err := host.Hold(a); err == nil {
+		t.AfterClose(release)
+	} else {
+		t.Wait() // a is stopping, which ends t
+	}
 }
 
 func (c *upgradedConn) isStopping() bool {

@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/berth/berth/internal/relay"
 )
 
 // statusClientGone is logged, as by nginx, if the client went away before the response.
@@ -18,7 +20,8 @@ type access struct {
 	report    *reporter
 	req       *http.Request
 	target    target
-	fromAgent bool // another agent has forwarded the request, and measures it
+	fromAgent bool          // another agent has forwarded the request, and measures it
+	tunnel    *relay.Tunnel // nil unless the request is for a WebSocket with a key
 
 	begin    time.Time
 	wait     time.Duration // until the response's headers
@@ -80,12 +83,20 @@ func (x *access) finish(log bool) {
 	if x.target.secret {
 		key = ""
 	}
-	x.report.log.Info("request",
+	fields := []any{
 		"client", x.req.RemoteAddr, "from_agent", x.fromAgent,
 		"method", fmt.Sprintf("%.32s", x.req.Method), "path", fmt.Sprintf("%.1024s", x.req.URL.EscapedPath()),
 		"kind", cmp.Or(x.target.id.Kind, "-"), "key", cmp.Or(key, "-"),
 		"status", x.status, "bytes", x.bytes, "cut", cut,
-		"wait_ms", x.wait.Milliseconds(), "total_ms", time.Since(x.begin).Milliseconds())
+		"wait_ms", x.wait.Milliseconds(),
+	}
+	logger, begin := x.report.log, x.begin // a tunnel must not retain x
+	write := func() { logger.Info("request", append(fields, "total_ms", time.Since(begin).Milliseconds())...) }
+	if x.tunnel != nil {
+		x.tunnel.AfterClose(write)
+	} else {
+		write()
+	}
 }
 
 // Unwrap is for [http.ResponseController].

@@ -143,6 +143,10 @@ func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to target) {
 	}
 	f.usage.enter(to.id)
 	defer f.usage.leave(to.id)
+	if req.Header["Upgrade"] != nil {
+		f.serveSocket(w, req, to.id)
+		return
+	}
 	f.backend.Load().keyed.ServeHTTP(w, req)
 }
 

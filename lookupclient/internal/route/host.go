@@ -15,6 +15,9 @@ type Host interface {
 	QueueTimeout(kind string) time.Duration
 	// HasQueue reports whether a request waits for the turn of a serial activation.
 	HasQueue(a Activation) bool
+	// Hold makes an activation count one more subscriber, until release is called. It fails if the
+	// activation is stopping.
+	Hold(a Activation) (release func(), err error)
 	// AddRelayed changes the number of streams that this process relays to other members. Leave
 	// waits for them while the member lingers.
 	AddRelayed(delta int64)
