@@ -75,7 +75,19 @@ func (x *exchange) inspect(resp *http.Response) error {
 		x.hasBody, x.length = true, resp.ContentLength
 	}
 	x.keepUpload()
+	x.moveHeaders(resp)
 	return nil
+}
+
+// moveHeaders gives the headers of resp to the client. ReverseProxy would copy each value.
+func (x *exchange) moveHeaders(resp *http.Response) {
+	for name, values := range resp.Header {
+		if own := x.header[name]; len(own) > 0 {
+			values = slices.Concat(own, values)
+		}
+		x.header[name] = values
+	}
+	resp.Header = nil
 }
 
 // dropRepeatedHeaders removes what middleware has set if the response has it too.

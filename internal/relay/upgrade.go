@@ -47,9 +47,7 @@ func (x *exchange) openTunnel(t *Tunnel) {
 		x.proxy.Fail(x.client, x.in, fmt.Errorf("switch protocols: %w", err))
 		return
 	}
-	for name, values := range resp.Header {
-		x.header[name] = append(x.header[name], values...)
-	}
+	x.moveHeaders(resp)
 	resp.Header, resp.Body = x.header, nil
 	if resp.Write(buffers) != nil || buffers.Flush() != nil { // the client has gone
 		_ = client.Close()
