@@ -15,6 +15,22 @@ import (
 	"github.com/berth/berth/lookupclient/httproute"
 )
 
+func TestTransparency(t *testing.T) {
+	t.Parallel()
+	for name, kind := range map[string]lookupclient.Kind{"concurrent": patient, "serial": serial} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newService(t, kind, echo)
+			t.Run("WriterMethods", s.testWriterMethods)
+			t.Run("OddForms", s.testOddForms)
+			t.Run("WrongContentLength", s.testWrongContentLength)
+			t.Run("UndeclaredTrailer", s.testUndeclaredTrailer)
+			t.Run("IllegalPath", s.testIllegalPath)
+			t.Run("UnsharedConnections", s.testUnsharedConnections)
+		})
+	}
+}
+
 type middleware func(http.Handler) http.Handler
 
 func noMiddleware(h http.Handler) http.Handler { return h }
@@ -69,9 +85,8 @@ func (s *service) wantDirectResult(t *testing.T, outer middleware, app http.Hand
 	}
 }
 
-func TestWriter_OffersWhatTheServerOffers(t *testing.T) {
-	t.Parallel()
-	_, owner, _ := newService(t, patient, echo).place(t, "1")
+func (s *service) testWriterMethods(t *testing.T) {
+	_, owner, _ := s.place(t, "1")
 	app := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, flushes := w.(http.Flusher)
 		_, reports := w.(interface{ FlushError() error })
@@ -92,9 +107,7 @@ func TestWriter_OffersWhatTheServerOffers(t *testing.T) {
 	}
 }
 
-func TestForward_OddForms(t *testing.T) {
-	t.Parallel()
-	s := newService(t, patient, echo)
+func (s *service) testOddForms(t *testing.T) {
 	const encoded, multipart = "application/x-www-form-urlencoded", "multipart/form-data; boundary=b"
 	const field, end = "--b\r\nContent-Disposition: form-data; name=a\r\n\r\n1\r\n", "--b--\r\n"
 	filler := strings.Repeat("filler\r\n", 2000)
@@ -125,24 +138,18 @@ func TestForward_OddForms(t *testing.T) {
 	}
 }
 
-func TestForward_WrongContentLength(t *testing.T) {
-	t.Parallel()
-	for _, kind := range []lookupclient.Kind{patient, serial} {
-		s := newService(t, kind, echo)
-		for _, writes := range [][]int{{}, {1}, {2999}, {3001}, {3000, 1}, {2500, 501, 1}} {
-			s.wantDirectResult(t, noMiddleware, func(w http.ResponseWriter, _ *http.Request) {
-				w.Header().Set("Content-Length", "3000")
-				for _, size := range writes {
-					_, _ = io.WriteString(w, strings.Repeat("a", size))
-				}
-			}, "", fmt.Sprint(kind.Serial, writes))
-		}
+func (s *service) testWrongContentLength(t *testing.T) {
+	for _, writes := range [][]int{{}, {1}, {2999}, {3001}, {3000, 1}, {2500, 501, 1}} {
+		s.wantDirectResult(t, noMiddleware, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", "3000")
+			for _, size := range writes {
+				_, _ = io.WriteString(w, strings.Repeat("a", size))
+			}
+		}, "", fmt.Sprint(writes))
 	}
 }
 
-func TestForward_UndeclaredTrailer(t *testing.T) {
-	t.Parallel()
-	s := newService(t, serial, echo)
+func (s *service) testUndeclaredTrailer(t *testing.T) {
 	for _, size := range []int{0, 1, 3000, 5000} {
 		s.wantDirectResult(t, noMiddleware, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set(http.TrailerPrefix+"Checksum", "abc")
@@ -151,9 +158,7 @@ func TestForward_UndeclaredTrailer(t *testing.T) {
 	}
 }
 
-func TestForward_IllegalPath(t *testing.T) {
-	t.Parallel()
-	s := newService(t, patient, echo)
+func (s *service) testIllegalPath(t *testing.T) {
 	_, owner, _ := s.place(t, "1")
 	show := func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) { fmt.Fprint(w, r.RequestURI) }
 	forwarder := s.forwarderTo(startServer(t, owner.router.Handler(firstCart, show), false))
@@ -166,13 +171,11 @@ func TestForward_IllegalPath(t *testing.T) {
 	}
 }
 
-func TestForward_SharesNoHTTP2ConnectionWithUpgradesOrTrailers(t *testing.T) {
-	t.Parallel()
-	s := newService(t, patient, echo)
+func (s *service) testUnsharedConnections(t *testing.T) {
 	_, owner, _ := s.place(t, "1")
 	secure := startServer(t, owner.router.Handler(firstCart, func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) {
 		if r.Method == http.MethodGet {
-			upgrade(w)()
+			go upgrade(w)()
 			return
 		}
 		_, _ = io.Copy(io.Discard, r.Body)

@@ -67,47 +67,45 @@ func TestSerial_SlowUploadReachesNextOwner(t *testing.T) {
 
 func TestSerial_StalledClientLosesTurn(t *testing.T) {
 	t.Parallel()
+	started, failed := make(chan struct{}, 1), make(chan error, 1)
+	kind := lookupclient.Kind{Serial: true, QueueTimeout: 200 * time.Millisecond}
+	part := make([]byte, 17<<20)
+	s := newService(t, kind, func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) {
+		if r.Method == http.MethodPost {
+			return
+		}
+		started <- struct{}{}
+		if r.URL.Query().Has("flush") {
+			w.(http.Flusher).Flush()
+		}
+		_, err := io.Copy(io.Discard, r.Body)
+		for err == nil {
+			_, err = w.Write(part)
+		}
+		failed <- err
+	})
+	_, owner, _ := s.place(t, "1")
 	const upload = "PUT /carts/1 HTTP/1.1\r\nHost: shop\r\n"
-	for name, request := range map[string]string{
-		"long upload":      upload + "Content-Length: 2000000",
-		"chunked upload":   upload + "Transfer-Encoding: chunked",
-		"long response":    "GET /carts/1 HTTP/1.1\r\nHost: shop",
-		"flushed response": "GET /carts/1?flush HTTP/1.1\r\nHost: shop",
+	for _, request := range []string{
+		upload + "Content-Length: 2000000",
+		upload + "Transfer-Encoding: chunked",
+		"GET /carts/1 HTTP/1.1\r\nHost: shop",
+		"GET /carts/1?flush HTTP/1.1\r\nHost: shop",
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			started, failed := make(chan struct{}), make(chan error, 1)
-			kind := lookupclient.Kind{Serial: true, QueueTimeout: 400 * time.Millisecond}
-			s := newService(t, kind, func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) {
-				if r.Method == http.MethodPost {
-					return
-				}
-				close(started)
-				if r.URL.Query().Has("flush") {
-					w.(http.Flusher).Flush()
-				}
-				_, err := io.Copy(io.Discard, r.Body)
-				for part := make([]byte, 17<<20); err == nil; {
-					_, err = w.Write(part)
-				}
-				failed <- err
-			})
-			_, owner, _ := s.place(t, "1")
-			dial(t, owner.server, request+"\r\n\r\n")
-			await(t, "the handler", started)
-			time.Sleep(kind.QueueTimeout)
-			if len(failed) > 0 {
-				t.Fatalf("got %v, although no request waited", <-failed)
+		dial(t, owner.server, request+"\r\n\r\n")
+		await(t, "the handler", started)
+		time.Sleep(kind.QueueTimeout)
+		if len(failed) > 0 {
+			t.Fatalf("%q: got %v, although no request waited", request, <-failed)
+		}
+		// With so short a timeout, some requests give up first.
+		for tries := 1; postTo(t, owner.server, "/carts/1", nil).status != http.StatusOK; tries++ {
+			if tries == 100 {
+				t.Fatalf("%q still holds the turn", request)
 			}
-			// On a busy machine, a request may time out first.
-			for tries := 1; postTo(t, owner.server, "/carts/1", http.Header{}).status != http.StatusOK; tries++ {
-				if tries == 30 {
-					t.Fatal("the stalled client still holds the turn")
-				}
-			}
-			if err := <-failed; !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("the handler got %v, want a timeout", err)
-			}
-		})
+		}
+		if err := <-failed; !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%q: the handler got %v, want a timeout", request, err)
+		}
 	}
 }
