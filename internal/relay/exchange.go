@@ -187,7 +187,7 @@ func (x *exchange) WriteHeader(status int) {
 		x.inform(status)
 	default:
 		x.client.WriteHeader(status)
-		if x.length < 0 {
+		if x.length < 0 || len(x.trailer) > 0 {
 			_ = x.FlushError() // the client gets the status even if the body is cut immediately
 		}
 		for name := range x.trailer {
