@@ -10,6 +10,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/berth/berth/lookupclient/internal/alarms"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
@@ -63,6 +64,7 @@ type Activation struct {
 	gate         requestGate
 	closed       atomic.Pointer[error]        // why the gate admits no requests; nil while it is open
 	recency      atomic.Pointer[list.Element] // its entry in kind.recent, if any
+	alarmBound   alarms.Bound                 // lets WakeBy skip a commit
 	currentState atomic.Uint32                // an activationState; only the loop changes it
 	owner        atomic.Bool                  // true from the confirmation until the release or a revocation
 	kept         atomic.Bool                  // see Kept

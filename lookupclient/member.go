@@ -166,6 +166,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	x.loop = newMemberLoop(x)
 	x.table = newActivationTable(x, x.loop.send)
 	x.loop.table = x.table
+	x.table.reports.DelayEnd = x.loop.alarms.hasOpenResult
 	if err := c.metrics.observeMember(x); err != nil {
 		x.cancel(ErrClosed)
 		return nil, fmt.Errorf("join: create metrics: %w", err)

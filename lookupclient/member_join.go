@@ -75,7 +75,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 	if l.state.isJoined() {
 		return &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{
 			Incarnation: uint64(l.incarnation.Incarnation()), Nonce: uint64(time.Now().UnixNano()), Cluster: l.m.client.conn.Cluster(),
-			MaxActivating: activating, IdleTimeoutMs: idleMs, ReportsStarts: true,
+			MaxActivating: activating, IdleTimeoutMs: idleMs, ReportsStarts: true, AlarmKinds: l.alarms.kinds,
 		}}}
 	}
 	c, d := &l.m.config, l.m.config.description()
@@ -87,7 +87,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 		Member: &apiv1.Member{Name: string(d.ID), Address: d.Address, Kinds: d.Kinds, Labels: c.Labels, Weight: c.Weight, Capacity: c.Capacity},
 		Retry:  &apiv1.Retry{RequestId: l.join.RequestId, KnownIndex: l.join.KnownIndex, Again: again},
 
-		MaxActivating: activating, IdleTimeoutMs: idleMs, ReportsStarts: true,
+		MaxActivating: activating, IdleTimeoutMs: idleMs, ReportsStarts: true, AlarmKinds: l.alarms.kinds,
 	}}}
 }
 
@@ -179,6 +179,7 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 		l.publish() // the caller of Join may read State immediately
 		close(l.m.joined)
 	}
+	l.alarms.beginStream(l.incarnation, w.KnowsAlarms)
 	l.table.requeueReports()
 	l.unverified = l.table.verifyOwnership()
 	l.stream.Due("acting", l.m.config.Now()) // delay the first chunk too

@@ -38,6 +38,16 @@ type Kind struct {
 	// after Deactivate has returned. Free what Activate prepared, and save state if d.MaySave is
 	// true.
 	Deactivate func(a *Activation, d Deactivation)
+	// Alarm is called when the time of [Activation.WakeBy] has come. If the identity is not active,
+	// the cluster activates it first. Alarm does what is due, and returns the earliest deadline that
+	// remains, or the zero time. After an error, the cluster retries with a backoff, without limit.
+	//
+	// A call can be early, repeated or needless, so compare the stored deadlines with the clock.
+	// Alarm runs like a handler of [Activation.Do]: it takes a turn if the kind is Serial, may call
+	// [State.Set], and does not restart IdleTimeout.
+	Alarm func(ctx context.Context, a *Activation) (next time.Time, err error)
+	// AlarmTimeout is when the context of a call of Alarm is canceled. Default: 1 minute.
+	AlarmTimeout time.Duration
 
 	// MaxActivating is how many calls of Activate run concurrently, started in the order of
 	// placement, and also how many calls of Deactivate. Each kind has its own queue, so a slow kind
@@ -89,6 +99,7 @@ const Activating = MaxConcurrentActivations
 const (
 	defaultStopTimeout  = 10 * time.Second
 	defaultQueueTimeout = 10 * time.Second
+	defaultAlarmTimeout = time.Minute
 	defaultMaxQueued    = 1000
 	// kindTimeoutMin rejects a timeout that was written without a unit.
 	kindTimeoutMin = time.Millisecond
@@ -102,6 +113,7 @@ func (k *Kind) validate() error {
 		checkRange("QueueTimeout", k.QueueTimeout, kindTimeoutMin, time.Hour),
 		checkRange("IdleTimeout", k.IdleTimeout, kindTimeoutMin, 365*24*time.Hour),
 		checkRange("MaxResident", k.MaxResident, 1, 100_000_000),
+		checkRange("AlarmTimeout", k.AlarmTimeout, kindTimeoutMin, time.Hour),
 		checkRange("StopTimeout", k.StopTimeout, kindTimeoutMin, time.Hour),
 		checkRange("DeactivateTimeout", k.DeactivateTimeout, kindTimeoutMin, time.Hour),
 	)
@@ -132,6 +144,7 @@ func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
 	k.MaxActivating = cmp.Or(k.MaxActivating, MaxConcurrentActivations)
 	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
 	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
+	k.AlarmTimeout = cmp.Or(k.AlarmTimeout, defaultAlarmTimeout)
 	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
 	k.DeactivateTimeout = cmp.Or(k.DeactivateTimeout, k.StopTimeout)
 	return &hostedKind{Kind: k, table: t, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating, Workers: &t.m.tasks}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}

@@ -19,9 +19,10 @@ import (
 // stream, the Kind callbacks and the clock. It keeps the connection and the lease, and passes the
 // cluster's orders to the table. Only that goroutine uses the fields, unless noted otherwise.
 type memberLoop struct {
-	m     *Member
-	table loopTable
-	state memberPhase
+	m      *Member
+	table  loopTable
+	alarms *memberAlarms // never changes
+	state  memberPhase
 
 	// The connection to the leader.
 	dialer      *leaderdial.Dialer          // never changes; searches use it too
@@ -91,6 +92,7 @@ func newMemberLoop(m *Member) *memberLoop {
 	b := backoff.NewExponentialBackOff()
 	b.InitialInterval, b.MaxInterval = 20*time.Millisecond, reconnectDelayMax/2
 	l := &memberLoop{m: m, backoff: b, keepalives: lease.NewAsking(uint64(time.Now().UnixNano())), searchDone: make(chan searchResult)}
+	l.alarms = newMemberAlarms(m)
 	l.dialer = m.newDialer(l.stopSearch.Load)
 	return l
 }
@@ -162,6 +164,7 @@ func (l *memberLoop) run() {
 			return
 		}
 		if l.stream != nil {
+			l.alarms.flush(l.send)
 			l.table.flushReports()
 		}
 	}
@@ -187,6 +190,7 @@ func (l *memberLoop) tick() {
 		return
 	}
 	l.load.start(l.m)
+	l.alarms.requeueIfSentBy(now - leaderdial.ResendInterval)
 	if len(l.unverified) > 0 && l.stream.Due("acting", now) {
 		l.table.sendOwnershipQuery(l.unverified[0])
 		l.unverified = l.unverified[1:]
@@ -306,6 +310,10 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 		for _, nonce := range x.Outcome.Accepted {
 			l.table.handleAccepted(nonce)
 		}
+	case *apiv1.ToMember_AlarmOrders:
+		l.alarms.handleOrders(x.AlarmOrders.GetOrders())
+	case *apiv1.ToMember_AlarmOutcomes:
+		l.alarms.handleOutcomes(x.AlarmOutcomes.GetOutcomes())
 	case *apiv1.ToMember_Gone:
 		l.handleGone()
 		l.closeStream()

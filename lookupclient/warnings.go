@@ -41,7 +41,11 @@ func (w *warnings) failed(method string, e *Error) {
 
 // activationFailed logs an error of Kind.Activate or Activation.Fail, as an example for its kind.
 func (w *warnings) activationFailed(id placement.Identity, err error) {
-	const message = "activation failed"
+	w.callbackFailed("activation failed", id, err)
+}
+
+// callbackFailed logs the error of a callback, as an example for its kind.
+func (w *warnings) callbackFailed(message string, id placement.Identity, err error) {
 	if suppressed, ok := w.limiter.AllowCount(warningKey{message: message, kind: id.Kind}); ok {
 		w.logger.Warn(message, "kind", id.Kind, "identity", id.String(), "error", err, "more", suppressed)
 	}

@@ -24,6 +24,9 @@ func KeyOf(h *apiv1.Held) Key {
 // window are in flight, so the member's stream never holds a backlog that would delay a
 // keepalive. The zero value is an empty queue.
 type Queue struct {
+	// DelayEnd, if not nil, reports whether a report that ends the epoch of a key must wait.
+	DelayEnd func(Key) bool
+
 	open     map[Key]*report
 	unsent   []*report // oldest first; may include reports that are no longer open
 	sent     []*report // on the current stream, with consecutive nonces; may include closed reports too
@@ -89,7 +92,7 @@ func (r *Queue) Ends(key Key) bool {
 }
 
 // Clear discards all reports. No nonce is used again.
-func (r *Queue) Clear() { *r = Queue{nonce: r.nonce} }
+func (r *Queue) Clear() { *r = Queue{DelayEnd: r.DelayEnd, nonce: r.nonce} }
 
 // Acknowledge closes the report that the leader has responded to with h, and returns its kind. It
 // returns false for a duplicate response to an earlier report.
@@ -165,10 +168,15 @@ func (r *Queue) Flush(send func(*apiv1.FromMember), clock func() time.Duration) 
 	// A bare nonce no longer matches once its report is resent. Repeats therefore get full outcomes,
 	// or a leader that takes longer than the resend interval could never confirm anything.
 	repeats := false
+	var delayed []*report
 	for len(r.unsent) > 0 && r.inFlight < window {
 		x := r.unsent[0]
 		r.unsent[0], r.unsent = nil, r.unsent[1:]
 		if x.closed {
+			continue
+		}
+		if x.kind != Ready && r.DelayEnd != nil && r.DelayEnd(x.key) {
+			delayed = append(delayed, x)
 			continue
 		}
 		r.nonce++
@@ -194,6 +202,7 @@ func (r *Queue) Flush(send func(*apiv1.FromMember), clock func() time.Duration) 
 			failures = append(failures, &apiv1.Failure{Held: h, Reason: x.reason, Refused: true, NoSuchIdentity: true})
 		}
 	}
+	r.unsent = append(r.unsent, delayed...)
 	for part := range slices.Chunk(confirms, MessageMax) {
 		send(&apiv1.FromMember{Message: &apiv1.FromMember_Confirm{Confirm: &apiv1.Confirm{Held: part, NoncesSuffice: !repeats}}})
 	}

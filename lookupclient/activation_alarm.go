@@ -1,0 +1,86 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// WakeBy makes the cluster call [Kind.Alarm] at t, even if the identity is no longer active by then.
+// An identity has one alarm. WakeBy only moves it earlier, and only the result of Kind.Alarm
+// postpones or ends it. If t has passed, the alarm is due immediately.
+//
+// Keep deadlines in your own state, and follow two rules so that none is lost:
+//
+//  1. Call WakeBy before you store a deadline, and store nothing if it fails. To cancel or postpone
+//     a deadline, only change the state.
+//  2. Keep Kind.Alarm from running between those two steps. In a handler of a [Kind.Serial] kind,
+//     such as one with a [State], the member does that. Other kinds need a lock for each identity.
+//
+// WakeBy returns when the alarm is committed. It makes no call to the cluster if the activation has
+// set t or an earlier time since Kind.Alarm last began. The error is an [*Error]:
+//   - [ErrInvalid] during [Kind.Activate], if the kind has no Alarm, or if t is before the year 2000
+//     or more than 100 years ahead.
+//   - [ErrFenced] if the activation no longer owns the identity.
+//   - [ErrLimit] if the identity has no alarm, and the cluster has its maximum.
+//   - [apiv1.ReasonUnsupportedVersion] if the cluster is below feature level 5.
+//   - [ErrUnavailable] if ctx is done before a leader responds. A needless call may still follow.
+func (a *Activation) WakeBy(ctx context.Context, t time.Time) error {
+	if a.kind.Alarm == nil {
+		return a.alarmError(apiv1.ReasonInvalidArgument, errors.New("the kind has no alarm callback"))
+	}
+	if a.state() == stateStarting {
+		return a.alarmError(apiv1.ReasonInvalidArgument, errors.New("the identity is still being activated"))
+	}
+	atMs, err := alarmMillis(t)
+	if err != nil {
+		return a.alarmError(apiv1.ReasonInvalidArgument, err)
+	}
+	m := a.kind.table.m
+	if a.state() == stateConfirming {
+		if _, err := m.awaitConfirmation(ctx, a, 0); err != nil {
+			return a.alarmTimeoutError(ctx)
+		}
+	}
+	if a.LeaseLeft() <= 0 {
+		return a.alarmError(apiv1.ReasonEpochMismatch, errPlacementEnded)
+	}
+	if a.alarmBound.Covers(atMs) {
+		return nil
+	}
+	return m.loop.alarms.set(ctx, a, atMs)
+}
+
+func (a *Activation) alarmError(reason apiv1.Reason, cause error) *Error {
+	return &Error{Reason: reason, Message: fmt.Sprintf("set the alarm of %v: %v", a.Identity, cause), err: cause}
+}
+
+func (a *Activation) alarmTimeoutError(ctx context.Context) error {
+	e := a.alarmError(apiv1.ReasonUnreachable, fmt.Errorf("no leader has responded: %w", context.Cause(ctx)))
+	e.ctxErr = ctx.Err()
+	return e
+}
+
+// alarmMillis returns t in Unix milliseconds. It rounds up, so that t has passed at the alarm.
+func alarmMillis(t time.Time) (int64, error) {
+	atMs := t.Add(time.Millisecond - 1).UnixMilli()
+	if time.UnixMilli(atMs).Sub(t).Abs() >= time.Millisecond {
+		return 0, fmt.Errorf("invalid time %v: it overflows Unix milliseconds", t)
+	}
+	return atMs, placement.ValidateAlarmTime(atMs, time.Now().UnixMilli())
+}
+
+// callAlarm calls Kind.Alarm, and returns its result in Unix milliseconds, or zero.
+func (a *Activation) callAlarm(ctx context.Context) (nextMs int64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, a.kind.AlarmTimeout)
+	defer cancel()
+	next, err := a.kind.Alarm(ctx, a)
+	if err != nil || next.IsZero() {
+		return 0, err
+	}
+	return alarmMillis(next)
+}

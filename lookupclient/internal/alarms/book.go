@@ -1,0 +1,157 @@
+package alarms
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/reports"
+	"github.com/berth/berth/placement"
+)
+
+// Bound is a time by which an activation's alarm is known to be due. The zero value is no bound. It
+// is safe for concurrent use.
+type Bound struct{ atMs atomic.Int64 }
+
+// Covers reports whether a set for atMs can be skipped.
+func (b *Bound) Covers(atMs int64) bool {
+	bound := b.atMs.Load()
+	return bound != 0 && bound <= atMs
+}
+
+// Set is a request to make an alarm due by a time.
+type Set struct {
+	Key   reports.Key
+	AtMs  int64
+	Bound *Bound // of the activation
+	// Outcome receives the leader's response. It must have room for that.
+	Outcome chan *apiv1.AlarmOutcome
+
+	report *report
+}
+
+// call is a running callback, merged with the sets that have succeeded since it began.
+type call struct {
+	version uint64
+	nextMs  int64
+}
+
+// Book is the state of one incarnation's alarms. It is not safe for concurrent use.
+type Book struct {
+	calls   map[reports.Key]*call
+	sets    map[reports.Key][]*Set // those that wait for an outcome
+	results map[reports.Key]int    // how many results of callbacks wait for an outcome
+	outbox  outbox
+}
+
+// NewBook returns an empty book.
+func NewBook() *Book {
+	return &Book{
+		calls:   map[reports.Key]*call{},
+		sets:    map[reports.Key][]*Set{},
+		results: map[reports.Key]int{},
+		outbox:  outbox{sent: map[uint64]*report{}},
+	}
+}
+
+// Add queues a set.
+func (b *Book) Add(s *Set) {
+	s.report = &report{kind: apiv1.AlarmReport_SET, key: s.Key, atMs: s.AtMs, set: s}
+	b.sets[s.Key] = append(b.sets[s.Key], s)
+	b.outbox.add(s.report)
+}
+
+// Remove discards a set, if the book has it. The leader may still apply it.
+func (b *Book) Remove(s *Set) {
+	i := slices.Index(b.sets[s.Key], s)
+	if i < 0 {
+		return
+	}
+	b.outbox.cancel(s.report)
+	b.sets[s.Key] = slices.Delete(b.sets[s.Key], i, i+1)
+	if len(b.sets[s.Key]) == 0 {
+		delete(b.sets, s.Key)
+	}
+}
+
+// Begin records the start of a callback, which End or Fail must follow. It returns false if one is
+// running already. bound is nil if the activation has yet to start.
+func (b *Book) Begin(key reports.Key, version uint64, bound *Bound) bool {
+	if b.calls[key] != nil {
+		return false
+	}
+	b.calls[key] = &call{version: version}
+	if bound != nil {
+		bound.atMs.Store(0) // W2
+	}
+	return true
+}
+
+// End queues the result of a callback that has succeeded. nextMs is zero if no deadline remains.
+func (b *Book) End(key reports.Key, nextMs int64) {
+	c := b.calls[key]
+	nextMs = earliest(nextMs, c.nextMs) // W1
+	// Outcomes arrive in any order, so the version may already include a set that still waits.
+	for _, s := range b.sets[key] {
+		nextMs = earliest(nextMs, s.AtMs)
+	}
+	b.addResult(&report{kind: apiv1.AlarmReport_END, key: key, atMs: nextMs, version: c.version})
+}
+
+// Fail queues the result of a callback that has failed, or could not start.
+func (b *Book) Fail(key reports.Key, failure string) {
+	failure = placement.FitText(failure, placement.ReasonBytesMax)
+	b.addResult(&report{kind: apiv1.AlarmReport_FAIL, key: key, failure: failure})
+}
+
+func (b *Book) addResult(r *report) {
+	delete(b.calls, r.key)
+	b.results[r.key]++
+	b.outbox.add(r)
+}
+
+// HasOpenResult reports whether the result of a callback waits for its outcome.
+func (b *Book) HasOpenResult(key reports.Key) bool { return b.results[key] > 0 }
+
+// HandleOutcome handles the leader's response to a report.
+func (b *Book) HandleOutcome(o *apiv1.AlarmOutcome) {
+	r := b.outbox.acknowledge(o.GetNonce())
+	switch {
+	case r == nil:
+	case r.set != nil:
+		b.finishSet(r.set, o)
+	case b.results[r.key] > 1:
+		b.results[r.key]--
+	default:
+		delete(b.results, r.key)
+	}
+}
+
+func (b *Book) finishSet(s *Set, o *apiv1.AlarmOutcome) {
+	b.Remove(s)
+	if o.Reason == "" {
+		s.Bound.atMs.Store(earliest(s.Bound.atMs.Load(), s.AtMs))
+		if c := b.calls[s.Key]; c != nil {
+			c.version = max(c.version, o.Version)
+			c.nextMs = earliest(c.nextMs, s.AtMs)
+		}
+	}
+	s.Outcome <- o
+}
+
+// NextReports returns the reports for the next message to the leader, or nil.
+func (b *Book) NextReports(clock func() time.Duration) []*apiv1.AlarmReport {
+	return b.outbox.take(clock)
+}
+
+// RequeueIfSentBy queues the reports again that were sent at or before a time, and have no outcome.
+func (b *Book) RequeueIfSentBy(at time.Duration) { b.outbox.requeueIfSentBy(at) }
+
+// earliest returns the earlier of two times, where zero means never.
+func earliest(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
