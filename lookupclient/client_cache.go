@@ -67,19 +67,17 @@ func (r *lookupCache) close() {
 
 // getOrFetch returns the cached placement of id, or else the result of a lookup with fetch.
 func (r *lookupCache) getOrFetch(ctx context.Context, id placement.Identity, fetch fetchFunc) (Placement, error) {
-	if p, ok := r.getFresh(ctx, id, 0); ok {
-		return p, nil
+	if r.usable(ctx) {
+		if e, ok := r.entries.Get(id); ok {
+			return cachedPlacement(e), nil
+		}
 	}
 	return r.fetchOnce(ctx, id, &r.lookups, fetch)
 }
 
-// getFresh returns the cached placement of id if the watch is in sync and its epoch is larger than
-// after.
-func (r *lookupCache) getFresh(ctx context.Context, id placement.Identity, after placement.Epoch) (p Placement, ok bool) {
-	if r.watcher.fresh() && !r.client.conn.closed.Load() && ctx.Err() == nil {
-		p, ok = r.get(id)
-	}
-	return p, ok && p.Epoch > after
+// usable reports whether a call with ctx may be served from the cache.
+func (r *lookupCache) usable(ctx context.Context) bool {
+	return r.watcher.fresh() && !r.client.conn.closed.Load() && ctx.Err() == nil
 }
 
 // fetchOnce calls fetch, or waits for a fetch among flights.

@@ -41,8 +41,10 @@ type fetchFunc = func(context.Context) (Placement, error)
 
 // resolve is like getOrFetch, but may return the last known owner.
 func (r *lookupCache) resolve(ctx context.Context, id placement.Identity, x *resolution, fetch fetchFunc) (Placement, error) {
-	if p, ok := r.getFresh(ctx, id, x.after); ok {
-		return p, nil
+	if r.usable(ctx) {
+		if e, ok := r.entries.Get(id); ok && e.Epoch > x.after {
+			return cachedPlacement(e), nil
+		}
 	}
 	if x.fallback == fallbackNever {
 		return r.fetchOnce(ctx, id, &r.resolves, fetch)

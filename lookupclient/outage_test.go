@@ -197,7 +197,9 @@ func TestOutage_LastKnownOwner(t *testing.T) {
 	bubbleWith(t, 1, withLongLease, func(t *testing.T, w *world) {
 		m := w.member("a", nil)
 		metrics := sdkmetric.NewManualReader()
-		c := w.syncedClient("client", func(c *lookupclient.Config) { c.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(metrics)) })
+		c := w.syncedClient("client", func(c *lookupclient.Config) {
+			c.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(metrics))
+		})
 		impatient := w.syncedClient("impatient", func(c *lookupclient.Config) { c.Attempts = 1 })
 		must(reachAttempts(c, 0))(t)
 		must(reachAttempts(impatient, 0))(t)
