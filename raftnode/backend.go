@@ -24,6 +24,7 @@ func (b backend) Self() serving.Self {
 	return serving.Self{
 		Name: n.config.Name, Incarnation: n.identity().Incarnation, RaftAddress: n.raftAddress, GRPCAddress: n.grpcAddress,
 		HTTPAddress: n.httpAddress, Version: n.config.Version, Started: n.started, PlacementsMax: n.config.PlacementsMax,
+		AlarmsMax: n.config.AlarmsMax,
 	}
 }
 

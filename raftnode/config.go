@@ -39,6 +39,8 @@ const (
 	// GB of memory on each server, and up to twice that under load. The limit stops a runaway
 	// caller before all servers run out of memory.
 	PlacementsMaxDefault = 50_000_000
+	// AlarmsMaxDefault is the default limit on alarms. With UUIDs as keys, that many take 180 MB.
+	AlarmsMaxDefault = 1_000_000
 )
 
 // ServersMax is the largest number of servers that can form a cluster, which is 9.
@@ -102,6 +104,9 @@ type Config struct {
 	// new placements are rejected and existing ones are unaffected. Concurrent calls may exceed the
 	// limit by the number of identities that they place. The default is [PlacementsMaxDefault].
 	PlacementsMax int
+	// AlarmsMax limits the number of alarms while this server is the leader. At the limit, setting a
+	// new one fails with LIMIT_REACHED. The default is [AlarmsMaxDefault].
+	AlarmsMax int
 	// ConnectionsMax limits the connections of the gRPC and HTTP ports together. At the limit, the
 	// server closes the least recently used ones, but never those of members. The default, and the
 	// highest value that takes effect, is the process's limit on open files less 1,024, or half of
@@ -231,6 +236,9 @@ func (c Config) withDefaults() Config {
 	if c.ActivationTimeout == 0 {
 		c.ActivationTimeout = ActivationTimeoutDefault
 	}
+	if c.AlarmsMax == 0 {
+		c.AlarmsMax = AlarmsMaxDefault
+	}
 	if c.PlacementsMax == 0 {
 		c.PlacementsMax = PlacementsMaxDefault
 	}
@@ -332,6 +340,9 @@ func (c Config) Validate() error {
 	}
 	if c.ActivationTimeout < 100*time.Millisecond || c.ActivationTimeout > time.Hour {
 		invalid("ActivationTimeout", c.ActivationTimeout, "must be between 100ms and 1h")
+	}
+	if c.AlarmsMax < 0 {
+		invalid("AlarmsMax", c.AlarmsMax, "must be greater than 0")
 	}
 	if c.PlacementsMax < 0 {
 		invalid("PlacementsMax", c.PlacementsMax, "must be greater than 0")

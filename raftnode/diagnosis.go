@@ -61,7 +61,7 @@ func (n *Node) clusterCreated() time.Time {
 // sharedSettings returns the values that must be equal on all servers, by flag.
 func (n *Node) sharedSettings() map[string]string {
 	c := &n.config
-	settings := map[string]string{"timing": c.Timing, "max-placements": fmt.Sprint(c.PlacementsMax)}
+	settings := map[string]string{"timing": c.Timing, "max-placements": fmt.Sprint(c.PlacementsMax), "max-alarms": fmt.Sprint(c.AlarmsMax)}
 	if n.keys == nil {
 		return settings
 	}

@@ -51,7 +51,7 @@ func (s *clusterService) Status(ctx context.Context, _ *apiv1.StatusRequest) (*a
 		Cluster: s.Backend.Cluster(), Leader: s.Backend.Self().Name, Term: t.Driver.Tenure().Term,
 		Settled: uint64(settled), Pending: uint64(pending), Servers: servers, Read: s.ReadInfo(ctx, v),
 		Sessions: uint64(v.SessionCount()), Locks: uint64(v.LockCount()), Hold: holdMessage(t.Group, v),
-		Kept: uint32(v.KeptCount()), KeptUnsettled: uint32(v.KeptUnsettled()), KeptWaits: keptWaits(ctx, v),
+		Kept: uint32(v.KeptCount()), KeptUnsettled: uint32(v.KeptUnsettled()), KeptWaits: keptWaits(ctx, v), Alarms: uint64(v.AlarmCount()),
 		FeatureLevel: v.Cluster.FeatureLevel, PendingUpgrade: pendingUpgrade(levels.Take(v, t.Group.Servers()), v.Cluster.FeatureLevel),
 	}
 	for m := range v.Members() {

@@ -36,6 +36,9 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 	if k, ok := v.Kept(id); ok {
 		x.Kept = newKeptDescriber(v).message(&k)
 	}
+	if a, ok := v.Alarm(id); ok {
+		x.Alarm = alarmMessage(id, a.Due, s.Backend.Driver(), newKeptDescriber(v))
+	}
 	if c, ok := v.Crash(id); ok {
 		x.Crashes, x.LastCrash, x.LastCrashMember = c.Count, apimsg.Timestamp(c.Last), string(c.Member)
 	}

@@ -36,6 +36,8 @@ func leaderLevelFor(req any) (level uint32, part string) {
 		return fsm.OfferLevel, fsm.CordonFeature
 	case *apiv1.FinalizeUpgradeRequest:
 		return fsm.OfferLevel, "finalizing an upgrade"
+	case *apiv1.ListAlarmsRequest, *apiv1.ClearAlarmRequest:
+		return fsm.AlarmLevel, fsm.AlarmFeature
 	}
 	return 0, ""
 }

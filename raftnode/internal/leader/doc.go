@@ -16,7 +16,7 @@
 // keeper finds the kept identities that have no owner. Package orders holds the members' orders and
 // their deadlines, package starter paces the leader's own placements, package offer orders activations
 // before their commit, package locktimer times locks, package isolation finds faulty identities and
-// members, and package rebalance chooses moves.
+// members, package alarms delivers alarms, and package rebalance chooses moves.
 //
 // # Goroutines
 //
@@ -26,5 +26,6 @@
 // # Lock order
 //
 // The driver's mutex may be held while acquiring that of a session, of [Watches], of the offers
-// or of the lock timer. None of those is held while acquiring another.
+// or of the lock timer. None of those is held while acquiring another. The mutex of the alarms is
+// taken without the driver's, and before that of a session.
 package leader

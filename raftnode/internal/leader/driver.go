@@ -13,6 +13,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/leader/alarms"
 	"github.com/berth/berth/raftnode/internal/leader/isolation"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
@@ -62,6 +63,8 @@ type Driver struct {
 	Unknown UnknownIdentities
 	// Rebalancer moves identities from members that have more than their share.
 	Rebalancer *Rebalancer
+	// Alarms delivers the alarms that are due.
+	Alarms *alarms.Dispatcher
 
 	config    Config
 	tenure    *group.Tenure
@@ -76,6 +79,7 @@ type Driver struct {
 	keeper        *keeper                                                             // places kept identities again
 	record        recordUpdater                                                       // lowers the lease durations in the cluster record
 	isolating     serialTask                                                          // proposes what faults has found
+	waking        serialTask                                                          // places the identities whose alarms are due
 	outages       outageDetector                                                      // finds kinds whose members were all down at once
 	owned         ownedScanner                                                        // finds placements for which their owner gets no order
 	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]orders.Backlog] // by kind
@@ -110,6 +114,7 @@ func newDriver(t *group.Tenure, log offer.Tenure, g Group, c Config) *Driver {
 	d.drain.windows = map[placement.Incarnation]*stopWindow{}
 	d.mu.orders = orders.NewBook()
 	d.keeper = newKeeper(&d.config, &d.outages)
+	d.Alarms = newAlarms(&d.config, g, &d.outages)
 	if c.Logger == nil {
 		d.config.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -153,6 +158,7 @@ func (d *Driver) Run(feed *group.Feed) {
 		}
 		for _, entry := range changes { // release the lock between entries, because there may be many
 			d.applyChanges(entry)
+			d.Alarms.Observe(entry)
 		}
 	}
 	d.endSessions()
@@ -299,6 +305,7 @@ func (d *Driver) Attach(inc placement.Incarnation) (*orders.Session, error) {
 // session, the member may have died.
 func (d *Driver) Detach(s *orders.Session) {
 	d.owned.unsubscribe(s)
+	starting := d.Alarms.Detach(s) // a callback is as suspect as an activation
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.sessions[s.Incarnation] != s {
@@ -308,7 +315,6 @@ func (d *Driver) Detach(s *orders.Session) {
 	if s.Ended() {
 		return
 	}
-	starting := map[placement.Identity]placement.Epoch{}
 	var offers []offer.Order
 	for o := range d.mu.orders.Of(s.Incarnation) {
 		if o.Action == orders.Activate {

@@ -37,6 +37,7 @@ func (d *Driver) runTimers(ctx context.Context) {
 		if d.group.View().KeptCount() > 0 {
 			d.keeper.task.start(&d.tasks, func() { d.keepStep(ctx) })
 		}
+		d.waking.start(&d.tasks, func() { alarmStep(ctx, d.Alarms, d.Offers) })
 		d.updateRecord(ctx, now)
 		d.isolationStep(ctx, now)
 		if due := d.takeExpired(now); len(due) > 0 {

@@ -43,6 +43,8 @@ func (m *memberStream) sendOrders(list []orders.Order) error {
 		msg.Message = &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: held}}
 	case orders.Adopt:
 		msg.Message = &apiv1.ToMember_Owned{Owned: &apiv1.Owned{Held: held}}
+	case orders.Alarm:
+		msg.Message = &apiv1.ToMember_AlarmOrders{AlarmOrders: alarmOrders(m.Group.View(), list, held)}
 	}
 	return m.send(msg, false)
 }

@@ -162,7 +162,11 @@ func (m *memberStream) proposeReports(ctx context.Context, reports []memberRepor
 	}
 	outcomes := m.Driver.Offers.Report(ctx, m.session.Incarnation, commands)
 	for _, r := range reports {
-		m.respondToReport(r, outcomes[:len(r.held)])
+		if r.respond != nil {
+			r.respond(outcomes[:len(r.held)])
+		} else {
+			m.respondToReport(r, outcomes[:len(r.held)])
+		}
 		outcomes = outcomes[len(r.held):]
 	}
 }

@@ -69,6 +69,7 @@ func Serve(s *serving.Base, stream grpc.BidiStreamingServer[apiv1.FromMember, ap
 		return err
 	}
 	m.subscribeOwned(first)
+	m.alarms = subscribeAlarms(m, first)
 	m.tasks.Go(m.forwardOrders)
 	m.tasks.Go(m.watchEnd)
 	m.tasks.Go(m.sendDeferredOutcomes)
@@ -118,6 +119,7 @@ type memberStream struct {
 	session  *orders.Session      // nil until the handshake has attached the member
 	slots    chan struct{}        // semaphore of size requestsInFlight
 	reports  reportQueue          // waiting to be proposed
+	alarms   *alarmHandler        // nil until the handshake has finished
 	deferred chan deferredOutcome // responses that wait for a removal to complete
 
 	declaring atomic.Bool // a DeclareStopped is being handled
@@ -176,7 +178,7 @@ func (m *memberStream) handshake(first *apiv1.FromMember) error {
 	}
 	return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Welcome{Welcome: &apiv1.Welcome{
 		Incarnation: uint64(inc), Ttl: durationpb.New(ttl), Cluster: m.server.Backend.Cluster(), Server: m.server.Backend.Self().Name, Nonce: nonce,
-		Term: m.Driver.Tenure().Term,
+		Term: m.Driver.Tenure().Term, KnowsAlarms: true,
 	}}}, false)
 }
 
@@ -343,6 +345,8 @@ func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 		return m.handleReleased(x.Released)
 	case *apiv1.FromMember_Failed:
 		return m.handleFailures(x.Failed.Failures)
+	case *apiv1.FromMember_AlarmReports:
+		return m.alarms.handleReports(x.AlarmReports.GetReports())
 	case *apiv1.FromMember_Starting:
 		return m.handleStarting(x.Starting.Held)
 	case *apiv1.FromMember_Overflow:

@@ -57,6 +57,8 @@ type Self struct {
 	Started                               time.Time
 	// PlacementsMax limits the number of placements while this server leads. Zero means no limit.
 	PlacementsMax int
+	// AlarmsMax does the same for alarms.
+	AlarmsMax int
 }
 
 // Path is how a lookup was served, or why it could not be served under a read lease.

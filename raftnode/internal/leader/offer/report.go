@@ -9,7 +9,7 @@ import (
 )
 
 // Report proposes a member's reports, and returns their outcomes. Each must be a valid
-// [fsm.Confirm], [fsm.Fail] or [fsm.Release].
+// [fsm.Confirm], [fsm.Fail], [fsm.Release], [fsm.SetAlarm] or [fsm.EndAlarm].
 //
 // The confirmation of an open offer commits it as settled. Any other report on an offer is proposed
 // after the offer has been committed, if necessary as pending.

@@ -30,6 +30,8 @@ const (
 	Stop
 	// Adopt informs the owner of a placement that settled without an activation.
 	Adopt
+	// Alarm asks the owner to call the alarm callback.
+	Alarm
 )
 
 // Order is a message to a member about one placement.

@@ -35,6 +35,9 @@ type Config struct {
 	Outage func(kind string) (members int, waits bool)
 	// ConfirmTimeout returns how long an owner may take to confirm an identity of a kind.
 	ConfirmTimeout func(v *snapshot.View, kind string) time.Duration
+	// WaitingMax is how many identities may wait in one window, or zero for any number. The source
+	// must enqueue the others again.
+	WaitingMax int
 }
 
 // Starter holds the identities that wait for their start, or are starting. It is not safe for
@@ -61,11 +64,12 @@ type laneKey struct {
 
 // attempt is the last time that the starter placed an identity, and the delay until the next.
 type attempt struct {
-	at     lease.Instant
-	delay  time.Duration
-	failed bool // the last placement that has ended did not settle, or the current one has timed out
-	alone  bool // its window had the minimum size when it was placed
-	active bool // it is waiting in a window, or starting
+	at      lease.Instant
+	delay   time.Duration
+	failed  bool // the last placement that has ended did not settle, or the current one has timed out
+	alone   bool // its window had the minimum size when it was placed
+	active  bool // it is waiting in a window, or starting
+	settled bool // see Starter.Settled
 }
 
 // Observe passes the outcome of the starter's placements to their windows. A start counts as failed
@@ -74,6 +78,11 @@ func (s *Starter) Observe(v *snapshot.View, now lease.Instant) {
 	s.starting = slices.DeleteFunc(s.starting, func(id placement.Identity) bool {
 		e, _ := v.Lookup(id)
 		a, timeout := s.attempts[id], s.config.ConfirmTimeout(v, id.Kind)
+		if a.settled {
+			s.window(id.Kind, a.failed).finish(a, true, now, timeout)
+			delete(s.attempts, id)
+			return true
+		}
 		pending, settled := e.Phase == placement.Pending, e.Phase == placement.Settled
 		firstTimeout := !a.failed && now.Sub(a.at) >= timeout
 		if pending && !firstTimeout {
@@ -87,6 +96,18 @@ func (s *Starter) Observe(v *snapshot.View, now lease.Instant) {
 		}
 		return !pending
 	})
+}
+
+// Settled records that an identity's start has succeeded, even if its placement ends before the next
+// [Starter.Observe]. The next start has no delay, so the source needs a backoff of its own.
+func (s *Starter) Settled(id placement.Identity) {
+	a := s.attempts[id]
+	if !a.active {
+		delete(s.attempts, id)
+		return
+	}
+	a.settled = true
+	s.attempts[id] = a
 }
 
 // window returns one of a kind's windows, and creates it if necessary.
@@ -107,9 +128,12 @@ func (s *Starter) Enqueue(v *snapshot.View, id placement.Identity, now lease.Ins
 		a.delay = 0 // the block is its backoff
 		s.attempts[id] = a
 	case !blocked && now >= a.at.Add(a.delay):
+		w := s.window(id.Kind, a.failed)
+		if limit := s.config.WaitingMax; limit > 0 && len(w.waiting) >= limit {
+			return
+		}
 		a.active = true
 		s.attempts[id] = a
-		w := s.window(id.Kind, a.failed)
 		w.waiting = append(w.waiting, id)
 	}
 }
@@ -117,11 +141,17 @@ func (s *Starter) Enqueue(v *snapshot.View, id placement.Identity, now lease.Ins
 // Begin returns as many waiting identities as the members and the windows have room for. The caller
 // must propose their placements, and wait for the outcomes before it calls [Starter.Observe].
 func (s *Starter) Begin(v *snapshot.View, now lease.Instant) (place []placement.Identity) {
+	return s.BeginAtMost(v, now, stepMax)
+}
+
+// BeginAtMost is like [Starter.Begin], but returns at most limit identities.
+func (s *Starter) BeginAtMost(v *snapshot.View, now lease.Instant, limit int) (place []placement.Identity) {
+	limit = min(limit, stepMax)
 	for lane, w := range s.windows {
 		if len(w.waiting) == 0 {
 			continue
 		}
-		room := min(s.quota(v, lane.kind), w.size-w.starting, stepMax-len(place))
+		room := min(s.quota(v, lane.kind), w.size-w.starting, limit-len(place))
 		for room > 0 && len(w.waiting) > 0 {
 			id := w.take(s.random)
 			e, _ := v.Lookup(id)

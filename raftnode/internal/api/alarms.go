@@ -1,0 +1,136 @@
+package api
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
+	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/snapshot"
+)
+
+// ListAlarms returns a page of the alarms. The page token is the last alarm of the previous page.
+func (s *Server) ListAlarms(ctx context.Context, req *apiv1.ListAlarmsRequest) (*apiv1.ListAlarmsResponse, error) {
+	if err := placement.ValidateKind(req.Kind); req.Kind != "" && err != nil {
+		return nil, apimsg.Invalid("%v", err)
+	}
+	last, err := parseAlarmToken(req.PageToken)
+	if err != nil {
+		return nil, err
+	}
+	t, err := s.RequireLeader()
+	if err != nil {
+		return nil, err
+	}
+	v, err := s.ReadView(ctx)
+	if err != nil {
+		return nil, s.ReadError(ctx, err)
+	}
+	resp := &apiv1.ListAlarmsResponse{Read: s.ReadInfo(ctx, v)}
+	size := apimsg.PageSize(req.PageSize, apimsg.PageMax)
+	caller, describer := access.CallerOf(ctx), newKeptDescriber(v)
+	for kind := range v.AlarmKinds() {
+		selected := req.Kind == "" || req.Kind == kind
+		if !selected || kind < last.kind || !caller.MayUse(kind) {
+			continue
+		}
+		if kind != last.kind {
+			last = alarmToken{kind: kind}
+		}
+		for at := range v.AlarmsAfter(kind, last.at) {
+			m := alarmMessage(placement.Identity{Kind: kind, Key: at.Key}, at.Due, t.Driver, describer)
+			if req.Overdue && m.Overdue == nil {
+				break
+			}
+			if len(resp.Alarms) == size {
+				resp.NextPageToken = last.String()
+				return resp, nil
+			}
+			resp.Alarms = append(resp.Alarms, m)
+			last.at = at
+		}
+	}
+	return resp, nil
+}
+
+// alarmToken is a place in the list of all alarms.
+type alarmToken struct {
+	kind string
+	at   snapshot.AlarmPosition
+}
+
+// String returns the page token.
+func (t alarmToken) String() string {
+	b := binary.BigEndian.AppendUint64(nil, t.at.Due)
+	return base64.RawURLEncoding.EncodeToString(append(b, t.kind+"/"+t.at.Key...))
+}
+
+func parseAlarmToken(text string) (alarmToken, error) {
+	if text == "" {
+		return alarmToken{}, nil
+	}
+	if b, err := base64.RawURLEncoding.DecodeString(text); err == nil && len(b) > 8 {
+		if kind, key, ok := strings.Cut(string(b[8:]), "/"); ok {
+			return alarmToken{kind, snapshot.AlarmPosition{Due: binary.BigEndian.Uint64(b), Key: key}}, nil
+		}
+	}
+	return alarmToken{}, apimsg.Invalid("invalid page token: must be the next_page_token of ListAlarms")
+}
+
+// alarmMessage describes an alarm. driver is nil on a follower, which does not know about delays.
+func alarmMessage(id placement.Identity, due uint64, driver *leader.Driver, unplaced keptDescriber) *apiv1.Alarm {
+	m := &apiv1.Alarm{Kind: id.Kind, Key: id.Key, Due: apimsg.Timestamp(due)}
+	overdue := time.Since(time.UnixMilli(int64(due)))
+	if driver == nil || overdue < 0 {
+		return m
+	}
+	delay := driver.Alarms.Delay(id)
+	m.Overdue = durationpb.New(overdue.Truncate(time.Millisecond))
+	m.Failures, m.LastFailure = delay.Failures, delay.LastFailure
+	if m.WaitsFor = delay.WaitsFor; m.WaitsFor == "" {
+		e, _ := unplaced.view.Lookup(id)
+		m.WaitsFor = unplaced.waitsFor(id, e)
+	}
+	return m
+}
+
+// ClearAlarm deletes the alarm of an identity without an owner. It is not an error if there is none.
+func (s *Server) ClearAlarm(ctx context.Context, req *apiv1.ClearAlarmRequest) (*apiv1.ClearAlarmResponse, error) {
+	id, err := apimsg.IdentityOf(req.Kind, req.Key)
+	if err != nil {
+		return nil, err
+	}
+	command, err := apimsg.RequestOf(req.Retry)
+	if err != nil {
+		return nil, err
+	}
+	t, err := s.RequireLeader()
+	if err != nil {
+		return nil, err
+	}
+	if err := t.RequireLevel(ctx, fsm.AlarmLevel, fsm.AlarmFeature); err != nil {
+		return nil, err
+	}
+	command.Body = &fsm.ClearAlarm{Identity: id}
+	r, err := t.Propose(ctx, command)
+	if err != nil {
+		return nil, err
+	}
+	if r.Verdict == placement.EpochMismatch {
+		return nil, apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(id),
+			"cannot clear the alarm of %v while it has an owner; nothing was changed. First block the identity, and wait until it is released", id)
+	}
+	if err := apimsg.VerdictError(id, &r); err != nil {
+		return nil, err
+	}
+	return &apiv1.ClearAlarmResponse{Changed: r.Verdict == placement.Done, Read: s.ReadInfo(ctx, t.Group.View())}, nil
+}
