@@ -65,6 +65,12 @@ type MemberConfig struct {
 	// NoRejoin makes the member stop in those cases instead of joining again. [Member.Done] then
 	// closes, and [Member.Err] returns [ErrLeaseLost]. During a Leave, Leave reports the loss instead.
 	NoRejoin bool
+	// RunDir, if set, lets other members take over soon after this process crashes, without a wait
+	// for the lease. The member holds a lock on a file in this directory. "berth member reap" and the
+	// next Join with the same name see when the kernel has released it. The directory must exist, on
+	// tmpfs, ext4, XFS or Btrfs under Linux. Do not set RunDir if child processes act for the member,
+	// or if the process or its machine may be restored from a memory image.
+	RunDir string
 	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
 	Now func() time.Duration
 }
@@ -154,6 +160,10 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	if err := config.validate(); err != nil {
 		return nil, &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}
+	recorder, err := newRunRecorder(c.conn, config.RunDir)
+	if err != nil {
+		return nil, err
+	}
 	bootClock := config.Now == nil
 	if bootClock {
 		config.Now = BootClock
@@ -167,6 +177,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	x.table = newActivationTable(x, x.loop.send)
 	x.loop.table = x.table
 	x.table.reports.DelayEnd = x.loop.alarms.hasOpenResult
+	x.loop.recorder = recorder
 	if err := c.metrics.observeMember(x); err != nil {
 		x.cancel(ErrClosed)
 		return nil, fmt.Errorf("join: create metrics: %w", err)

@@ -48,6 +48,7 @@ type memberLoop struct {
 	lost         int                   // leases that were lost
 	previous     placement.Incarnation // the last incarnation that lost its lease
 	declarations []*declaration        // those that wait for the leader
+	recorder     runRecorder           // lets other processes see that this one has exited
 
 	leave  *leaveOp // set from memberLingering on
 	linger *linger  // set in memberLingering

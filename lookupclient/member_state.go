@@ -72,6 +72,7 @@ func (l *memberLoop) beginIncarnation(id placement.Incarnation, requestedAt, ttl
 	l.incarnation, l.leaseEnded = inc, inc.Context().Done()
 	l.join = nil
 	l.table.beginIncarnation(inc)
+	l.recorder.begin(l.m, id)
 	l.m.tasks.Go(func() { l.m.client.leases.Enforce(inc, l.m.bootClock) })
 }
 
@@ -115,6 +116,7 @@ func (l *memberLoop) endIncarnation(cause error) {
 	}
 	l.incarnation, l.leaseEnded = nil, nil
 	l.table.endIncarnation(cause)
+	l.recorder.end(l.ttl)
 }
 
 // notifyLeaseLost tells the application that inc has ended unexpectedly, and stops the member
@@ -193,6 +195,9 @@ func (l *memberLoop) onDrainAccepted() {
 
 // finishLeave ends the Leave with err, and makes the loop close.
 func (l *memberLoop) finishLeave(err error) {
+	if err == nil {
+		l.recorder.left(l.m)
+	}
 	l.leave.finish(err)
 	l.m.cancel(ErrClosed)
 }
@@ -233,10 +238,10 @@ func (l *memberLoop) awaitOrphans(tick <-chan time.Time) {
 //
 // It is always safe to pass [MemberState.Previous]: the member first waits for the callbacks of that
 // incarnation. For an incarnation of another process, the caller must know that the process has
-// exited, for example because it now holds the lock on a file in which that process recorded its
-// [MemberState.Incarnation]. If the process is merely paused or partitioned, an identity can have
-// two owners until the lease expires, and only the epoch protects a resource. The leader does not
-// end an incarnation while it is connected.
+// exited; with [MemberConfig.RunDir], the member proves that and makes the call by itself. If the
+// process is merely paused or partitioned, an identity can have two owners until the lease expires,
+// and only the epoch protects a resource. The leader does not end an incarnation while it is
+// connected.
 //
 // DeclareStopped returns nil if previous is zero or has ended already. It returns [ErrInvalid] if
 // previous has another name or is not earlier than the current incarnation, [ErrPermissionDenied]

@@ -28,7 +28,8 @@ func Member(a *cli.App) *cobra.Command {
 	})
 	a.AddClientFlags(list)
 	return cli.NewGroup("member", "Manage members, the processes that host activations", list,
-		cmd.drainCommand(), cmd.undrainCommand(), cordonCommand(a), uncordonCommand(a), cmd.expireCommand(), memberBlockCommand(a), memberUnblockCommand(a))
+		cmd.drainCommand(), cmd.undrainCommand(), cordonCommand(a), uncordonCommand(a), cmd.expireCommand(), reapCommand(a),
+		memberBlockCommand(a), memberUnblockCommand(a))
 }
 
 func (cmd *memberCmd) listMembers(ctx context.Context, c *lookupclient.Client) error {

@@ -55,6 +55,7 @@ currently act for the identity, and with which epoch. On SIGTERM it leaves grace
 	f.Uint32Var(&h.capacity, "capacity", 0, "maximum number of placements (0: no limit)")
 	f.DurationVar(&h.leaveTimeout, "leave-timeout", 10*time.Second, "timeout for leaving gracefully")
 	f.Uint32Var(&h.leaveRate, "leave-rate", 0, "maximum activations stopped per second while leaving (0: no limit)")
+	f.StringVar(&h.runDir, "run-dir", "", "directory in which berth member reap sees that this process has crashed (default: none)")
 	addOTLPFlag(f, &h.otlp)
 	addUntilEOFFlag(f, &h.eof)
 	a.AddClientFlags(c)
@@ -73,6 +74,7 @@ type hostCmd struct {
 	capacity     uint32
 	leaveTimeout time.Duration
 	leaveRate    uint32
+	runDir       string
 	otlp         string
 	eof          int
 
@@ -131,7 +133,7 @@ func (h *hostCmd) serveMember(ctx context.Context, c *lookupclient.Client, addre
 	}
 	m, err := c.Join(ctx, lookupclient.MemberConfig{
 		Name: placement.MemberID(h.name), Address: address, Kinds: kinds, Labels: h.labels, Weight: h.weight, Capacity: h.capacity,
-		LeaveRate: h.leaveRate,
+		LeaveRate: h.leaveRate, RunDir: h.runDir,
 	})
 	if err != nil {
 		return cli.MemberFlagError(err)

@@ -98,6 +98,7 @@ func TestDist_Contents(t *testing.T) {
 		{"man/berth-snapshot-save.1", "share/man/man1/berth-snapshot-save.1.gz", "keep this many backups"},
 		{"berth-backup.timer", "lib/systemd/system/berth-backup.timer", "OnCalendar"},
 		{"berth-agent@.service", "lib/systemd/system/berth-agent@.service", "KillMode=mixed"},
+		{"berth-reaper@.service", "lib/systemd/system/berth-reaper@.service", "RuntimeDirectoryPreserve=yes"},
 	} {
 		wantText(t, must(t, exec.Command("cat", filepath.Join(archive, tt.inArchive))), tt.want)
 		wantText(t, must(t, exec.Command("zcat", "-f", filepath.Join(deb, "usr", tt.inPackage))), tt.want)

@@ -26,7 +26,7 @@ func (r *release) debianPackage(b *binary) (file, error) {
 	add(b.path, "/usr/bin/berth", files.TypeFile, 0o755)
 	add(debian("berth.yaml"), "/etc/berth/berth.yaml", files.TypeConfig, 0o644)
 	add(debian("berth-backup.default"), "/etc/default/berth-backup", files.TypeConfig, 0o644)
-	for _, unit := range []string{"berth.service", "berth-agent@.service", "berth-backup.service", "berth-backup.timer"} {
+	for _, unit := range []string{"berth.service", "berth-agent@.service", "berth-reaper@.service", "berth-backup.service", "berth-backup.timer"} {
 		add(debian(unit), "/usr/lib/systemd/system/"+unit, files.TypeFile, 0o644)
 	}
 	add(debian("copyright"), "/usr/share/doc/berth/copyright", files.TypeFile, 0o644)

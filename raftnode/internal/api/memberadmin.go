@@ -69,8 +69,7 @@ func (s *memberService) DrainMember(ctx context.Context, req *apiv1.DrainMemberR
 }
 
 // ExpireMember expires incarnations of a member. The leader stops renewing their leases, and
-// proposes their expiry once those leases have certainly expired (M3, M4). No call ends an
-// incarnation immediately.
+// proposes their expiry once those leases have certainly expired (M3, M4).
 func (s *memberService) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberRequest) (*apiv1.ExpireMemberResponse, error) {
 	name, err := memberIDOf(req.Name)
 	if err != nil {

@@ -223,16 +223,3 @@ func (d *Driver) End(inc placement.Incarnation, caller string) error {
 	}
 	return nil
 }
-
-// ExpireStopped expires an incarnation on the next clock tick, without waiting for its lease. The
-// caller vouches that nothing acts for it any longer. ExpireStopped does nothing and returns false
-// if the incarnation is connected, because that contradicts the caller.
-func (d *Driver) ExpireStopped(inc placement.Incarnation) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.mu.sessions[inc] != nil {
-		return false
-	}
-	d.mu.members.Surrender(inc)
-	return true
-}

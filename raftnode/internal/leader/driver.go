@@ -65,6 +65,8 @@ type Driver struct {
 	Rebalancer *Rebalancer
 	// Alarms delivers the alarms that are due.
 	Alarms *alarms.Dispatcher
+	// Takeovers ends the incarnations whose processes have exited.
+	Takeovers *Takeovers
 
 	config    Config
 	tenure    *group.Tenure
@@ -120,6 +122,7 @@ func newDriver(t *group.Tenure, log offer.Tenure, g Group, c Config) *Driver {
 	}
 	d.Offers = offer.NewBook(log, offerOrders{d}, c.PlacementsMax)
 	d.Rebalancer = &Rebalancer{config: &d.config, group: g, offers: d.Offers, connected: d.Attached}
+	d.Takeovers = &Takeovers{driver: d, lost: map[placement.Incarnation]*lostStream{}}
 	d.Watches = newWatches(g.View)
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}
@@ -261,6 +264,7 @@ func (d *Driver) memberEndedLocked(inc placement.Incarnation) {
 	d.drain.changed.Store(true)
 	delete(d.mu.proposed, inc)
 	delete(d.mu.ended, inc)
+	delete(d.Takeovers.lost, inc)
 	d.mu.faults.deaths.Ended(inc)
 	if s := d.mu.sessions[inc]; s != nil {
 		s.End(ErrGone)
@@ -324,9 +328,7 @@ func (d *Driver) Detach(s *orders.Session) {
 			offers = append(offers, offerOf(o))
 		}
 	}
-	if len(offers) > 0 {
-		go d.Offers.CommitPending(offers) // before the member ends, or they would go straight to the next one
-	}
+	d.Takeovers.streamBrokeLocked(s.Incarnation, offers)
 	d.mu.faults.deaths.Disconnected(s.Incarnation, starting, d.config.Now())
 }
 

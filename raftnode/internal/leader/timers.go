@@ -32,7 +32,8 @@ func (d *Driver) runTimers(ctx context.Context) {
 		d.pushBarrier(ctx) // a read lease that held it back may have expired
 		d.drainStep(ctx)
 		d.Rebalancer.step(ctx, &d.tasks, now)
-		d.outageStep(ctx) // before the expiries that it foresees
+		expired := d.takeExpired(now)
+		d.outageStep(ctx) // sees each expiry, even a declared one, before it is proposed
 		d.owned.step(d.group.View(), now)
 		if d.group.View().KeptCount() > 0 {
 			d.keeper.task.start(&d.tasks, func() { d.keepStep(ctx) })
@@ -40,8 +41,8 @@ func (d *Driver) runTimers(ctx context.Context) {
 		d.waking.start(&d.tasks, func() { alarmStep(ctx, d.Alarms, d.Offers) })
 		d.updateRecord(ctx, now)
 		d.isolationStep(ctx, now)
-		if due := d.takeExpired(now); len(due) > 0 {
-			d.tasks.Go(func() { d.expire(ctx, due) })
+		if len(expired) > 0 {
+			d.tasks.Go(func() { d.expire(ctx, expired) })
 		}
 		if incarnations := d.takeReinstatements(); len(incarnations) > 0 {
 			d.tasks.Go(func() { d.reinstate(ctx, incarnations) })
@@ -66,6 +67,7 @@ func (d *Driver) takeExpired(now lease.Instant) (due []placement.Incarnation) {
 		if !d.mu.proposed[inc] && len(due) < placement.BatchCommandsMax {
 			d.mu.proposed[inc] = true
 			due = append(due, inc)
+			d.Takeovers.recordDeathLocked(inc, now)
 		}
 	}
 	return due

@@ -8,8 +8,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
-	"github.com/berth/berth/snapshot"
+	"github.com/berth/berth/raftnode/internal/leader"
 )
 
 // handleDeclareStopped expires an earlier incarnation of the member without waiting for its lease.
@@ -47,14 +46,10 @@ func (m *memberStream) checkPrevious(inc placement.Incarnation) error {
 // expirePrevious expires inc unless it is connected. It reports whether inc has ended, and all
 // servers know that (S7).
 func (m *memberStream) expirePrevious(inc placement.Incarnation) bool {
-	if !m.Driver.ExpireStopped(inc) {
+	if m.Driver.Takeovers.ExpireStopped(inc, leader.Successor) != "" {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
 	defer cancel()
-	_, err := m.Group.Await(ctx, func(v *snapshot.View) bool {
-		x := v.Incarnation(inc)
-		return x == nil || !x.State.Alive() && group.Complete(v, x.Ended)
-	})
-	return err == nil
+	return m.AwaitEnd(ctx, inc)
 }
