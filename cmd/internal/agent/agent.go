@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/berth/berth/internal/advertise"
+	"github.com/berth/berth/internal/runrecord"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/peertls"
 )
@@ -36,6 +37,7 @@ type Agent struct {
 	table    *routeTable
 	report   *reporter
 	linger   *linger
+	runDir   *runrecord.Dir // nil without --run-dir
 
 	front    *frontend
 	servers  []*http.Server
@@ -46,10 +48,11 @@ type Agent struct {
 // to log must not block.
 func New(config Config, log *slog.Logger) (*Agent, error) {
 	table, err := newRouteTable(&config)
-	if err = errors.Join(err, config.validate()); err != nil {
+	runDir, dirErr := openRunDir(&config, log)
+	if err = errors.Join(err, config.validate(), dirErr); err != nil {
 		return nil, err
 	}
-	a := &Agent{config: config, table: table, report: newReporter(log), linger: newLinger(config.Member.Linger)}
+	a := &Agent{config: config, table: table, runDir: runDir, report: newReporter(log), linger: newLinger(config.Member.Linger)}
 	a.upstream, _ = parseUpstream(config.Upstream) // validate has checked it
 	a.host = osHost{&a.config, a.upstream}
 	return a, nil
@@ -88,6 +91,7 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 		s := &supervisor{
 			config: &a.config, host: a.host, client: client, front: a.front, report: a.report,
 			linger: a.linger, upstream: a.upstream, address: peerAddress,
+			takeover: newTakeover(client, a.config.Member.Name, a.runDir, a.report.log),
 		}
 		err = s.supervise(running)
 	}

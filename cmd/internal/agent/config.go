@@ -53,6 +53,8 @@ type Config struct {
 	// Member describes the member. The agent sets its address, kinds and callbacks. Its Linger
 	// also applies to a gateway.
 	Member lookupclient.MemberConfig
+	// RunDir is a directory that outlasts a restart of the agent's container.
+	RunDir string
 
 	StartTimeout    time.Duration // for the service to become ready
 	HealthInterval  time.Duration // between health checks, and the timeout of each

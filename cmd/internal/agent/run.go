@@ -158,9 +158,9 @@ func (r *run) join() (runState, error) {
 		return stateEnded, err
 	}
 	r.member = member
+	r.replaceIncarnation() // first, because a closed member has no incarnation
 	context.AfterFunc(r.service.ctx, member.Close)
 	r.front.attach(r.proxy, member)
-	r.replaceIncarnation()
 	return stateServing, nil
 }
 
@@ -192,6 +192,7 @@ func (r *run) memberConfig() lookupclient.MemberConfig {
 func (r *run) replaceIncarnation() {
 	previous := r.incarnation
 	r.incarnation = r.member.State().Incarnation
+	r.takeover.joined(r.tasksCtx, r.member, r.incarnation)
 	r.report.log.Info("joined the cluster", "incarnation", r.incarnation, "address", r.member.Address())
 	r.tasks.Go(func() {
 		err := r.member.DeclareStopped(r.tasksCtx, previous)
@@ -380,5 +381,6 @@ func (r *run) end(cause error) error {
 	if err := r.service.process.wait(); err != nil {
 		return err
 	}
+	r.takeover.stopped(cause == nil)
 	return cause
 }

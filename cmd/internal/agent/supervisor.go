@@ -26,6 +26,7 @@ type supervisor struct {
 	front    *frontend
 	report   *reporter
 	linger   *linger
+	takeover *takeover
 	upstream upstreamAddress
 	address  string // at which other agents reach the frontend
 
@@ -38,6 +39,7 @@ type supervisor struct {
 // supervise restarts the service after each failure, until ctx is done. It returns an error if the
 // first start fails, the service cannot be killed, or the cluster rejects the member for good.
 func (s *supervisor) supervise(ctx context.Context) error {
+	defer s.takeover.close()
 	delays := &backoff.ExponentialBackOff{InitialInterval: restartDelayMin, MaxInterval: restartDelayMax, Multiplier: 2}
 	for {
 		begin := time.Now()

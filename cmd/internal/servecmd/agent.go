@@ -122,6 +122,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second, "keep forwarding requests for at least this long after SIGTERM, until load balancers have noticed")
 	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", time.Second, "send a GET to the next owner if it has no response this long after its key began to stop, and other requests wait (0: never)")
 	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations, "maximum concurrent activate hooks of a kind, and deactivate hooks")
+	f.StringVar(&c.RunDir, "run-dir", "", "directory of this container alone that outlasts its restart, so that the next agent frees the keys of a killed one; needs PID 1 (default: none)")
 	f.BoolVar(&g.check, "check", false, "validate the settings, the TLS files and the command, and exit without starting")
 	cli.IgnoreEnvironment(f, "check")
 	addOTLPFlag(f, &g.otlp)
