@@ -33,13 +33,14 @@ import (
 // Demo returns the command berth demo.
 func Demo(a *cli.App) *cobra.Command {
 	d := &demoCmd{App: a, placed: map[placement.Identity]owner{}}
-	c := cli.NewCommand("demo", "Run a demo: place real files, kill the leader, verify that nothing was lost", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+	c := cli.NewCommand("demo", "Run a demo: place real files, kill the leader and a member, verify that nothing was lost", cobra.NoArgs, func(ctx context.Context, _ []string) error {
 		return d.run(ctx)
 	})
 	c.Long = `Run three servers and three demo members as separate processes, place every file in Go's source
 tree, and query the placement snapshot. Then kill the leader with SIGKILL while lookups and
 placements are running, restart it with the same command line, and verify that all servers have the
-same state and that no acknowledged placement is missing.
+same state and that no acknowledged placement is missing. Finally, kill a member, and measure how
+long its keys are unserved.
 
 All data is in a temporary directory that is removed at the end. If a step fails, the demo names it
 and exits with a non-zero status. If Go is not installed, the demo places 10,000 built-in sample
@@ -79,6 +80,8 @@ type demoResult struct {
 	Index               uint64         `json:"index,string"`
 	Digest              string         `json:"digest"`
 	Checked             int            `json:"acknowledgedPlacementsChecked"`
+	KilledMember        string         `json:"killedMember"`
+	Unserved            float64        `json:"unservedSeconds"`
 	Seconds             float64        `json:"seconds"`
 }
 
@@ -110,6 +113,7 @@ func (d *demoCmd) run(ctx context.Context) (err error) {
 		{"kill the leader while lookups and placements run", d.kill},
 		{"all servers agree", d.compareDigests},
 		{"no acknowledged placement is missing", d.verify},
+		{"kill a member; the others take over its keys", d.killMember},
 	} {
 		d.Logf("\n%d. %s", i+1, step.title)
 		if err := step.do(ctx); err != nil {
@@ -303,5 +307,6 @@ func (d *demoCmd) summary(r *output.Rows) {
 		humanize.Comma(int64(s.Files)), s.PlacedInSeconds, humanize.Comma(int64(float64(s.Files)/s.PlacedInSeconds)))
 	r.Line("The leader was killed: the longest gap was %.2f s in lookups and %.2f s in placements.", s.LongestLookup, s.LongestPlacement)
 	r.Line("It restarted with the same command line. All servers have digest %s at index %d,", cli.ShortDigest(s.Digest), s.Index)
-	r.Line("and none of %s acknowledged placements is missing. Total time: %.0f s.", humanize.Comma(int64(s.Checked)), s.Seconds)
+	r.Line("and none of %s acknowledged placements is missing.", humanize.Comma(int64(s.Checked)))
+	r.Line("A member was killed: its keys were unserved for %.2f s. Total time: %.0f s.", s.Unserved, s.Seconds)
 }
