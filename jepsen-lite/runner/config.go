@@ -64,6 +64,8 @@ type Config struct {
 
 	counters bool // the binary can host counters
 	light    bool // the members get lightFlag
+	// runDirs indicates that the binary has reapers.
+	runDirs bool
 }
 
 func (c *Config) withDefaults() {

@@ -18,6 +18,7 @@ const countersFlag, lightFlag = "--counters", "--light"
 // counters. An older binary runs its usual workload.
 func (c *Config) detectWorkload(ctx context.Context) error {
 	help, err := exec.CommandContext(ctx, c.Binary, slices.Concat(c.Command, []string{"member", "--help"})...).Output()
+	c.runDirs = bytes.Contains(help, []byte(runDirFlag))
 	if c.Scenario.Available {
 		c.light = bytes.Contains(help, []byte(lightFlag))
 		return nil

@@ -29,6 +29,8 @@ type Scenario struct {
 	Unclaimed bool
 	// Streams makes members host chats, and adds clients that keep streams open to them.
 	Streams bool
+	// Reapers gives each member a run directory and a berth member reap.
+	Reapers bool
 	// Stale makes clients use stale reads and treat the results as current.
 	Stale bool
 	// Readers adds one client for each server that only sends lookups to that server.
@@ -259,8 +261,8 @@ func concatFaults(lists ...[]nemesis.Fault) []nemesis.Fault {
 func Scenarios() []Scenario {
 	return []Scenario{
 		{Name: "steady", About: "no faults; every other scenario starts like this", Servers: 3},
-		{Name: "crashes", About: "SIGKILL for the leader, followers, all servers together, members, lock holders and clients", Servers: 3, Faults: crashes},
-		{Name: "pauses", About: "SIGSTOP for the leader, followers, members, lock holders and clients, for longer than every lease", Servers: 3, Faults: pauses},
+		{Name: "crashes", About: "SIGKILL for the leader, followers, all servers together, members, lock holders and clients", Servers: 3, Faults: crashes, Reapers: true},
+		{Name: "pauses", About: "SIGSTOP for the leader, followers, members, lock holders and clients, for longer than every lease", Servers: 3, Faults: pauses, Reapers: true},
 		{Name: "pauses-of-owners", About: "SIGSTOP for members and lock holders only, for longer than every lease", Servers: 3, Faults: pausesOfOwners},
 		streamsScenario(),
 		{Name: "changes", About: "servers are added, removed and gracefully restarted, and leadership is transferred", Servers: 3, Faults: membershipChanges},
@@ -282,7 +284,7 @@ func Scenarios() []Scenario {
 		{Name: "slow-leader", About: "the leader's disk is far slower than the others; it must hand over", Servers: 3,
 			Faults: []nemesis.Fault{fault(nemesis.SlowLeader, nemesis.None, 5*time.Second, 6*time.Second)}},
 		{Name: "tls", About: "crashes, pauses and membership changes, with mutual TLS and roles", Servers: 3, TLS: true, Faults: concatFaults(crashes, pauses, membershipChanges)},
-		{Name: "partitions", About: "the network splits in halves, or isolates the leader, members, lock holders or clients", Servers: 3, Faults: partitions},
+		{Name: "partitions", About: "the network splits in halves, or isolates the leader, members, lock holders or clients", Servers: 3, Faults: partitions, Reapers: true},
 		{Name: "one-way", About: "links work in only one direction", Servers: 3, Faults: oneWay},
 		{Name: "one-way-link", About: "the link between the leader and one follower works in only one direction; the leader must not change", Servers: 3, Faults: []nemesis.Fault{
 			fault(nemesis.OneWayLink, nemesis.Leader, 2*time.Second, 3*time.Second), fault(nemesis.OneWayLink, nemesis.Follower, 2*time.Second, 3*time.Second),

@@ -33,6 +33,8 @@ type MemberConfig struct {
 	Chats string
 	// Jobs, if set, is the socket path of the database of an incident's jobs.
 	Jobs string
+	// RunDir is the member's [lookupclient.MemberConfig.RunDir].
+	RunDir string
 	// Resource is the socket path of the [Resource].
 	Resource string
 	// Dir is the directory for the history files. Start is the value of [history.Now] at the start
@@ -95,7 +97,7 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 		defer chats.Close()
 		address, kinds[history.ChatKind] = chats.Addr().String(), o.chatKind()
 	}
-	m, err := client.Join(ctx, lookupclient.MemberConfig{Name: placement.MemberID(c.Name), Address: address, Kinds: kinds, Linger: linger})
+	m, err := client.Join(ctx, lookupclient.MemberConfig{Name: placement.MemberID(c.Name), Address: address, Kinds: kinds, Linger: linger, RunDir: c.RunDir})
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil // canceled before it joined

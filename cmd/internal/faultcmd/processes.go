@@ -59,6 +59,7 @@ func processCommands(a *cli.App) []*cobra.Command {
 	member.Flags().StringVar(&m.Chats, "chats", "", "host chats, and serve their streams on this IP address")
 	member.Flags().StringVar(&m.Jobs, "jobs", "", "host the jobs of an incident, whose database listens on this socket")
 	member.Flags().BoolVar(&m.Light, "light", false, "check ownership a tenth as often")
+	member.Flags().StringVar(&m.RunDir, "run-dir", "", "directory that a reaper watches")
 	f := locker.Flags()
 	f.StringSliceVar(&l.Locks, "locks", nil, "locks to compete for")
 	f.StringSliceVar(&l.Careless, "careless", nil, "lock holders that each keep one contended lock and write without checking that they still hold it")
