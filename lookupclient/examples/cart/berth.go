@@ -18,10 +18,10 @@ const kind = "shopping-cart"
 
 // join makes this process a member, and returns a router for the requests to its carts.
 func (s *shop) join(ctx context.Context, client *lookupclient.Client, address string) (*httproute.Router, error) {
-	s.carts = &lookupclient.State[[]string]{Claim: s.claim, Write: s.write}
+	s.carts = &lookupclient.State[cart]{Claim: s.claim, Write: s.write}
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
 		Name: placement.MemberID(s.name), Address: address,
-		Kinds: map[string]lookupclient.Kind{kind: s.carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute})},
+		Kinds: map[string]lookupclient.Kind{kind: s.carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, Alarm: s.expire})},
 	})
 	if err != nil {
 		return nil, err
@@ -40,18 +40,18 @@ func (s *shop) handler(router *httproute.Router) http.Handler {
 }
 
 // claim claims the cart and loads it in one transaction. No earlier owner can write afterwards.
-func (s *shop) claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (items []string, err error) {
+func (s *shop) claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (c cart, err error) {
 	err = fence.ClaimSQL(ctx, s.db, id.String(), epoch, func(tx *sql.Tx) (err error) {
-		items, err = selectCart(ctx, tx, id.Key)
+		c, err = selectCart(ctx, tx, id.Key)
 		return err
 	})
-	return items, err
+	return c, err
 }
 
-// write stores the items, unless a later owner has claimed the cart.
-func (s *shop) write(ctx context.Context, id placement.Identity, epoch placement.Epoch, items []string) error {
+// write stores the cart, unless a later owner has claimed the cart.
+func (s *shop) write(ctx context.Context, id placement.Identity, epoch placement.Epoch, c cart) error {
 	return fence.WriteSQL(ctx, s.db, id.String(), epoch, func(tx *sql.Tx) error {
-		return updateCart(ctx, tx, id.Key, items)
+		return updateCart(ctx, tx, id.Key, c)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/lib/pq"
 	_ "modernc.org/sqlite"
@@ -54,34 +55,48 @@ func createTables(ctx context.Context, db *sql.DB) error {
 	if _, err := db.ExecContext(ctx, fence.TableSQL); err != nil {
 		return err
 	}
-	const create = "CREATE TABLE IF NOT EXISTS carts (name TEXT PRIMARY KEY, items TEXT NOT NULL)"
+	const create = `CREATE TABLE IF NOT EXISTS carts (name TEXT PRIMARY KEY, items TEXT NOT NULL);
+		CREATE TABLE IF NOT EXISTS expiries (name TEXT PRIMARY KEY, unix_ms BIGINT NOT NULL)`
 	_, err := db.ExecContext(ctx, create)
-	if err != nil { // PostgreSQL fails if another session has just created the table
+	if err != nil { // PostgreSQL fails if another session has just created the tables
 		_, err = db.ExecContext(ctx, create)
 	}
 	return err
 }
 
 // selectCart returns the stored cart, or an empty one.
-func selectCart(ctx context.Context, tx *sql.Tx, key string) ([]string, error) {
-	items, text := []string{}, []byte{}
-	err := tx.QueryRowContext(ctx, "SELECT items FROM carts WHERE name = $1", key).Scan(&text)
+func selectCart(ctx context.Context, tx *sql.Tx, key string) (cart, error) {
+	c := cart{items: []string{}}
+	var text []byte
+	var expires sql.NullInt64
+	err := tx.QueryRowContext(ctx, "SELECT items, unix_ms FROM carts LEFT JOIN expiries USING (name) WHERE name = $1", key).Scan(&text, &expires)
 	if errors.Is(err, sql.ErrNoRows) {
-		return items, nil
+		return c, nil
 	}
 	if err != nil {
-		return nil, err
+		return c, err
 	}
-	err = json.Unmarshal(text, &items)
-	return items, err
+	if expires.Valid {
+		c.expires = time.UnixMilli(expires.Int64)
+	}
+	err = json.Unmarshal(text, &c.items)
+	return c, err
 }
 
 // updateCart replaces the stored cart.
-func updateCart(ctx context.Context, tx *sql.Tx, key string, items []string) error {
-	text, err := json.Marshal(items)
+func updateCart(ctx context.Context, tx *sql.Tx, key string, c cart) error {
+	text, err := json.Marshal(c.items)
 	if err != nil {
 		return err
 	}
 	_, err = tx.ExecContext(ctx, "INSERT INTO carts (name, items) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET items = excluded.items", key, string(text))
+	if err != nil {
+		return err
+	}
+	_, err = tx.ExecContext(ctx, "DELETE FROM expiries WHERE name = $1", key)
+	if err != nil || c.expires.IsZero() {
+		return err
+	}
+	_, err = tx.ExecContext(ctx, "INSERT INTO expiries (name, unix_ms) VALUES ($1, $2)", key, c.expires.UnixMilli())
 	return err
 }

@@ -38,6 +38,7 @@ var (
 	listen   = flag.String("listen", "127.0.0.1:8080", "address for clients and for the other processes")
 	name     = flag.String("name", "", "member name, unique among the processes (default: the host name and the port)")
 	dataDir  = flag.String("data", "cart-data", "directory for the SQLite database and the private server")
+	lifetime = flag.Duration("expire", 0, "empty a cart this long after its last change (default: never)")
 	postgres = flag.String("postgres", "", "PostgreSQL connection string (default: use SQLite)")
 )
 
@@ -51,6 +52,9 @@ func main() {
 	flag.Parse()
 	if flag.NArg() > 0 {
 		log.Fatalf("cart: unexpected argument %q: see -help", flag.Arg(0))
+	}
+	if *lifetime < 0 {
+		log.Fatalf("cart: invalid -expire %v: must not be negative", *lifetime)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process immediately
@@ -93,7 +97,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer client.Close()
-	s := &shop{name: cmp.Or(*name, defaultName(listener)), db: db}
+	s := &shop{name: cmp.Or(*name, defaultName(listener)), db: db, lifetime: *lifetime}
 	router, err := s.join(starting, client, listener.Addr().String())
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/berth/berth/lookupclient"
@@ -21,9 +22,10 @@ const (
 
 // shop is the service in one process.
 type shop struct {
-	name  string
-	db    *sql.DB
-	carts *lookupclient.State[[]string]
+	name     string
+	db       *sql.DB
+	carts    *lookupclient.State[cart]
+	lifetime time.Duration // of an unchanged cart; zero means no limit
 }
 
 // cartView is the response to every successful request.
@@ -41,7 +43,7 @@ func (s *shop) serve(w http.ResponseWriter, r *http.Request, a *lookupclient.Act
 		http.Error(w, "the cart is not loaded", http.StatusInternalServerError)
 		return
 	}
-	items := saved
+	items := saved.items
 	switch r.Method {
 	case http.MethodPost:
 		item, ok := readItem(r.Body)
@@ -57,8 +59,8 @@ func (s *shop) serve(w http.ResponseWriter, r *http.Request, a *lookupclient.Act
 	case http.MethodDelete:
 		items = []string{}
 	}
-	if len(items) != len(saved) {
-		if err := s.carts.Set(r.Context(), a, items); err != nil {
+	if len(items) != len(saved.items) {
+		if err := s.save(r.Context(), a, items); err != nil {
 			log.Printf("save %q: %v", a.Identity.Key, err)
 			http.Error(w, "the change may not have been saved", http.StatusInternalServerError)
 			return

@@ -1,0 +1,35 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+)
+
+// cart is the stored state of one cart.
+type cart struct {
+	items   []string
+	expires time.Time // zero if it never does
+}
+
+// save stores the items, and restarts the cart's lifetime.
+func (s *shop) save(ctx context.Context, a *lookupclient.Activation, items []string) error {
+	c := cart{items: items}
+	if s.lifetime > 0 && len(items) > 0 {
+		c.expires = time.Now().Add(s.lifetime)
+		if err := a.WakeBy(ctx, c.expires); err != nil { // first, so that a crash cannot lose it
+			return err
+		}
+	}
+	return s.carts.Set(ctx, a, c)
+}
+
+// expire is the alarm callback. It empties the cart, or returns when to call it again.
+func (s *shop) expire(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
+	c, err := s.carts.Get(a)
+	if err != nil || c.expires.IsZero() || time.Now().Before(c.expires) {
+		return c.expires, err
+	}
+	return time.Time{}, s.save(ctx, a, []string{})
+}
