@@ -33,6 +33,8 @@ type Config struct {
 	AccessLog bool
 	// Hooks is the path prefix of the service's hooks, and Health the path of its health check.
 	Hooks, Health string
+	// Alarms lets the service set alarms, and enables the alarm hook.
+	Alarms bool
 
 	// Listen is for clients, PeerListen for other agents, and AdminListen for health and metrics.
 	// Only the first is required.
@@ -58,7 +60,7 @@ type Config struct {
 
 	StartTimeout    time.Duration // for the service to become ready
 	HealthInterval  time.Duration // between health checks, and the timeout of each
-	HookTimeout     time.Duration // for the activate and start hooks
+	HookTimeout     time.Duration // for the activate, start and alarm hooks
 	ResponseTimeout time.Duration // for the headers of a response
 	IdleTimeout     time.Duration // until an unused key is released; zero means never
 	StopTimeout     time.Duration // for running requests, the deactivate hook, and the service's exit
@@ -104,6 +106,9 @@ func (c *Config) validate() error {
 	}
 	if c.MaxHooks < 1 || c.MaxHooks > apiv1.ActivatingLimitMax {
 		errs = append(errs, invalid("max-hooks", c.MaxHooks, "must be between 1 and %d", apiv1.ActivatingLimitMax))
+	}
+	if c.Alarms && c.Hooks == "" {
+		errs = append(errs, invalid("alarms", c.Alarms, "needs --hooks"))
 	}
 	if c.AdminListen != "" {
 		errs = append(errs, checkListen("admin-listen", c.AdminListen))

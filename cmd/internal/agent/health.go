@@ -96,7 +96,7 @@ func (s *service) watchHealth(ctx context.Context) {
 func (s *service) checkHealth(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, noResponse(timeout))
 	defer cancel()
-	err := s.call(ctx, s.healthTransport, http.MethodGet, cmp.Or(s.config.Health, "/"), nil)
+	_, err := s.call(ctx, s.healthTransport, http.MethodGet, cmp.Or(s.config.Health, "/"), nil)
 	if statusOf(err) != 0 && s.config.Health == "" {
 		return nil
 	}

@@ -67,9 +67,15 @@ func newHooks(s *service) *hooks {
 }
 
 func (h *hooks) call(ctx context.Context, name string, key *loadedKey, save *bool) error {
+	_, err := h.post(ctx, name, key, save)
+	return err
+}
+
+// post calls a hook, and returns the start of its response.
+func (h *hooks) post(ctx context.Context, name string, key *loadedKey, save *bool) ([]byte, error) {
 	body, err := json.Marshal(hookRequest{key.Identity.Kind, key.Identity.Key, uint64(key.Epoch), save})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	path := url.URL{Path: strings.TrimSuffix(h.config.Hooks, "/") + "/" + name}
 	return h.service.call(ctx, h.service.hookTransport, http.MethodPost, path.EscapedPath(), body)

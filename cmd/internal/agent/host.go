@@ -14,8 +14,9 @@ import (
 type host interface {
 	// listen opens one of the agent's ports.
 	listen(address string) (net.Listener, error)
-	// startService starts the service's command. It calls onExit if the command exits by itself.
-	startService(ctx context.Context, onExit func(status int)) (process, error)
+	// startService starts the service's command, with env added to its environment. It calls onExit
+	// if the command exits by itself.
+	startService(ctx context.Context, env []string, onExit func(status int)) (process, error)
 	// dialService connects to the service. It ignores the network and the address.
 	dialService(ctx context.Context, network, address string) (net.Conn, error)
 	// workers returns the pids of the processes that serve the service's address.
@@ -40,14 +41,14 @@ type osHost struct {
 
 func (osHost) listen(address string) (net.Listener, error) { return net.Listen("tcp", address) }
 
-func (h osHost) startService(ctx context.Context, onExit func(int)) (process, error) {
+func (h osHost) startService(ctx context.Context, env []string, onExit func(int)) (process, error) {
 	if err := h.upstream.claim(ctx); err != nil {
 		if pids := h.workers(ctx); len(pids) > 0 {
 			err = fmt.Errorf("%w (pids %v, perhaps left by an agent that was killed)", err, pids)
 		}
 		return nil, err
 	}
-	p, err := startProcess(h.config.Command, h.config.StopTimeout/2, onExit)
+	p, err := startProcess(h.config.Command, env, h.config.StopTimeout/2, onExit)
 	if err != nil {
 		return nil, fmt.Errorf("cannot start the service: %w", err)
 	}

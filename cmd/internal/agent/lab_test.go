@@ -133,7 +133,9 @@ type labAgent struct {
 	handle             func(ctx context.Context, what, key string) int
 	exitTime, killTime time.Duration // how long the service survives SIGTERM and SIGKILL
 	// serve, if not nil, handles the requests of clients instead.
-	serve        http.HandlerFunc
+	serve http.HandlerFunc
+	// hook, if not nil, handles the hooks instead.
+	hook         func(w http.ResponseWriter, name string, body hookRequest)
 	failsToStart atomic.Bool
 
 	process  atomic.Pointer[fakeProcess] // the latest
@@ -220,6 +222,9 @@ func (a *labAgent) want(status int, method, path string, header ...string) strin
 func (a *labAgent) workers(context.Context) []int { return nil }
 
 func (a *labAgent) listen(address string) (net.Listener, error) {
+	if address == "127.0.0.1:0" {
+		address = a.name + ":3001"
+	}
 	return a.lab.network.Host(a.name).Listen(address)
 }
 
@@ -227,12 +232,12 @@ func (a *labAgent) dialService(ctx context.Context, _, _ string) (net.Conn, erro
 	return a.lab.network.Host(a.name).Dial(ctx, a.name+":3000")
 }
 
-func (a *labAgent) startService(_ context.Context, onExit func(int)) (process, error) {
+func (a *labAgent) startService(_ context.Context, env []string, onExit func(int)) (process, error) {
 	listener, err := a.listen(a.name + ":3000")
 	if err != nil {
 		return nil, err
 	}
-	p := &fakeProcess{agent: a, onExit: onExit, listener: listener}
+	p := &fakeProcess{agent: a, env: env, onExit: onExit, listener: listener}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.server.Handler = p
 	a.process.Store(p)
@@ -247,6 +252,7 @@ func (a *labAgent) startService(_ context.Context, onExit func(int)) (process, e
 // fakeProcess is one run of a service. It records its signals, and the requests that succeed.
 type fakeProcess struct {
 	agent    *labAgent
+	env      []string
 	onExit   func(int)
 	listener net.Listener
 	server   http.Server
@@ -290,6 +296,10 @@ func (p *fakeProcess) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if strings.HasPrefix(req.URL.Path, "/berth/") {
 		var hook hookRequest
 		_ = json.NewDecoder(req.Body).Decode(&hook)
+		if p.agent.hook != nil {
+			p.agent.hook(w, key, hook)
+			return
+		}
 		what, key = key, hook.Key
 		if hook.Save != nil && !*hook.Save {
 			key += " unsaved"

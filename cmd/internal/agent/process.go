@@ -38,7 +38,7 @@ func (p *osProcess) wait() error {
 
 // startProcess starts a command. If the command exits before it gets a signal, startProcess calls
 // onExit and kills the rest of the tree.
-func startProcess(command []string, patience time.Duration, onExit func(status int)) (*osProcess, error) {
+func startProcess(command, env []string, patience time.Duration, onExit func(status int)) (*osProcess, error) {
 	p := &osProcess{terminated: newEvent(), killed: newEvent(), patience: patience, gone: make(chan struct{})}
 	started := make(chan error)
 	go func() {
@@ -48,6 +48,7 @@ func startProcess(command []string, patience time.Duration, onExit func(status i
 		signal.Notify(children, syscall.SIGCHLD)
 		defer signal.Stop(children)
 		cmd := exec.Command(command[0], command[1:]...)
+		cmd.Env = append(cmd.Environ(), env...)
 		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 		// In its own group, the service does not get the terminal's Ctrl-C before its keys are saved.
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -173,6 +173,10 @@ func (r *run) memberConfig() lookupclient.MemberConfig {
 		kind.DeactivateTimeout = memberSaveTimeout
 		kind.MaxActivating = r.config.MaxHooks
 	}
+	if r.config.Alarms {
+		kind.Alarm, kind.AlarmTimeout = r.hooks.alarm, r.config.HookTimeout
+		r.service.alarms.track(&kind)
+	}
 	config := r.config.Member
 	config.Address = r.address
 	config.Linger = lookupclient.LingerMax // the run ends it

@@ -35,6 +35,7 @@ type service struct {
 	process  process
 	report   *reporter
 	activity *activity
+	alarms   *alarmEndpoint // nil without --alarms
 	// Each hook and health check has a new connection, which cannot be one that the service is closing,
 	// and which shows that the service still accepts connections.
 	hookTransport, healthTransport *http.Transport
@@ -56,7 +57,16 @@ func startService(ctx context.Context, c *Config, h host, address upstreamAddres
 	s.ctx, s.kill = context.WithCancelCause(context.Background())
 	s.retired, s.retire = context.WithCancelCause(s.ctx)
 	var err error
-	s.process, err = h.startService(ctx, func(status int) {
+	var env []string
+	if c.Alarms {
+		if s.alarms, err = openAlarmEndpoint(h, c, report); err != nil {
+			s.kill(err)
+			return nil, err
+		}
+		context.AfterFunc(s.ctx, s.alarms.close)
+		env = append(env, alarmVariable+"="+s.alarms.url)
+	}
+	s.process, err = h.startService(ctx, env, func(status int) {
 		s.fail(reasonExited, fmt.Errorf("the service exited with status %d", status))
 	})
 	if err != nil {
@@ -100,11 +110,12 @@ func statusOf(err error) int {
 	return 0
 }
 
-// call sends one of the agent's own requests. It follows no redirect.
-func (s *service) call(ctx context.Context, transport *http.Transport, method, path string, body []byte) error {
+// call sends one of the agent's own requests, and returns the start of the response. It follows no
+// redirect.
+func (s *service) call(ctx context.Context, transport *http.Transport, method, path string, body []byte) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+s.address.host()+path, bytes.NewReader(body))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	req.Header.Set("User-Agent", "berth-agent")
 	if body != nil {
@@ -112,16 +123,20 @@ func (s *service) call(ctx context.Context, transport *http.Transport, method, p
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", method, path, err)
+		return nil, fmt.Errorf("%s %s: %w", method, path, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode/100 != 2 {
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 200)) // it only explains the status
-		return fmt.Errorf("%s %s: %w", method, path, &statusError{resp.StatusCode, strings.TrimSpace(string(text))})
+		return nil, fmt.Errorf("%s %s: %w", method, path, &statusError{resp.StatusCode, strings.TrimSpace(string(text))})
 	}
 	// A service may send its headers first, so it has finished only at the end of the body.
-	if _, err := io.Copy(io.Discard, resp.Body); err != nil && body != nil {
-		return fmt.Errorf("%s %s: %w", method, path, err)
+	start, err := io.ReadAll(io.LimitReader(resp.Body, alarmBytesMax))
+	if err == nil {
+		_, err = io.Copy(io.Discard, resp.Body)
 	}
-	return nil
+	if err != nil && body != nil {
+		return nil, fmt.Errorf("%s %s: %w", method, path, err)
+	}
+	return start, nil
 }

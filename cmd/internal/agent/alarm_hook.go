@@ -1,0 +1,58 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
+)
+
+// alarm implements [lookupclient.Kind.Alarm].
+func (h *hooks) alarm(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
+	key := a.Value.(*loadedKey)
+	body, err := h.post(ctx, "alarm", key, nil)
+	if err != nil {
+		h.reportFailure("alarm", key, err)
+		if statusOf(err) == 0 {
+			// The alarm may have crashed the service. The leader suspects the key only if the alarm
+			// is still open when the member is closed.
+			<-ctx.Done()
+		}
+		return time.Time{}, err
+	}
+	next, err := parseAlarmResponse(body)
+	if err != nil {
+		h.reportFailure("alarm", key, err)
+	}
+	return next, err
+}
+
+// parseAlarmResponse returns the zero time only for an explicit null, so that a service without the
+// hook ends no alarm.
+func parseAlarmResponse(body []byte) (time.Time, error) {
+	var response struct {
+		Next json.RawMessage `json:"next"`
+	}
+	if json.Unmarshal(body, &response) != nil || response.Next == nil {
+		return time.Time{}, fmt.Errorf(`invalid response %.80q: must be {"next":TIME} or {"next":null}`, body)
+	}
+	if string(response.Next) == "null" {
+		return time.Time{}, nil
+	}
+	return parseAlarmTime("next", response.Next)
+}
+
+// parseAlarmTime parses Unix milliseconds. It rounds a fraction up, such as that of Python's clock.
+func parseAlarmTime(field string, value json.RawMessage) (time.Time, error) {
+	number, err := strconv.ParseFloat(string(value), 64)
+	if err != nil || math.Abs(number) >= math.MaxInt64 {
+		return time.Time{}, fmt.Errorf("invalid %s %.40q: must be a number of Unix milliseconds", field, value)
+	}
+	atMs := int64(math.Ceil(number))
+	return time.UnixMilli(atMs), placement.ValidateAlarmTime(atMs, time.Now().UnixMilli())
+}
