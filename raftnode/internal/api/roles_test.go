@@ -221,6 +221,10 @@ func TestRolesResume(t *testing.T) {
 		if got, err := stream.Recv(); got.GetDeclaredStopped().GetReason() != string(apiv1.ReasonPermissionDenied) {
 			t.Errorf("DeclareStopped: got %v, %v, want PERMISSION_DENIED", got, err)
 		}
+		declaration := &apiv1.DeclareStoppedRequest{Cluster: joined.Cluster, Name: joinHosting().GetJoin().Member.Name, Incarnation: joined.Incarnation}
+		other := c.Caller(c.Others(leader)[0], c.Issue("other", mtls.Profile{Role: role.Member}))
+		err = other.Call(t.Context(), apiv1.Members_DeclareStopped_FullMethodName, declaration)
+		nodetest.WantReason(t, "another caller's declaration", err, apiv1.ReasonPermissionDenied, "belongs to")
 	})
 }
 
