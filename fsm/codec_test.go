@@ -92,6 +92,16 @@ func message(c Command) *commandpb.Command {
 		m.Body = &commandpb.Command_Cordon{Cordon: &commandpb.Cordon{Incarnation: uint64(b.Incarnation), Off: b.Off}}
 	case *SetHealth:
 		m.Body = &commandpb.Command_SetHealth{SetHealth: &commandpb.SetHealth{Incarnation: uint64(b.Incarnation), Kind: b.Kind, Health: uint32(b.Health)}}
+	case *SetAlarm:
+		m.Body = &commandpb.Command_SetAlarm{SetAlarm: &commandpb.SetAlarm{
+			Kind: b.Identity.Kind, Key: b.Identity.Key, Incarnation: uint64(b.Incarnation), Epoch: uint64(b.Epoch), DueMs: b.Due, Limit: b.Limit,
+		}}
+	case *EndAlarm:
+		m.Body = &commandpb.Command_EndAlarm{EndAlarm: &commandpb.EndAlarm{
+			Kind: b.Identity.Kind, Key: b.Identity.Key, Incarnation: uint64(b.Incarnation), Epoch: uint64(b.Epoch), NextMs: b.Next, Version: uint64(b.Version),
+		}}
+	case *ClearAlarm:
+		m.Body = &commandpb.Command_ClearAlarm{ClearAlarm: &commandpb.ClearAlarm{Kind: b.Identity.Kind, Key: b.Identity.Key}}
 	case *AwaitMembers:
 		m.Body = &commandpb.Command_AwaitMembers{AwaitMembers: &commandpb.AwaitMembers{Kind: b.Kind}}
 	case *LowerLeases:
@@ -179,6 +189,8 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	commands = append(commands, oneOfEachMove()...)
 	commands = append(commands, oneOfEachLease()...)
 	commands = append(commands, oneOfEachRebalancer()...)
+	owner := AlarmOwner{cart1, 7, 8}
+	commands = append(commands, Command{Body: &SetAlarm{owner, 1, 2}}, Command{Body: &EndAlarm{owner, 3, 4}}, Command{Body: &ClearAlarm{cart1}})
 	commands = append(commands, Command{Body: &AwaitMembers{"cart"}}, Command{Body: &Place{Identity: cart1}, Prefer: 9})
 	commands = append(commands, Command{Body: &Place{Identity: cart1}, Prefer: 9, Offer: Offer{9, 1 << 40, placement.ReasonLocal, true}})
 	for range 500 {

@@ -62,6 +62,9 @@ func (b backend) Monitor() *diagnosis.Monitor { return b.node.monitor }
 // CountLookup counts a lookup.
 func (b backend) CountLookup(p serving.Path) { b.node.metrics.lookups[p].Inc() }
 
+// Logger implements [serving.Backend].
+func (b backend) Logger() leader.Logger { return b.node.config.Logger }
+
 // Peer returns a connection for forwarding calls to another server.
 func (b backend) Peer(name string) (grpc.ClientConnInterface, error) {
 	return b.node.peers.ForwardingConn(name)

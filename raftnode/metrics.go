@@ -60,7 +60,7 @@ func newMetrics(n *Node) *metrics {
 	}
 	m.registry.MustRegister(m.calls, m.writes, m.garbage, m.shed, lookups, misses, placementCollector{n},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), (*stateCollector)(m))
-	m.registry.MustRegister(rebalancerCollector{n}, levelCollector{n})
+	m.registry.MustRegister(rebalancerCollector{n}, levelCollector{n}, alarmCollector{n})
 	return m
 }
 

@@ -18,22 +18,31 @@ func checkUpgrade(t *testing.T, release, tree *version) {
 	step := c.startLoad(release, release, tree)
 	upgrade := func(s *server) { c.restart(tree, s, ttl) }
 	s1, s2, s3 := c.servers[0], c.servers[1], c.servers[2]
+	wantAlarm := func(want string) {
+		if got := output(t, c.command(tree.client(), "alarm", c.addresses())); !strings.Contains(string(got), want) {
+			t.Errorf("setting an alarm: got %s, want %s", got, want)
+		}
+	}
+	beforeFinalizing := "UNSUPPORTED_VERSION"
+	if release.atLeast("0.4.0") {
+		beforeFinalizing = "called"
+	}
 	step("all servers are old", func() {
 		c.elect(release, s3)
 		if release.atLeast("0.2.0") {
 			c.call(release, "place", "--keep", "cart/always-on") // raises the feature level to 3
 		}
 	})
-	step("s1 is new and follows an old leader", func() { upgrade(s1) })
-	step("s1 leads two old servers", func() { c.elect(release, s1) })
+	step("s1 is new and follows an old leader", func() { upgrade(s1); wantAlarm(beforeFinalizing) })
+	step("s1 leads two old servers", func() { c.elect(release, s1); wantAlarm(beforeFinalizing) })
 	step("s2 is new, and s3 leads two new servers", func() { upgrade(s2); c.elect(release, s3) })
-	step("all servers are new", func() { upgrade(s3) })
+	step("all servers are new", func() { upgrade(s3); wantAlarm(beforeFinalizing) })
 
 	rollBack := func(s *server) { c.restart(release, s, ttl) }
 	step("s1 is rolled back and leads two new servers", func() { rollBack(s1); c.elect(tree, s1) })
 	step("all servers are rolled back", func() { rollBack(s2); rollBack(s3) })
 	step("all servers are new again", func() { upgrade(s1); upgrade(s2); upgrade(s3) })
-	step("the upgrade is final", func() { c.call(tree, "upgrade", "finalize") })
+	step("the upgrade is final", func() { c.call(tree, "upgrade", "finalize"); wantAlarm("called") })
 	if c.featureLevel(release) < c.featureLevel(tree) {
 		step("the release refuses to start", func() {
 			s1.stop(syscall.SIGTERM)

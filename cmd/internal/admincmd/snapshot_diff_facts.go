@@ -17,10 +17,13 @@ import (
 // fact identifies a record of a snapshot other than a placement, a lock or a kind.
 type fact struct{ what, name string }
 
-// facts returns a description of each block, kept identity, member, move in progress and server.
-// The descriptions appear in the JSON output.
+// facts returns a description of each alarm, block, kept identity, member, move in progress and
+// server. The descriptions appear in the JSON output.
 func facts(v *snapshot.View) map[fact]string {
 	all := map[fact]string{}
+	for a := range v.Alarms() {
+		all[fact{"alarm", a.Identity.String()}] = "at " + time.UnixMilli(int64(a.Due)).UTC().Format(time.RFC3339Nano)
+	}
 	for b := range v.Blocks() {
 		name, until := b.Identity.String(), "it is unblocked"
 		if b.Member != "" {

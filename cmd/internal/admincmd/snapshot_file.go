@@ -96,7 +96,7 @@ func describe(v *snapshot.View) *apiv1.SnapshotInfo {
 		Cluster: v.Cluster.ID, Generation: uint32(v.Cluster.Generation), Index: v.Index, Term: v.Term, Barrier: v.Barrier, Digest: v.Digest().String(),
 		Sessions: uint64(v.SessionCount()), Locks: uint64(v.LockCount()),
 		Settings: customSettings(v), Blocks: uint64(v.BlockCount()), Moves: uint64(v.MoveCount()), FeatureLevel: v.Cluster.FeatureLevel,
-		Kept: uint32(v.KeptCount()),
+		Kept: uint32(v.KeptCount()), Alarms: uint64(v.AlarmCount()),
 	}
 	kinds := map[string]*apiv1.SnapshotInfo_KindCount{}
 	for k := range v.Kinds() {
@@ -155,6 +155,9 @@ func snapshotTable(r *output.Rows, s *apiv1.SnapshotInfo) {
 	r.Row("servers", strings.Join(s.Servers, ", "))
 	if s.Blocks+s.Moves > 0 {
 		r.Row("blocks", fmt.Sprintf("%s, and %s moves in progress", humanize.Comma(int64(s.Blocks)), humanize.Comma(int64(s.Moves))))
+	}
+	if s.Alarms > 0 {
+		r.Row("alarms", humanize.Comma(int64(s.Alarms)))
 	}
 	if s.Kept > 0 {
 		r.Row("kept", humanize.Comma(int64(s.Kept)))

@@ -173,6 +173,9 @@ func (r *restoreCmd) table(rows *output.Rows, s *apiv1.SnapshotRestore) {
 	rows.Row("new cluster", fmt.Sprintf("%s, generation %d", cluster, s.Generation))
 	rows.Row("placements", phaseCounts(s.From))
 	rows.Row("members", len(s.From.Members))
+	if s.From.Alarms > 0 {
+		rows.Row("alarms", fmt.Sprintf("%d; any that were set after the save are lost", s.From.Alarms))
+	}
 	locks := "cleared (--keep-locks keeps them)"
 	if s.LocksKept {
 		locks = "kept"

@@ -196,6 +196,9 @@ func statusTable(r *output.Rows, s *apiv1.StatusResponse) {
 	r.Line("")
 	r.Line("members %d live, %d draining · placements %s settled, %s pending · locks %s", s.MembersLive, s.MembersDraining,
 		humanize.Comma(int64(s.Settled)), humanize.Comma(int64(s.Pending)), humanize.Comma(int64(s.Locks)))
+	if s.Alarms > 0 {
+		r.Line("alarms %s", humanize.Comma(int64(s.Alarms)))
+	}
 	if s.Kept > 0 {
 		r.Line("kept identities %s, %s without a settled owner", humanize.Comma(int64(s.Kept)), humanize.Comma(int64(s.KeptUnsettled)))
 	}

@@ -90,6 +90,11 @@ func explainTable(r *output.Rows, resp *apiv1.LookupResponse, took time.Duration
 	} else if k != nil {
 		fact("kept", "since %s", ago(k.Since, k.Since, x.Now))
 	}
+	if a := x.Alarm; a.GetWaitsFor() != "" {
+		fact("alarm", "at %s; waiting for %s", alarmTime(a), a.WaitsFor)
+	} else if a != nil {
+		fact("alarm", "at %s", alarmTime(a))
+	}
 	if x.Crashes > 0 {
 		fact("crashes", "%d in a row, the last %s", x.Crashes, ago(x.LastCrash, x.LastCrash, x.Now))
 	}

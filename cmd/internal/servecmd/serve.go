@@ -29,7 +29,7 @@ func Serve(a *cli.App) *cobra.Command {
 	s := &serveCmd{App: a}
 	var c *cobra.Command
 	c = cli.NewCommand("serve", "Run a server", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		err := cli.RejectZero(c.Flags(), "member-ttl", "activation-timeout", "max-placements", "read-lease")
+		err := cli.RejectZero(c.Flags(), "member-ttl", "activation-timeout", "max-placements", "max-alarms", "read-lease")
 		if err == nil {
 			err = s.run(ctx, c.Flags())
 		}
@@ -98,6 +98,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	f.DurationVar(&s.config.MemberTTL, "member-ttl", 0, "duration of a member's lease (default 5s, or 10s with --timing wan)")
 	f.DurationVar(&s.config.ActivationTimeout, "activation-timeout", raftnode.ActivationTimeoutDefault, "time for a member to confirm an activation")
 	f.IntVar(&s.config.PlacementsMax, "max-placements", raftnode.PlacementsMaxDefault, "maximum number of placements, enforced by the leader; use the same value on all servers")
+	f.IntVar(&s.config.AlarmsMax, "max-alarms", raftnode.AlarmsMaxDefault, "maximum number of alarms, enforced by the leader; use the same value on all servers")
 	f.DurationVar(&s.config.BackupAgeMax, "max-backup-age", 36*time.Hour, "age at which the status and the alerts report the newest backup as too old; 0 for never")
 	f.IntVar(&s.config.HistoryMiB, "history-mib", 0, "disk space in MiB, up to 8192, to record how placements ended, for berth lookup --history (default: none)")
 	f.IntVar(&s.config.ConnectionsMax, "max-connections", 0, "maximum number of gRPC and HTTP connections (default and at most: the open-file limit less a reserve)")

@@ -74,6 +74,7 @@ func FuzzRequests(f *testing.F) {
 			&apiv1.ListRequest{Kind: "file", Phase: 3, PageSize: 1, PageToken: strings.Repeat("A", 38)},
 			&apiv1.ListKindsRequest{PageSize: 1, PageToken: "file"},
 			&apiv1.ListKeptRequest{Kind: "file", PageSize: 1, PageToken: "ZmlsZS9h"}, &apiv1.PlaceRequest{Kind: "file", Key: "kept", Keep: true},
+			&apiv1.ListAlarmsRequest{Kind: "file", PageToken: "AAAAAAAAAAFmaWxlL2E"}, &apiv1.ClearAlarmRequest{Kind: "file", Key: "a"},
 			&apiv1.SetKindRequest{Name: "file", Strategy: "least-loaded", Attempts: 17, Retry: &apiv1.Retry{RequestId: id}},
 			&apiv1.SetKindRequest{Name: "file", Strategy: "none"},
 			&apiv1.PlaceRequest{Kind: "file", Key: "a", Near: &apiv1.Near{Member: "m1", Label: "zone", Value: "a"}},

@@ -54,6 +54,7 @@ func TestRolesKindsRefused(t *testing.T) {
 					"Placements/Remove": &apiv1.RemoveRequest{Kind: kind, Key: "2"}, "Placements/Move": &apiv1.MoveRequest{Kind: kind, Key: "2", To: "m1"},
 					"Placements/List": &apiv1.ListRequest{Kind: kind}, "Placements/Watch": &apiv1.WatchRequest{Kind: kind},
 					"Placements/ListKept": &apiv1.ListKeptRequest{Kind: kind}, "Placements/History": &apiv1.HistoryRequest{Kind: kind, Key: "1"}, "Kinds/SetKind": &apiv1.SetKindRequest{Name: kind, Attempts: 2},
+					"Placements/ListAlarms": &apiv1.ListAlarmsRequest{Kind: kind}, "Placements/ClearAlarm": &apiv1.ClearAlarmRequest{Kind: kind, Key: "1"},
 					"Blocks/Block": &apiv1.BlockRequest{Kind: kind, Key: "3"}, "Blocks/Unblock": &apiv1.UnblockRequest{Kind: kind, Key: "3"},
 				} {
 					check(method+" "+kind, caller.Call(t.Context(), "/berth.v1."+method, req), refused)

@@ -61,6 +61,9 @@ func (s *snapshotService) export(ctx context.Context, level uint32) (io.ReadClos
 		<-s.exports
 		return nil, err
 	}
+	if n := v.AlarmCount(); n > 0 && level < fsm.AlarmLevel {
+		s.Backend.Logger().Warn("a snapshot for an older berth omits all alarms; upgrade the berth that takes backups", "alarms", n)
+	}
 	return s.exports.encode(v.AtLevel(level)), nil
 }
 

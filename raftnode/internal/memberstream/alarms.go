@@ -21,11 +21,13 @@ type alarmHandler struct {
 	*memberStream
 	kinds []string // those that have a callback
 	limit int      // on the cluster's alarms
+
+	awaitingLevel chan struct{} // semaphore of size requestsInFlight
 }
 
 // subscribeAlarms makes the driver send the member its due alarms. first is its Join or Resume.
 func subscribeAlarms(m *memberStream, first *apiv1.FromMember) *alarmHandler {
-	h := &alarmHandler{memberStream: m, limit: m.server.Backend.Self().AlarmsMax}
+	h := &alarmHandler{memberStream: m, limit: m.server.Backend.Self().AlarmsMax, awaitingLevel: make(chan struct{}, requestsInFlight)}
 	declared := slices.Concat(first.GetJoin().GetAlarmKinds(), first.GetResume().GetAlarmKinds())
 	if member := m.Group.View().Incarnation(m.session.Incarnation); member != nil {
 		h.kinds = slices.DeleteFunc(slices.Clone(member.Kinds), func(kind string) bool { return !slices.Contains(declared, kind) })
@@ -45,12 +47,31 @@ func alarmOrders(v *snapshot.View, list []orders.Order, held []*apiv1.Held) *api
 	return msg
 }
 
-// handleReports queues a command for each valid SET and END, and responds to the other reports.
+// handleReports handles one message of the member.
 func (h *alarmHandler) handleReports(list []*apiv1.AlarmReport) error {
 	if len(list) > apimsg.HeldMax {
 		return apimsg.Invalid("%d alarm reports in one message, at most %d are allowed", len(list), apimsg.HeldMax)
 	}
-	unsupported := h.CheckLevel(fsm.AlarmLevel, fsm.AlarmFeature) // an older server would stop at the command
+	if h.Group.View().Cluster.FeatureLevel >= fsm.AlarmLevel {
+		h.process(list, nil)
+		return nil
+	}
+	// An older server would stop at the commands. A new cluster reaches the level in a moment, and
+	// keepalives must not wait for that.
+	select {
+	case h.awaitingLevel <- struct{}{}:
+		h.tasks.Go(func() {
+			h.process(list, h.RequireLevel(h.ctx, fsm.AlarmLevel, fsm.AlarmFeature))
+			<-h.awaitingLevel
+		})
+	default: // the member reports again
+	}
+	return nil
+}
+
+// process queues a command for each valid SET and END, and responds to the other reports. If
+// unsupported is not nil, it rejects all.
+func (h *alarmHandler) process(list []*apiv1.AlarmReport, unsupported error) {
 	var queued memberReport
 	var proposed, decided []*apiv1.AlarmReport
 	var outcomes []*apiv1.AlarmOutcome
@@ -69,10 +90,9 @@ func (h *alarmHandler) handleReports(list []*apiv1.AlarmReport) error {
 	if _, startWorker := h.reports.add(queued); startWorker {
 		h.tasks.Go(h.workOnReports)
 	}
-	if len(decided) == 0 {
-		return nil
+	if len(decided) > 0 {
+		_ = h.spawn(func() { h.respond(decided, outcomes) })
 	}
-	return h.spawn(func() { h.respond(decided, outcomes) })
 }
 
 func (h *alarmHandler) ownerOf(r *apiv1.AlarmReport) fsm.AlarmOwner {

@@ -31,6 +31,8 @@ type Backend interface {
 	Leased() (v *snapshot.View, l *group.ReadLease, now lease.Instant)
 	// Monitor returns the server's record of failures and backups.
 	Monitor() *diagnosis.Monitor
+	// Logger returns the server's log.
+	Logger() leader.Logger
 	// CountLookup counts a lookup that took the given path.
 	CountLookup(Path)
 	// Peer returns a connection to another server.

@@ -34,14 +34,6 @@ func (t Leader) RequireLevel(ctx context.Context, level uint32, feature string) 
 	return nil
 }
 
-// CheckLevel is like RequireLevel, but neither waits nor raises the level.
-func (t Leader) CheckLevel(level uint32, feature string) error {
-	if t.Group.View().Cluster.FeatureLevel >= level {
-		return nil
-	}
-	return levelError(t.Census(), level, feature)
-}
-
 // reachLevel is like RequireLevel, but does not wait for registrations. The error is a proposal's.
 func (t Leader) reachLevel(ctx context.Context, level uint32, feature string) (bool, error) {
 	if t.Group.View().Cluster.FeatureLevel >= level {

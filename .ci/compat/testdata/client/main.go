@@ -10,6 +10,7 @@
 //	client level                   prints the highest feature level
 //	client pipeline SERVER NAME    see pipeline.since-0.2.0.go
 //	client linger SERVERS NAME     see linger.since-0.3.0.go
+//	client alarm SERVERS           see alarm.since-0.4.0.go
 //	client service ADDRESS NAME    see service.go
 package main
 

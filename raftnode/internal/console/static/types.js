@@ -126,6 +126,7 @@
  * @property {number} [crashes]
  * @property {string} [lastCrash]
  * @property {{since?: string, waitsFor?: string}} [kept]
+ * @property {{due?: string, waitsFor?: string, failures?: number, lastFailure?: string}} [alarm]
  */
 
 /**

@@ -94,6 +94,8 @@ function ownerFacts(p, x) {
     ["Placed", p.member && placedTime(x)],
     ["Confirmed", p.phase === "PENDING" ? "not yet" : timestamp(x.settled)],
     ["Kept running", x.kept && [`since ${timestamp(x.kept.since)}`, x.kept.waitsFor && h("small", {}, `Waiting: ${x.kept.waitsFor}`)]],
+    ["Alarm", x.alarm && [timestamp(x.alarm.due), x.alarm.waitsFor && h("small", {}, `Waiting for ${x.alarm.waitsFor}`)]],
+    ["Alarm failures", x.alarm?.failures && [`${x.alarm.failures} in a row, the last: `, h("bdi", {}, x.alarm.lastFailure)]],
     ["Moving to", memberLink(x.movingTo)],
     ["Crashes", x.crashes && `${x.crashes} in a row, the last at ${timestamp(x.lastCrash)}`],
     ["Blocked", x.blocked && (x.blocked === "-" ? "No reason was given." : h("bdi", {}, x.blocked))],

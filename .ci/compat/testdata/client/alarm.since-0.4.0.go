@@ -1,0 +1,35 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
+)
+
+func init() {
+	commands["alarm"] = func(args []string) { emit(tryAlarm(open(args[0]))) }
+}
+
+// tryAlarm sets an alarm that is due. It returns the reason for the error, or "called" after the
+// callback has postponed the alarm by a day.
+func tryAlarm(c *lookupclient.Client) string {
+	called, signal := context.WithCancel(ctx)
+	defer signal()
+	m := join(c, "sleeper", map[string]lookupclient.Kind{"sleeper": {Alarm: func(context.Context, *lookupclient.Activation) (time.Time, error) {
+		signal()
+		return time.Now().Add(24 * time.Hour), nil
+	}}})
+	defer func() { check(m.Leave(ctx)) }()
+	p, _, err := c.Place(ctx, placement.Identity{Kind: "sleeper", Key: "1"})
+	check(err)
+	err = must(m.Activation(ctx, p.Identity, p.Epoch)).WakeBy(ctx, time.Now())
+	if rejected, ok := errors.AsType[*lookupclient.Error](err); ok {
+		return string(rejected.Reason)
+	}
+	check(err)
+	await("the alarm", func() bool { return called.Err() != nil })
+	return "called"
+}
