@@ -40,7 +40,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent test test-long test-system test-console test-node test-etcd test-protoactor test-differential test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
+.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent bench-alarms test test-long test-system test-console test-node test-etcd test-protoactor test-differential test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -283,6 +283,9 @@ bench-agent: ## compare berth agent with Go's reverse proxy and nginx, and measu
 	@$(call install,command -v nginx,nginx-light)
 	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./cmd/berth
 	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./cmd/berth
+
+bench-alarms: ## measure how late alarms are, 100,000 that are due together, and a million that wait: about 90 seconds
+	$(GO) test -p 1 -run '^$$' -bench Alarms_ ./raftnode ./raftnode/internal/leader/alarms
 
 bench10m: ## compare the index with Go maps at ten million identities: about 15 minutes, 12 GB
 	$(GO) test ./snapshot -run '^$$' -bench 'Lookup|Update|Stall' -benchtime 100x -timeout 60m -identities 10000000

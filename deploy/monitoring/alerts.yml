@@ -110,6 +110,24 @@ groups:
           summary: "{{ $value }} always-on identities of {{ $labels.job }} have no settled owner."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthkeptnotrunning
 
+      - alert: BerthAlarmOverdue
+        expr: max by (namespace, job) (berth_alarm_overdue_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An alarm of {{ $labels.job }} is {{ $value | humanizeDuration }} late."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthalarmoverdue
+
+      - alert: BerthAlarmsNearLimit
+        expr: max by (namespace, job) (berth_alarms / berth_alarms_limit) >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value | humanizePercentage }} of its limit of alarms."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthalarmsnearlimit
+
       - alert: BerthMemberUnhealthy
         expr: max by (namespace, job) (berth_members_unhealthy) > 0
         for: 5m

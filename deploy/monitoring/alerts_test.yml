@@ -25,6 +25,35 @@ tests:
               summary: berth has 80% of its limit of placements.
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthplacementsnearlimit
 
+  - name: alarms pile up, and only the leader reports how late they are
+    interval: 1m
+    input_series:
+      - series: 'berth_alarm_overdue_seconds{job="berth", instance="s1"}'
+        values: 0+60x10
+      - series: 'berth_alarm_overdue_seconds{job="berth", instance="s2"}'
+        values: 0+0x10
+      - series: 'berth_alarms{job="berth", instance="s1"}'
+        values: 78+1x10
+      - series: 'berth_alarms_limit{job="berth", instance="s1"}'
+        values: 100+0x10
+    alert_rule_test:
+      - {alertname: BerthAlarmOverdue, eval_time: 6m}
+      - alertname: BerthAlarmOverdue
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: berth}
+            exp_annotations:
+              summary: An alarm of berth is 10m 0s late.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthalarmoverdue
+      - {alertname: BerthAlarmsNearLimit, eval_time: 6m}
+      - alertname: BerthAlarmsNearLimit
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: berth}
+            exp_annotations:
+              summary: berth has 88% of its limit of alarms.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthalarmsnearlimit
+
   - name: one kind loses its members, and a lagging server does not count
     interval: 1m
     input_series:

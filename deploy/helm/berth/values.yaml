@@ -39,7 +39,7 @@ tls:
 insecure: false
 
 # Further flags of `berth serve`, for example {member-ttl: 10s, log-format: json}.
-# max-placements defaults to what fits in resources.limits.memory.
+# max-placements and max-alarms default to what fits in resources.limits.memory.
 config: {}
 # Further variables, for example OTEL_TRACES_SAMPLER.
 env: []

@@ -49,8 +49,9 @@ func TestChart_Render(t *testing.T) {
 		{"resources.limits.memory=1e12", "max-placements: 50000000\n"},
 		{"resources=null", "insecure: true\n    expect:"},
 		{"config.max-placements=7", "insecure: true\n    max-placements: 7\n"},
+		{"resources.limits.memory=3Gi", `{name: BERTH_MAX_ALARMS, value: "1500000"}`},
 		{"config.read-leases=false", `read-leases: "off"`},
-		{"env[0].name=BERTH_SERVER,env[0].value=mine", "fieldPath: metadata.name}\n            - name: BERTH_SERVER\n"},
+		{"config.max-alarms=7,env[0].name=BERTH_SERVER,env[0].value=mine", "fieldPath: metadata.name}\n            - name: BERTH_SERVER\n"},
 		{"spread.nodes=ScheduleAnyway", `{"podAntiAffinity":{"preferredDuring`},
 		{"affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=rack", `[{"topologyKey":"rack"},{"labelSelector"`},
 	} {
