@@ -24,6 +24,15 @@ test("an always-on identity and an unhealthy member", async () => {
   });
   await go("#/members");
   await sees("tr", /host-1.*unhealthyfails to activate cart/);
+
+  // Nor does it set alarms.
+  await page.route(/explain=true/, async (route) => {
+    const json = await (await route.fetch()).json();
+    json.explanation.alarm = { due: "2020-06-01T00:00:00Z", waitsFor: "a member", failures: 2, lastFailure: "<b>down</b>" };
+    await route.fulfill({ json });
+  });
+  await page.goBack();
+  await sees("dl", /Alarm.+Waiting for a memberAlarm failures2 in a row, the last: <b>down<\/b>/);
   await page.unrouteAll({ behavior: "wait" });
   await check();
 });

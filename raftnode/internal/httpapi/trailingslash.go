@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// serveTrailingSlash serves POST /v1/placements/KIND/KEY:VERB and /v1/locks/NAME:VERB if the key or
+// serveTrailingSlash serves the verbs of /v1/placements, /v1/alarms and /v1/locks if the key or
 // name ends in a slash. The gateway's patterns cannot match such a path, because its last segment
 // is only a verb. serveTrailingSlash reports whether it handled the request.
 func (j *jsonAPI) serveTrailingSlash(w http.ResponseWriter, r *http.Request) bool {
@@ -30,6 +30,8 @@ func (j *jsonAPI) serveTrailingSlash(w http.ResponseWriter, r *http.Request) boo
 			return false
 		}
 		req, call = j.placementCall(kind, key, verb)
+	} else if id, ok := strings.CutPrefix(path, "/v1/alarms/"); ok && verb == "clear" {
+		req, call = j.clearAlarmCall(id)
 	} else if name, ok := strings.CutPrefix(path, "/v1/locks/"); ok && name != "" {
 		req, call = j.lockCall(name, verb)
 	}
@@ -86,6 +88,15 @@ func (j *jsonAPI) placementCall(kind, key, verb string) (proto.Message, func(con
 		}
 	}
 	return nil, nil
+}
+
+// clearAlarmCall is like placementCall, for clearing the alarm of an identity.
+func (j *jsonAPI) clearAlarmCall(id string) (proto.Message, func(context.Context) (proto.Message, error)) {
+	m := &apiv1.ClearAlarmRequest{}
+	return m, func(ctx context.Context) (proto.Message, error) {
+		m.Kind, m.Key, _ = strings.Cut(id, "/")
+		return apiv1.NewPlacementsClient(j.conn).ClearAlarm(ctx, m)
+	}
 }
 
 // lockCall is like placementCall, for the verbs on a lock.
