@@ -2,6 +2,7 @@ package raftnode_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -16,6 +17,8 @@ import (
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 )
+
+var alarmLead = flag.Duration("alarm-lead", 30*time.Second, "time that BenchmarkAlarms_Together has to set its alarms")
 
 // alarmBench is three servers with disks, and three members, in one process and over TCP.
 type alarmBench struct {
@@ -113,7 +116,7 @@ func (x *alarmBench) setAlarms(due func(key int) time.Time) {
 	}
 	all.Wait()
 	if x.b.Failed() || time.Until(due(0)) < time.Second {
-		x.b.Fatal("the alarms were not set before the first was due")
+		x.b.Fatalf("setting the alarms ended %v after the first was due; see -alarm-lead", time.Since(due(0)))
 	}
 	time.Sleep(time.Until(due(0)))
 }
@@ -133,7 +136,7 @@ func (x *alarmBench) setAlarm(key int) error {
 func (x *alarmBench) report() {
 	select {
 	case <-x.done:
-	case <-time.After(time.Minute):
+	case <-time.After(2 * *alarmLead):
 		x.b.Fatal("some alarms were not called")
 	}
 	x.mu.Lock()
@@ -166,7 +169,7 @@ func BenchmarkAlarms_Spread(b *testing.B) {
 func BenchmarkAlarms_Together(b *testing.B) {
 	const count = 100_000
 	x := newAlarmBench(b, count)
-	due := time.Now().Add(30 * time.Second)
+	due := time.Now().Add(*alarmLead)
 	x.setAlarms(func(int) time.Time { return due })
 	var finished atomic.Bool
 	var callers sync.WaitGroup
