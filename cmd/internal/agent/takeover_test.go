@@ -14,6 +14,7 @@ func TestTakeover_AfterLastProcess(t *testing.T) {
 	for _, agentExits := range []bool{false, true} {
 		runLab(t, func(l *lab) {
 			a := l.newAgent("a1")
+			a.config.Hooks = "" // with hooks, Member.Close itself waits for the processes
 			a.killTime = time.Second
 			other := l.startPair(a)
 			a.failsToStart.Store(true)
