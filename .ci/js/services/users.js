@@ -11,7 +11,6 @@ import { setTimeout as sleep } from "node:timers/promises";
  * @typedef {object} User
  * @property {string} key
  * @property {string} [cookie]
- * @property {boolean} [inBurst]
  * @property {string[]} acknowledged
  *
  * @typedef {(url: string, user: User, entry: string, signal: AbortSignal) => Promise<string[]>} Visit
@@ -75,7 +74,7 @@ const commands = {
     const before = [...visits];
     while (visits.some((n, i) => n < before[i] + 2)) await sleep(20);
   },
-  burst: () => Promise.all(Array.from({ length: BURST }, () => visitAndCheck({ ...newUser(), inBurst: true }))),
+  burst: () => Promise.all(Array.from({ length: BURST }, () => visitAndCheck(newUser()))),
   // From "crash" to "recover", visits may fail, and what the service has not saved may be lost.
   crash() {
     crash = true;

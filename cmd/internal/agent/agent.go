@@ -80,7 +80,14 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 	context.AfterFunc(running, a.linger.begin)
 	listenersMayClose := newEvent()
 	context.AfterFunc(running, func() { time.AfterFunc(a.config.ShutdownDelay, listenersMayClose.fire) })
-	defer a.closeServers()
+	leaveTimedOut := newEvent()
+	context.AfterFunc(a.linger.ctx, func() { time.AfterFunc(a.config.LeaveTimeout, leaveTimedOut.fire) })
+	defer func() {
+		if !a.config.ExtendStop || ctx.Err() == nil {
+			leaveTimedOut.fire()
+		}
+		a.closeServers(leaveTimedOut)
+	}()
 	peerAddress, err := a.listen(running, trust, stop)
 	if err != nil {
 		return err
@@ -153,11 +160,16 @@ func closeAfter(ctx context.Context, next http.Handler) http.Handler {
 	})
 }
 
-// closeServers lets the requests that this agent forwards finish, for up to the stop timeout.
-// It ends the forwarded WebSockets and subscriptions.
-func (a *Agent) closeServers() {
-	ctx, cancel := context.WithTimeout(context.Background(), a.config.StopTimeout)
+// closeServers lets the requests that this agent forwards finish, until the stop timeout has passed
+// and mayCut has fired. It ends the forwarded WebSockets and subscriptions.
+func (a *Agent) closeServers(mayCut *event) {
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	timeout := time.AfterFunc(a.config.StopTimeout, func() {
+		<-mayCut.done
+		cancel()
+	})
+	defer timeout.Stop()
 	var closing sync.WaitGroup
 	closing.Go(func() { _ = a.front.router.Shutdown(ctx) })
 	for _, server := range a.servers {

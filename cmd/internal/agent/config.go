@@ -68,8 +68,10 @@ type Config struct {
 	ShutdownDelay   time.Duration // from the start of a shutdown until the ports may close
 	RepeatGetAfter  time.Duration // until a GET that blocks a stop moves; zero means never
 
-	// ExtendExit lets a service that saves on SIGTERM exceed StopTimeout, within LeaveTimeout.
-	ExtendExit bool
+	// EndGetAfter, if not zero, replaces RepeatGetAfter: the GET gets status 504 and does not move.
+	EndGetAfter time.Duration
+	// ExtendStop lets requests, and a save on SIGTERM, exceed StopTimeout within LeaveTimeout.
+	ExtendStop bool
 }
 
 func invalid(flag string, value any, rule string, args ...any) error {
@@ -77,6 +79,15 @@ func invalid(flag string, value any, rule string, args ...any) error {
 }
 
 func (c *Config) isGateway() bool { return len(c.Command) == 0 }
+
+// requestTime returns how long a stop waits for running requests. It leaves time for the save.
+func (c *Config) requestTime() time.Duration {
+	if !c.ExtendStop {
+		return c.StopTimeout
+	}
+	const limit = time.Hour - requestMargin // of Kind.StopTimeout
+	return min(max(c.StopTimeout, c.LeaveTimeout-c.StopTimeout), limit)
+}
 
 // validate checks everything but the routes.
 func (c *Config) validate() error {

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -57,9 +58,11 @@ func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, trus
 	transport.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
 	f := &frontend{table: table, trust: trust, report: report, accessLog: c.AccessLog}
 	f.peers = newPeerList(c, client, report)
-	f.polls = &pollMover{grace: c.RepeatGetAfter, peers: f.peers, blocked: map[placement.Identity]*blockedKey{}}
+	f.polls = &pollMover{grace: cmp.Or(c.EndGetAfter, c.RepeatGetAfter), repeats: c.EndGetAfter == 0, peers: f.peers, blocked: map[placement.Identity]*blockedKey{}}
 	f.usage = &usageTable{report: report, keys: map[placement.Identity]*keyUsage{}}
 	f.creator = &creator{config: c, client: client, peers: f.peers, usage: f.usage, report: report, stopped: make(chan struct{})}
+	f.creator.reserve = table.renewalReserve(c.Member.Capacity)
+	f.creator.delaysCordon = table.hasRenewals() && table.createsAllKinds()
 	f.router = httproute.Router{Client: client, Transport: transport, Scheme: "http", ErrorHandler: report.routingError}
 	f.router.OwnerTimeout = min(max(c.LeaveTimeout, ownerWaitMin), ownerWaitMax)
 	if trust != nil {
@@ -161,6 +164,12 @@ func (f *frontend) serveOwned(b *backend, w http.ResponseWriter, req *http.Reque
 	}
 	f.callService(b, w, req, a, func(resp *http.Response) {
 		finish()
+		if to := accessOf(req).target; to.secret {
+			f.usage.followCookie(a.Identity, to.creation, resp)
+		}
+		if resp.StatusCode < http.StatusBadRequest {
+			f.creator.confirm(a)
+		}
 		ended := accessOf(req).target.releases && isSuccess(resp.StatusCode)
 		if ended || strings.EqualFold(resp.Header.Get(headerRelease), "true") {
 			f.usage.release(a, releaseService)

@@ -67,7 +67,9 @@ func TestCreate(t *testing.T) {
 		a2.want(502, "POST", "/docs?id=0")
 		a1.want(502, "POST", "/docs?id="+strings.Repeat("k", placement.KeyBytesMax+1))
 		a1.want(403, "POST", "/docs?id=denied&status=403")
+		time.Sleep(a1.config.IdleTimeout)
 		l.wantOwner("denied", "")
+		a2.want(409, "POST", "/docs?id=0&status=409")
 
 		time.Sleep(40 * time.Second)
 		a2.want(200, "GET", "/docs/0")

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/berth/berth/lookupclient"
 )
@@ -12,11 +13,13 @@ type keyHold struct {
 	service      *service
 	polls        *pollMover
 	began, ended *event
-	serving      sync.Map // the set of each *lookupclient.Activation that may have requests
+	hadKeys      atomic.Bool // the service may have something to save on SIGTERM
+	serving      sync.Map    // the set of each *lookupclient.Activation that may have requests
 }
 
 // run implements [lookupclient.Kind.Run]. The member releases a key only after it has returned.
 func (h *keyHold) run(a *lookupclient.Activation) {
+	h.hadKeys.Store(true)
 	h.serving.Store(a, nil)
 	<-a.Context().Done() // follows the key's last request
 	h.serving.Delete(a)

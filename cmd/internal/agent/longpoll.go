@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,14 +20,19 @@ import (
 // pollWatchDelay spares a quick request the cost of a goroutine.
 const pollWatchDelay = 100 * time.Millisecond
 
-var errPollMoved = errors.New("the request goes to the key's next owner")
+// EndGetAfterDefault is the usual value of [Config.EndGetAfter].
+const EndGetAfterDefault = 1500 * time.Millisecond
 
-// pollMover implements --repeat-get-after. A stopping key admits no requests while it waits for the
-// running ones, so a long poll locks out the key's other clients. If that happens, the agent cancels
-// the poll and sends it to the next owner: HTTP allows a proxy to repeat a GET.
+var errPollMoved = fmt.Errorf("a GET kept other requests from the key's next owner: %w", os.ErrDeadlineExceeded)
+
+// pollMover gets long polls out of the way of a stop. A stopping key admits no requests while it waits
+// for the running ones, so a long poll locks out the key's other clients. If that happens, the agent
+// cancels the poll. Only with --repeat-get-after does it send the poll to the next owner.
 type pollMover struct {
-	grace time.Duration // zero turns it off
-	peers *peerList
+	grace      time.Duration // zero turns it off
+	repeats    bool
+	peers      *peerList
+	unanswered sync.Map // the set of each *poll that waits for the service
 
 	mu       sync.Mutex
 	blocked  map[placement.Identity]*blockedKey
@@ -75,6 +82,23 @@ func (m *pollMover) recordRequest(id placement.Identity) {
 	}
 }
 
+// currentPolls returns a function that reports whether the GETs that a stop could fail now have
+// responses. A slow GET looks like a long poll, so a shutdown serves its keys until then.
+func (m *pollMover) currentPolls() (answered func() bool) {
+	var polls []any
+	for p := range m.unanswered.Range {
+		polls = append(polls, p)
+	}
+	return func() bool {
+		for ; len(polls) > 0; polls = polls[1:] {
+			if _, ok := m.unanswered.Load(polls[0]); ok {
+				return false
+			}
+		}
+		return true
+	}
+}
+
 // poll is a GET for a key, which may be a long poll.
 type poll struct {
 	mover   *pollMover
@@ -84,7 +108,7 @@ type poll struct {
 
 type pollKey struct{}
 
-// pollOf returns nil unless the request can be repeated.
+// pollOf returns nil unless the request may be a long poll.
 func pollOf(req *http.Request) *poll {
 	p, _ := req.Context().Value(pollKey{}).(*poll)
 	return p
@@ -128,9 +152,14 @@ func (p *poll) serve(proxy relay.Proxy, w http.ResponseWriter, req *http.Request
 		}
 	})
 	defer watch.Stop()
+	if !p.mover.repeats {
+		p.mover.unanswered.Store(p, nil)
+		defer p.mover.unanswered.Delete(p)
+	}
 	inspect, fail := proxy.Inspect, proxy.Fail
 	proxy.Inspect = func(resp *http.Response) error {
 		watch.Stop()
+		p.mover.unanswered.Delete(p)
 		if p.decided.Swap(true) {
 			return errPollMoved
 		}
@@ -139,8 +168,11 @@ func (p *poll) serve(proxy relay.Proxy, w http.ResponseWriter, req *http.Request
 		}
 		return inspect(resp)
 	}
-	proxy.Fail = func(w http.ResponseWriter, req *http.Request, err error) {
-		p.moved = errors.Is(err, errPollMoved) || errors.Is(context.Cause(ctx), errPollMoved)
+	proxy.Fail = func(w http.ResponseWriter, _ *http.Request, err error) {
+		if errors.Is(context.Cause(ctx), errPollMoved) {
+			err = errPollMoved
+		}
+		p.moved = p.mover.repeats && errors.Is(err, errPollMoved)
 		if !p.moved {
 			fail(w, req, err)
 		}

@@ -383,9 +383,12 @@ func TestProgress_LongSaveOnSIGTERM(t *testing.T) {
 		runLab(t, func(l *lab) {
 			a := l.newAgent("a1")
 			a.config.Hooks, a.exitTime = "", exitTime
-			a.config.ExtendExit = true
+			a.config.ExtendStop = true
 			end := l.startPair(a).load(2)
-			a.stop()
+			a.shutDown()
+			if err := a.wait(); (err != nil) != (kills > 0) {
+				l.Errorf("got %v, want an error only after a kill", err)
+			}
 			end()
 			l.wantOrder("a1 SIGTERM", "a1 exit", "a2 activate 1")
 			l.wantCount("a1 SIGKILL", kills)

@@ -79,6 +79,7 @@ type run struct {
 	leaveOnce     sync.Once
 	leaveReturned *event
 	exitDeadline  time.Time // if not zero, the service may save on SIGTERM at least until then
+	saveKilled    bool      // the service was killed while it may have been saving on SIGTERM
 
 	// tasks, such as the health checks, run until the service gets a signal.
 	tasks     sync.WaitGroup
@@ -165,7 +166,7 @@ func (r *run) join() (runState, error) {
 }
 
 func (r *run) memberConfig() lookupclient.MemberConfig {
-	kind := lookupclient.Kind{IdleTimeout: r.config.IdleTimeout, StopTimeout: r.config.StopTimeout + requestMargin, Run: r.hold.run}
+	kind := lookupclient.Kind{IdleTimeout: r.config.IdleTimeout, StopTimeout: r.config.requestTime() + requestMargin, Run: r.hold.run}
 	if r.config.Hooks != "" {
 		kind.Activate = r.hooks.activate
 		kind.Run = r.hooks.run
@@ -228,15 +229,23 @@ func (r *run) serve() (runState, error) {
 
 // cordonAndLinger takes no new keys, and lets keys and requests finish within --linger.
 func (r *run) cordonAndLinger() (runState, error) {
+	pollsAnswered := r.front.polls.currentPolls()
+	pollDeadline := time.Now().Add(min(r.config.StopTimeout, r.config.LeaveTimeout))
 	r.front.creator.stop(r.service.retired, r.linger.ctx)
 	r.report.log.Info("leaving the cluster", "keys", r.member.State().Held, "linger", r.linger.limit)
 	if r.linger.limit > 0 {
+		ended := func() bool { return r.linger.ctx.Err() != nil || r.service.retired.Err() != nil }
+		if r.front.creator.mayRenew() {
+			r.await(func() bool { return ended() || !r.front.creator.mayRenew() })
+		}
 		r.beginLeave()
 		r.awaitUntil(time.Now().Add(r.linger.limit), func() bool {
 			keysFinished := r.leaveReturned.hasFired() || r.hold.servesOnlyAlwaysOn()
 			isIdle := keysFinished && r.hasNoKeylessRequest()
-			return isIdle || r.linger.ctx.Err() != nil || r.service.retired.Err() != nil
+			return isIdle || ended()
 		})
+	} else if !pollsAnswered() {
+		r.awaitUntil(pollDeadline, pollsAnswered)
 	}
 	return stateLeaving, nil
 }
@@ -254,11 +263,15 @@ func (r *run) leave() (runState, error) {
 	}
 	r.member.EndLinger()
 	r.beginLeave()
-	r.await(func() bool { return r.leaveReturned.hasFired() || r.hold.holdsAll() || r.hooks.stuck.hasFired() })
+	r.await(func() bool {
+		// holdKeys may have used a part of the requests' time.
+		saveIsDue := !r.exitDeadline.IsZero() && time.Since(begin) > r.config.requestTime()+requestMargin
+		return saveIsDue || r.leaveReturned.hasFired() || r.hold.holdsAll() || r.hooks.stuck.hasFired()
+	})
 	if r.hooks.stuck.hasFired() {
 		return stateRescuing, nil
 	}
-	r.finishKeylessRequests(r.config.StopTimeout - time.Since(begin))
+	r.finishKeylessRequests(r.config.requestTime() - time.Since(begin))
 	return stateTerminating, nil
 }
 
@@ -270,7 +283,7 @@ func (r *run) savesOnExit() bool { return r.config.Hooks == "" && r.config.Membe
 func (r *run) holdKeys() {
 	timeout := r.config.LeaveTimeout
 	holdTime := timeout - min(releaseTime, timeout/2)
-	if r.config.ExtendExit {
+	if r.config.ExtendStop {
 		r.exitDeadline = time.Now().Add(holdTime - exitMargin)
 	}
 	r.after(holdTime, func() {
@@ -298,9 +311,11 @@ func (r *run) terminate() (runState, error) {
 	}
 	r.detach()
 	limit := max(r.config.StopTimeout, time.Until(r.exitDeadline))
-	if err := r.service.terminate(limit); err != nil {
+	killed, err := r.service.terminate(limit)
+	if err != nil {
 		return stateEnded, err
 	}
+	r.saveKilled = killed && r.hold.hadKeys.Load()
 	return stateReleasing, nil
 }
 
@@ -320,6 +335,9 @@ func (r *run) stopResult() error {
 	}
 	if err := context.Cause(r.service.ctx); err != nil {
 		return fmt.Errorf("killed the service before it had released its keys: %v", err)
+	}
+	if r.saveKilled {
+		return errors.New("killed the service, which may not have saved its keys: it did not exit in time after SIGTERM; raise --leave-timeout, and --stop-timeout if it is set")
 	}
 	return nil
 }

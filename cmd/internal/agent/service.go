@@ -84,14 +84,14 @@ func (s *service) fail(reason string, err error) { s.kill(serviceFailure{reason,
 func (s *service) killForLostLease() { s.fail(reasonLeaseLost, lookupclient.ErrLeaseLost) }
 
 // terminate sends SIGTERM, and SIGKILL after limit. It waits for the processes.
-func (s *service) terminate(limit time.Duration) error {
+func (s *service) terminate(limit time.Duration) (killed bool, _ error) {
 	s.process.terminate()
 	timeout := time.AfterFunc(limit, func() {
 		s.report.log.Warn("killing the service, because it has not exited within --stop-timeout of SIGTERM", "waited", limit.Round(time.Millisecond))
 		s.process.kill()
 	})
-	defer timeout.Stop()
-	return s.process.wait()
+	err := s.process.wait()
+	return !timeout.Stop(), err
 }
 
 // statusError is a response of the service whose status is not 2xx.

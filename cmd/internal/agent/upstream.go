@@ -27,9 +27,10 @@ const (
 
 const (
 	dialTimeout = 2 * time.Second
-	// upstreamIdleTimeout is below the keep-alive timeouts of common servers, which start at 2s. A
-	// request fails if the service closes the connection just as it is sent.
-	upstreamIdleTimeout = time.Second
+	// upstreamIdleTimeout is below any practical keep-alive timeout. A request fails if the service
+	// closes the connection just as it is sent, and a retry could run it twice. Connections are still
+	// reused under load, and a new local one is cheap.
+	upstreamIdleTimeout = 20 * time.Millisecond
 )
 
 // upstreamAddress is where the service listens.

@@ -30,6 +30,7 @@ type keyUsage struct {
 	lastUsed   time.Time
 	activation *lookupclient.Activation // nil until the service has had a request
 	hasState   bool                     // the service may have state for activation
+	expiry     keyExpiry
 }
 
 // enter counts a request for id, until leave is called.
@@ -51,6 +52,9 @@ func (t *usageTable) leave(id placement.Identity) {
 	switch {
 	case u.requests > 0:
 	case u.activation == nil:
+		delete(t.keys, id)
+	case u.expiry.hasPassed() && !u.activation.Kept():
+		t.release(u.activation, releaseService)
 		delete(t.keys, id)
 	case !u.hasState && !u.activation.Kept():
 		t.release(u.activation, releaseRejected)
@@ -76,6 +80,8 @@ func (t *usageTable) discard(a *lookupclient.Activation) {
 	defer t.mu.Unlock()
 	if u := t.keys[a.Identity]; u != nil && u.activation == a {
 		u.activation = nil
+		u.expiry.stopTimer()
+		u.expiry = keyExpiry{}
 		if u.requests == 0 {
 			delete(t.keys, a.Identity)
 		}

@@ -14,7 +14,7 @@ export const saves = "never";
  * Two players join a new match. The second must see the move of the first.
  * @type {import("../users.js").Visit}
  */
-export async function visit(server, user, entry, signal) {
+export async function visit(server, _user, entry, signal) {
   const lobby = new LobbyClient({ server });
   await lobby.listGames();
   const { matchID } = await lobby.createMatch(game.name ?? "", { numPlayers: 2 });
@@ -34,9 +34,7 @@ export async function visit(server, user, entry, signal) {
   const second = await join("1");
   first.moves.say(entry);
   while (second.getState()?.ctx.currentPlayer !== "1") await sleep(10, null, { signal });
-  if (user.inBurst) { // a copy that lingers cannot own the next match
-    const { nextMatchID } = await lobby.playAgain(game.name ?? "", matchID, { playerID: "0", credentials: first.credentials ?? "" });
-    await lobby.getMatch(game.name ?? "", nextMatchID);
-  }
+  const { nextMatchID } = await lobby.playAgain(game.name ?? "", matchID, { playerID: "0", credentials: first.credentials ?? "" });
+  await lobby.getMatch(game.name ?? "", nextMatchID);
   return second.getState()?.G.entries ?? [];
 }

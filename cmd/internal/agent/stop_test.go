@@ -1,0 +1,107 @@
+//go:build linux
+
+package agent
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestStop_RequestsOutlastDefaultStopTimeout(t *testing.T) {
+	for _, path := range []string{"/docs/1?", "/docs/forwarded?", "/lobby?", "/docs?id=new&"} {
+		for _, hooks := range []string{"", "/berth"} {
+			runLab(t, func(l *lab) {
+				a := l.newScriptedAgent("a1")
+				a.config.Hooks, a.config.ExtendStop = hooks, true
+				a.start().want(200, "PUT", "/docs/1")
+				l.newScriptedAgent("a2").start().want(200, "POST", "/docs?id=forwarded")
+				time.AfterFunc(time.Second, a.shutDown)
+				a.want(200, "POST", path+"wait=19s")
+				a.stop()
+			})
+		}
+	}
+}
+
+func TestStop_EndlessRequestsLeaveTimeToSave(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newScriptedAgent("a1")
+		a.config.ExtendStop, a.exitTime = true, 6*time.Second
+		end := l.startPair(a).load(2)
+		go l.request("POST", "http://a1:8080/lobby?wait=1m")
+		go l.request("POST", "http://a1:8080/docs/1?wait=1m")
+		time.Sleep(time.Second)
+		a.stop()
+		end()
+		l.wantOrder("a1 SIGTERM", "a1 exit", "a2 activate 1")
+	})
+}
+
+func TestStop_KilledSaveIsAnError(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Hooks, a.exitTime = "", time.Hour
+		a.start().placeKeys(1)
+		a.shutDown()
+		a.wantError("may not have saved")
+		l.wantOwner("0", "")
+	})
+}
+
+func TestStop_GetRunsOnce(t *testing.T) {
+	for wait, status := range map[time.Duration]int{8 * time.Second: 200, 25 * time.Second: 504} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.config.EndGetAfter = EndGetAfterDefault
+			a.handle = delay("GET", wait)
+			other := l.startPair(a)
+			end := other.load(2)
+			time.AfterFunc(time.Second, a.shutDown)
+			other.want(status, "GET", "/docs/1")
+			a.stop()
+			if longest := end(); longest > 3*time.Second {
+				l.Errorf("a request waited for %v, want at most 3s", longest)
+			}
+			l.wantCount("a2 GET", 0)
+		})
+	}
+}
+
+// The service closes a connection just as a request arrives after its keep-alive timeout.
+func TestShortKeepAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keepAlive = 50 * time.Millisecond
+		p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
+		defer p.transport.CloseIdleConnections()
+		p.transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			go func() {
+				defer func() { _ = far.Close() }()
+				for in := bufio.NewReader(far); ; {
+					begin := time.Now()
+					if _, err := http.ReadRequest(in); err != nil || time.Since(begin) >= keepAlive {
+						return
+					}
+					_, _ = io.WriteString(far, "HTTP/1.1 204 No Content\r\n\r\n")
+				}
+			}()
+			return near, nil
+		}
+		for range 2 {
+			w := httptest.NewRecorder()
+			p.serve(w, httptest.NewRequest("POST", "/", nil), nil)
+			if w.Code != http.StatusNoContent {
+				t.Errorf("got status %d, want 204", w.Code)
+			}
+			time.Sleep(keepAlive)
+		}
+	})
+}
