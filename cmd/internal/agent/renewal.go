@@ -53,7 +53,7 @@ func (t *routeTable) renewalReserve(capacity uint32) int64 {
 func (c *creator) awaitRoom(ctx context.Context, member *lookupclient.Member) (done func()) {
 	capacity := int64(c.config.Member.Capacity)
 	for begin := time.Now(); ; ctxtime.Wait(ctx, creationPollInterval) {
-		fits := c.placing.Add(1)+int64(member.State().Held) <= capacity
+		fits := c.placing.Add(1)+int64(member.State().Held)+c.usage.releasing.Load() <= capacity
 		if fits || capacity == 0 || ctx.Err() != nil || time.Since(begin) > roomTimeout {
 			return func() { c.placing.Add(-1) }
 		}
