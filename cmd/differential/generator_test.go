@@ -150,6 +150,11 @@ func (g generator) addBody(x *exchange) {
 		x.ending = leavesInUpload
 	case g.oneIn(6):
 		x.reading = readsNever
+		if x.site.name == "echo" && x.content == gzipText {
+			// Decompress closes and replaces the body. net/http then overlooks a long unread rest, and
+			// any HTTP/1.1 client may lose the response to a reset.
+			x.size = min(x.size, 40_000)
+		}
 		// net/http closes an HTTP/2 connection if trailers arrive for a stream that it has ended.
 		x.requestTrailer = x.requestTrailer && !x.http2
 	}
