@@ -47,6 +47,8 @@ const (
 	WorkSummon = WorkOnDemand
 	// WorkCounter marks a run whose members host counters.
 	WorkCounter = "counter"
+	// WorkAlarm marks a run whose members host timers, which set alarms.
+	WorkAlarm = "alarm"
 	// WorkStream marks a run whose clients keep streams open to chats.
 	WorkStream = "stream"
 	// WorkIncident marks a run that stages a failure of the application, from which berth must recover.
@@ -78,6 +80,7 @@ var checkers = []checker{
 	{"fence", WorkActivation, checkFence},
 	{"updates", WorkCounter, checkUpdates},
 	{"passivation", WorkCounter, checkPassivation},
+	{"alarms", WorkAlarm, checkAlarms},
 	{"streams", WorkStream, checkStreams},
 	{"lock", WorkLock, checkLock},
 	{"durable", WorkLookup, checkDurable},

@@ -684,6 +684,10 @@ var corruptions = []struct {
 	{"an always-on identity is passivated", "passivation", func(s *corruptible) {
 		s.beforeTeardown(history.Event{Hold: &history.Hold{Identity: "always-on/1", Member: "m1", Epoch: 1 << 40, From: 1, To: 2, Ended: true, Why: history.Passivated}})
 	}},
+	{"a deadline is never handled", "alarms", func(s *corruptible) {
+		s.beforeTeardown(history.Event{Write: &history.Write{Resource: "timer/1", Writer: "m1", Token: 1 << 40, Accepted: true, Value: "946684800000"}})
+		s.beforeTeardown(history.Event{Write: &history.Write{Resource: "timer/1", Writer: "m2", Token: 1<<40 - 1, Value: "1"}})
+	}},
 	{"a stream outlives its activation", "streams", func(s *corruptible) {
 		s.beforeTeardown(history.Event{Hold: &history.Hold{Identity: "chat/1", Member: "m2", Epoch: 1<<40 + 1, From: 1, To: 2}})
 		s.beforeTeardown(history.Event{Reply: &history.Reply{Identity: "chat/1", Transport: "grpc", Member: "m1", Epoch: 1 << 40, Sent: 3}})

@@ -30,6 +30,7 @@
 //	             faults, 10 s never pass without a change
 //	updates      no acknowledged write to a counter is overwritten unread by a later one
 //	passivation  no always-on identity is passivated, and some other identity is
+//	alarms       an alarm callback handles every deadline that a timer has stored
 //	recovery     after an incident, every identity that is not at fault is served in time
 //	leases       no member that can reach a working majority loses its lease
 //	elections    a planned step costs at most one election, and a working leader stays

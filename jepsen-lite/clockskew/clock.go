@@ -27,6 +27,8 @@ type Clock struct {
 	// Wall shifts the wall clock in either direction by up to [JumpMax]. The wall clock always runs
 	// at the real rate.
 	Wall time.Duration
+	// ResetWall undoes all earlier shifts of the wall clock.
+	ResetWall bool `json:",omitempty"`
 }
 
 // Validate returns an error if a field is out of range.

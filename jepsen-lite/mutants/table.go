@@ -8,7 +8,7 @@ func All() []Mutant {
 	for _, m := range slices.Concat(
 		leaseMutants(), nodeMutants(), clientMutants(), stateMutants(), apiMutants(), groupMutants(),
 		libraryMutants(), storageMutants(), overloadMutants(), recoveryMutants(), offerMutants(),
-		agentMutants(), alarmServerMutants(), takeoverMutants(), outageMutants(),
+		agentMutants(), wakeMutants(), alarmServerMutants(), takeoverMutants(), outageMutants(),
 	) {
 		if m.Scenario == "" {
 			simulated = append(simulated, m)

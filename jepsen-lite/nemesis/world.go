@@ -78,6 +78,8 @@ type ClockFault struct {
 	// Step is how far the monotonic clock jumps forward. Wall is how far the wall clock jumps, in
 	// either direction.
 	Step, Wall time.Duration
+	// ResetWall undoes all earlier jumps of the wall clock.
+	ResetWall bool
 }
 
 // ClientsHost is the host from which the clients in the test's own process connect.

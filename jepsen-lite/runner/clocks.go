@@ -123,7 +123,7 @@ func (k *cluster) applyClock(name string, f nemesis.ClockFault) error {
 	defer cancel()
 	var err error
 	k.await(ctx, func() bool {
-		err = clockskew.Set(k.clockSocket(name), clockskew.Clock{RatePPM: f.RatePPM, Step: f.Step, Wall: f.Wall})
+		err = clockskew.Set(k.clockSocket(name), clockskew.Clock{RatePPM: f.RatePPM, Step: f.Step, Wall: f.Wall, ResetWall: f.ResetWall})
 		early := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)
 		return !early || !w.Runs() || w.Stopped()
 	})

@@ -63,6 +63,7 @@ type Config struct {
 	Note func(format string, args ...any)
 
 	counters bool // the binary can host counters
+	timers   bool // the scenario has timers, and the binary can host them
 	light    bool // the members get lightFlag
 	// runDirs indicates that the binary has reapers.
 	runDirs bool

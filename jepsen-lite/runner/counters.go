@@ -14,6 +14,9 @@ import (
 // countersFlag makes a member process host counters. lightFlag makes it use less CPU time.
 const countersFlag, lightFlag = "--counters", "--light"
 
+// timersFlag makes a member process host timers.
+const timersFlag = "--timers"
+
 // detectWorkload finds out whether the binary supports the members' workload: a light one, or one with
 // counters. An older binary runs its usual workload.
 func (c *Config) detectWorkload(ctx context.Context) error {
@@ -23,6 +26,7 @@ func (c *Config) detectWorkload(ctx context.Context) error {
 		c.light = bytes.Contains(help, []byte(lightFlag))
 		return nil
 	}
+	c.timers = c.Scenario.Timers && bytes.Contains(help, []byte(timersFlag))
 	c.counters = bytes.Contains(help, []byte(countersFlag))
 	if c.counters || err != nil {
 		return nil // a binary that does not run is reported when the cluster starts
@@ -41,6 +45,8 @@ func (c *Config) workloadArgs() []string {
 		return []string{lightFlag}
 	case !c.counters:
 		return nil
+	case c.timers:
+		return []string{countersFlag, timersFlag}
 	case c.Scenario.Unclaimed:
 		return []string{countersFlag, "--unclaimed"}
 	}

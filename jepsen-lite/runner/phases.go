@@ -50,6 +50,7 @@ func (r *run) runPhases(ctx context.Context) error {
 		return err
 	}
 	r.phase(history.PhaseHealed)
+	r.healed.Store(true)
 	begin := time.Now()
 	r.retryRemovals(ctx)
 	if err := r.awaitReady(ctx, healTimeout, "the cluster did not recover"); err != nil {
@@ -102,6 +103,9 @@ func (r *run) missingProgress(before map[string]int) (list []string) {
 	if r.config.counters {
 		list = append(list, r.resource.Counters.MissingProgress(r.Members())...)
 	}
+	if waiting, _ := r.resource.Counters.Timers(); len(waiting) > 0 {
+		list = append(list, fmt.Sprintf("the alarms of %v are called", waiting))
+	}
 	if !r.clients.Covered() {
 		list = append(list, "every kind of operation succeeds")
 	}
@@ -141,7 +145,7 @@ func (r *run) heal() error {
 		errs = append(errs, s.healDisk())
 	}
 	for _, name := range slices.Concat(r.Servers(), namesOf(r.nonServers())) {
-		errs = append(errs, r.resume(name), r.ensureRunning(name), r.applyClock(name, nemesis.ClockFault{}))
+		errs = append(errs, r.resume(name), r.ensureRunning(name), r.applyClock(name, nemesis.ClockFault{ResetWall: true}))
 	}
 	return errors.Join(errs...)
 }

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/internal/scratch"
@@ -82,6 +83,7 @@ type run struct {
 	clients  *workload.Clients  // those in the test process
 	report   *Report            // what Run returns
 	started  bool               // the set-up has succeeded, and ROOT/latest points to the run
+	healed   atomic.Bool        // the faults have ended
 }
 
 // Run runs a scenario. The report names the run directory, which holds the history even if Run
@@ -286,10 +288,14 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	if c.Scenario.Available {
 		identities = 2 // each owner polls, and these runs must leave the machine responsive
 	}
+	var timersUntil func() bool
+	if c.timers {
+		timersUntil = r.healed.Load
+	}
 	r.clients = workload.NewClients(workload.ClientsConfig{
 		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: identities, Summoned: c.Scenario.summoned(), Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
 		Counters: c.counters, Chats: c.Scenario.Streams, Common: history.Clock(r.start), Dial: r.dial(nemesis.ClientsHost), Recorder: r.rec,
-		TLS: r.certs.own, Arrivals: c.Scenario.hasArrivals(), RoundTrip: c.Scenario.Site.RoundTrip,
+		TimersUntil: timersUntil, TLS: r.certs.own, Arrivals: c.Scenario.hasArrivals(), RoundTrip: c.Scenario.Site.RoundTrip,
 	})
 	r.identities = func() (list []string) {
 		for _, key := range r.clients.Current() {
@@ -342,6 +348,9 @@ func (r *run) header() *history.Run {
 	}
 	if c.Scenario.Available {
 		h.Workload = []string{check.WorkLookup, check.WorkActivation, check.WorkWatch, check.WorkExport, check.WorkAvailability}
+	}
+	if c.timers {
+		h.Workload = append(h.Workload, check.WorkAlarm)
 	}
 	if c.counters {
 		h.Workload = append(h.Workload, check.WorkCounter)

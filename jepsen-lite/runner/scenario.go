@@ -31,6 +31,8 @@ type Scenario struct {
 	Streams bool
 	// Reapers gives each member a run directory and a berth member reap.
 	Reapers bool
+	// Timers makes members host identities that set alarms.
+	Timers bool
 	// Stale makes clients use stale reads and treat the results as current.
 	Stale bool
 	// Readers adds one client for each server that only sends lookups to that server.
@@ -261,7 +263,7 @@ func concatFaults(lists ...[]nemesis.Fault) []nemesis.Fault {
 func Scenarios() []Scenario {
 	return []Scenario{
 		{Name: "steady", About: "no faults; every other scenario starts like this", Servers: 3},
-		{Name: "crashes", About: "SIGKILL for the leader, followers, all servers together, members, lock holders and clients", Servers: 3, Faults: crashes, Reapers: true},
+		{Name: "crashes", About: "SIGKILL for the leader, followers, all servers together, members, lock holders and clients", Servers: 3, Faults: crashes, Reapers: true, Timers: true},
 		{Name: "pauses", About: "SIGSTOP for the leader, followers, members, lock holders and clients, for longer than every lease", Servers: 3, Faults: pauses, Reapers: true},
 		{Name: "pauses-of-owners", About: "SIGSTOP for members and lock holders only, for longer than every lease", Servers: 3, Faults: pausesOfOwners},
 		streamsScenario(),
@@ -284,7 +286,7 @@ func Scenarios() []Scenario {
 		{Name: "slow-leader", About: "the leader's disk is far slower than the others; it must hand over", Servers: 3,
 			Faults: []nemesis.Fault{fault(nemesis.SlowLeader, nemesis.None, 5*time.Second, 6*time.Second)}},
 		{Name: "tls", About: "crashes, pauses and membership changes, with mutual TLS and roles", Servers: 3, TLS: true, Faults: concatFaults(crashes, pauses, membershipChanges)},
-		{Name: "partitions", About: "the network splits in halves, or isolates the leader, members, lock holders or clients", Servers: 3, Faults: partitions, Reapers: true},
+		{Name: "partitions", About: "the network splits in halves, or isolates the leader, members, lock holders or clients", Servers: 3, Faults: partitions, Reapers: true, Timers: true},
 		{Name: "one-way", About: "links work in only one direction", Servers: 3, Faults: oneWay},
 		{Name: "one-way-link", About: "the link between the leader and one follower works in only one direction; the leader must not change", Servers: 3, Faults: []nemesis.Fault{
 			fault(nemesis.OneWayLink, nemesis.Leader, 2*time.Second, 3*time.Second), fault(nemesis.OneWayLink, nemesis.Follower, 2*time.Second, 3*time.Second),
@@ -300,7 +302,7 @@ func Scenarios() []Scenario {
 		{Name: "storm", About: "all network, process, membership and disk faults, two at a time, with a snapshot every few hundred entries",
 			Servers: 5, Together: true, Compact: true, Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates, powerLosses, badDisks)},
 		{Name: "clocks", About: "clocks drift by up to 10% or jump forward, and wall clocks jump, while members and leaders are paused", Servers: 3,
-			Together: true, Faults: concatFaults(clocks, pauses)},
+			Together: true, Timers: true, Faults: concatFaults(clocks, pauses)},
 		{Name: "clocks-beyond", About: "a partitioned member's clock runs at a tenth of its rate; the checkers must find two owners", Servers: 3,
 			Breaks: []string{"owner"}, Faults: []nemesis.Fault{unsafeFault(nemesis.Crawl, nemesis.Member)}},
 		{Name: "server-clocks-beyond", About: "a partitioned server's clock runs at a tenth of its rate; the checkers must find stale reads", Servers: 3,

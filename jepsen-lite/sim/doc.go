@@ -44,8 +44,8 @@
 //
 // Quiet periods separate the scenes, because a new leader's wait for old read leases would hide bugs
 // in member leases. Every 48 seeds, the combinations of opening and closing scenes repeat. Two in
-// five seeds have no counters. An incident lasts 15 to 75 s, however the run is cut, and has accurate
-// clocks and a lighter workload.
+// five seeds have timers instead of counters. An incident lasts 15 to 75 s, however the run is cut,
+// and has accurate clocks and a lighter workload.
 //
 // Virtual time passes only while all goroutines wait, which would hide races between two steps of
 // one goroutine. So in a third of the seeds, goroutines sometimes stall for up to a second before

@@ -46,6 +46,8 @@ type Plan struct {
 	Tail    int
 	// Counters adds the counters to the workload. For Unclaimed, see [workload.CounterHost].
 	Counters, Unclaimed bool
+	// Timers adds identities that set alarms to the workload.
+	Timers bool
 	// Incident is what a fault of kind Incident stages.
 	Incident incident.Incident
 	Faults   []Fault
@@ -197,6 +199,7 @@ func PlanOf(seed uint64) Plan {
 	}
 	r := rand.New(rand.NewPCG(seed, 1))
 	p := Plan{Seed: seed, Servers: 3, Members: 2 + r.IntN(2), Clients: 3, Lockers: 2, Length: LengthDefault, Counters: hasCounters(seed), Rates: map[string]int64{}}
+	p.Timers = !p.Counters // so that no seed pays for both
 	if r.IntN(4) == 0 {
 		p.Servers = 5
 	}

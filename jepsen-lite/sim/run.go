@@ -79,6 +79,9 @@ func Run(t *testing.T, p Plan) *Outcome {
 		if p.SnapshotEntries == 0 {
 			work = append(work, check.WorkLog)
 		}
+		if p.Timers {
+			work = append(work, check.WorkAlarm)
+		}
 		if p.Counters {
 			work = append(work, check.WorkCounter)
 		}
@@ -222,6 +225,9 @@ func (w *world) run() {
 	if w.Counters {
 		w.startCounters()
 	}
+	if w.Timers {
+		start(w.caller("timing", "c1", ""), w.placeTimers)
+	}
 	w.phase(history.PhaseFaults)
 	w.injectFaults(begin)
 	time.Sleep(time.Until(begin.Add(w.Length)))
@@ -233,6 +239,9 @@ func (w *world) run() {
 	time.Sleep(healedDuration)
 	if w.Counters {
 		w.awaitCounters(healed)
+	}
+	if w.Timers {
+		w.awaitTimers(healed)
 	}
 	w.eventually(healed, "members activate identities by themselves", func(context.Context) error {
 		if !w.selfActivated.Load() {

@@ -254,6 +254,9 @@ func (w *world) join(name string) *member {
 	for _, kind := range kinds {
 		config.Kinds[kind] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { w.runActivation(name, a) }}
 	}
+	if w.Timers {
+		config.Kinds[history.TimerKind] = workload.TimerKind(name, w.counters, time.Now)
+	}
 	if w.Counters {
 		m.counters = &workload.CounterHost{Name: name, Database: w.counters, Journal: w.journal, Unclaimed: w.Unclaimed}
 		m.counters.AddKinds(config.Kinds)

@@ -37,6 +37,8 @@ type ClientsConfig struct {
 	Summoned string
 	// Counters adds a client that places and moves counters (see [MemberConfig.Counters]).
 	Counters bool
+	// TimersUntil, if not nil, adds a client that places timers until it returns true.
+	TimersUntil func() bool
 	// Chats adds clients that keep streams open to chats, and move them (see [MemberConfig.Chats]).
 	Chats bool
 	// Readers adds one client per server that only sends lookups, and only to that server.
@@ -207,6 +209,9 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 	}
 	if w.config.Counters {
 		all = append(all, func() { w.shuffleLoop(ctx, shared, w.random(7*seedStride)) })
+	}
+	if w.config.TimersUntil != nil {
+		all = append(all, func() { PlaceTimers(ctx, shared, w.config.TimersUntil) })
 	}
 	if w.config.Chats {
 		all = append(all, func() { w.runChats(ctx, shared, 8*seedStride) })

@@ -27,6 +27,8 @@ type MemberConfig struct {
 	Summons string
 	// Counters makes the member host counters. For Unclaimed, see [CounterHost].
 	Counters, Unclaimed bool
+	// Timers makes the member host timers, which set alarms.
+	Timers bool
 	// Light makes owners check their ownership a tenth as often, which saves CPU time.
 	Light bool
 	// Chats, if set, is the IP address on which the member serves the streams of chats.
@@ -84,6 +86,9 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	counters := &CounterHost{Name: c.Name, Database: writer, Journal: file.Recorder, Unclaimed: c.Unclaimed}
 	if c.Counters {
 		counters.AddKinds(kinds)
+	}
+	if c.Timers {
+		kinds[history.TimerKind] = TimerKind(c.Name, writer, steadyWallClock())
 	}
 	if c.Jobs != "" {
 		kinds[incident.JobKind] = incident.Host(c.Name, incident.NewRemote(c.Jobs))

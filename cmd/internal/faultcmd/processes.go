@@ -54,6 +54,7 @@ func processCommands(a *cli.App) []*cobra.Command {
 	member.Flags().StringSliceVar(&m.Kinds, "kinds", nil, "kinds to host")
 	cli.SetSyntax(member.Flags(), cli.Words, "kinds")
 	member.Flags().StringVar(&m.Summons, "summons", "", "kind whose identities the member activates on its own")
+	member.Flags().BoolVar(&m.Timers, "timers", false, "host timers, which set alarms")
 	member.Flags().BoolVar(&m.Counters, "counters", false, "host counters, and send them requests")
 	member.Flags().BoolVar(&m.Unclaimed, "unclaimed", false, "load counters without raising their fence, which loses updates")
 	member.Flags().StringVar(&m.Chats, "chats", "", "host chats, and serve their streams on this IP address")

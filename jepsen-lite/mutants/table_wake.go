@@ -1,0 +1,36 @@
+package mutants
+
+// wakeMutants returns the mutants with which a member or an application loses a deadline.
+func wakeMutants() []Mutant {
+	const book = "lookupclient/internal/alarms/book.go"
+	list := []Mutant{
+		{
+			Name: "deadline-before-alarm", About: "an application stores a deadline before it sets the alarm",
+			Package: "jepsen-lite/workload", Test: "TestTimers_CrashAfterWrite",
+			patches: []patch{{
+				"jepsen-lite/workload/timers.go", "	if err := a.WakeBy(",
+				"	_ = h.state.Set(ctx, a, uint64(deadline.UnixMilli()))\n	if err := a.WakeBy(",
+			}},
+		},
+		{
+			Name: "alarm-takes-no-turn", About: "an alarm callback runs between a handler's WakeBy and its write",
+			Package: "lookupclient", Test: "TestAlarm_DueDuringWrite",
+			patches: []patch{{"lookupclient/member_alarms.go", "modeInternal", "modeSubscriber"}},
+		},
+		{
+			Name: "alarm-ends-own-set", About: "the result of an alarm callback omits a time that was set during the call (W1)",
+			Package: "lookupclient", Test: "TestAlarm_CallbackSetsNext",
+			patches: []patch{{book, "nextMs = earliest(nextMs, c.nextMs)", ""}},
+		},
+		{
+			Name: "set-skipped-after-alarm", About: "a member skips a WakeBy because of an alarm that has been called since (W2)",
+			Package: "lookupclient", Test: "TestAlarm_DueDuringWrite",
+			patches: []patch{{book, "bound.atMs.Store(0)", ""}},
+		},
+	}
+	for i := range list {
+		list[i].Checkers = []string{"alarms"}
+		list[i].Gap = "only a test makes the needed order of events certain"
+	}
+	return list
+}
