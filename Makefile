@@ -313,6 +313,10 @@ peers: build ## benchmark berth, etcd, ZooKeeper and Redis: about eight minutes;
 	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin
 
+bench-incidents: build ## measure an application's requests during deployments, crashes and outages: about five minutes, 6 GiB, Linux
+	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
+	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -incidents
+
 growth: build ## measure berth with up to 10 million identities and 1,000 members, and under overload: about seven minutes, 8 GiB
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -growth 10000000
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -overload

@@ -25,6 +25,7 @@ const (
 type berth struct {
 	*processes
 	servers []string // gRPC addresses
+	flags   []string // of the servers
 	client  *lookupclient.Client
 	session *lookupclient.Session
 }
@@ -34,12 +35,12 @@ func berthWith(member memberCommand) func(context.Context, string, int) (system,
 	return func(ctx context.Context, dir string, _ int) (system, error) { return startBerth(ctx, dir, 3, member) }
 }
 
-func startBerth(ctx context.Context, dir string, members int, member memberCommand) (*berth, error) {
+func startBerth(ctx context.Context, dir string, members int, member memberCommand, flags ...string) (*berth, error) {
 	p, err := newProcesses(dir)
 	if err != nil {
 		return nil, err
 	}
-	b := &berth{processes: p}
+	b := &berth{processes: p, flags: flags}
 	if err := b.startAll(ctx, members, member); err != nil {
 		b.Close()
 		return nil, err
@@ -48,16 +49,11 @@ func startBerth(ctx context.Context, dir string, members int, member memberComma
 }
 
 func (b *berth) startAll(ctx context.Context, members int, member memberCommand) (err error) {
-	var join []string
-	for i := range 3 {
-		join, b.servers = append(join, b.address(i, 1)), append(b.servers, b.address(i, 0))
+	for i := range serverNames {
+		b.servers = append(b.servers, b.address(i, 0))
+		err = errors.Join(err, b.startServer(i))
 	}
 	servers := strings.Join(b.servers, ",")
-	for i := range 3 {
-		name := fmt.Sprint("s", i+1)
-		serve := child.Server{Name: name, DataDir: name, GRPC: b.address(i, 0), Raft: b.address(i, 1), HTTP: b.address(i, 2), Join: join, Expect: 3}
-		err = errors.Join(err, b.start(name, binary("berth"), serve.Args()...))
-	}
 	for i := range members {
 		name := fmt.Sprint("m", i+1)
 		program, args := member(name, servers)
@@ -84,6 +80,15 @@ func (b *berth) startAll(ctx context.Context, members int, member memberCommand)
 	}
 	b.session, err = b.client.OpenSession(ctx, lookupclient.SessionConfig{Holder: "peers"})
 	return err
+}
+
+var serverNames = []string{"s1", "s2", "s3"}
+
+// startServer starts or restarts a server, counted from 0.
+func (b *berth) startServer(i int) error {
+	name, join := serverNames[i], []string{b.address(0, 1), b.address(1, 1), b.address(2, 1)}
+	serve := child.Server{Name: name, DataDir: name, GRPC: b.address(i, 0), Raft: b.address(i, 1), HTTP: b.address(i, 2), Join: join, Expect: 3}
+	return b.start(name, binary("berth"), append(serve.Args(), b.flags...)...)
 }
 
 // open returns a new client with the default configuration.

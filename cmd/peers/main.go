@@ -2,7 +2,8 @@
 // etcd, ZooKeeper and Redis, one system after the other, and prints a Markdown table. Each system
 // has three servers on the loopback interface that write to the same disk, and one client process.
 //
-// With -growth or -overload it measures berth only. docs/performance.md describes the method.
+// With -growth or -overload it measures berth only. With -incidents it measures what an application's
+// callers notice of failures. docs/performance.md describes the method.
 package main
 
 import (
@@ -33,6 +34,8 @@ func main() {
 	host := flag.String("host", "", "run as the member with this name; the benchmark starts these processes itself")
 	servers := flag.String("servers", "", "with -host, the servers' addresses, comma-separated")
 	overload := flag.Bool("overload", false, "measure berth under ten times the load that it can serve")
+	withIncidents := flag.Bool("incidents", false, "measure an application's requests during deployments, crashes and outages")
+	role := flag.String("role", "", "run as a member, service or etcd-owner; -incidents starts these processes itself")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -40,6 +43,10 @@ func main() {
 	switch {
 	case *host != "":
 		err = runMember(ctx, *host, strings.Split(*servers, ","))
+	case *role != "":
+		err = runRole(ctx, *role, flag.Args())
+	case *withIncidents:
+		err = measureIncidents(ctx, c.rounds)
 	case *growth > 0:
 		var counts []int
 		if counts, err = parseCounts("-members", *members); err == nil {
