@@ -40,7 +40,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent bench-alarms test test-long test-system test-console test-node test-etcd test-protoactor test-differential test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
+.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent bench-incidents bench-alarms test test-long test-system test-console test-node test-etcd test-protoactor test-differential test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
