@@ -4,14 +4,20 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/http/httptrace"
 	"net/netip"
 	"sync"
+	"time"
 
 	"github.com/berth/berth/internal/dnsname"
 )
 
 // fallbacksMax limits the addresses in a dnsFallback. It exceeds the size of any cluster.
 const fallbacksMax = 64
+
+// lookupWait is how long a dial waits for DNS if it has an IP address to fall back on. A new leader
+// renews no lease until it has connected to a follower.
+const lookupWait = 250 * time.Millisecond
 
 // dnsFallback lets servers reconnect while their names do not resolve. Followers have no Raft
 // connections to each other, so they could not elect a leader otherwise. The periodic hellos keep
@@ -64,7 +70,7 @@ func (f *dnsFallback) setUnresolved(address string, unresolved bool) {
 func (f *dnsFallback) dial(ctx context.Context, network Network, kind Kind, address string) (net.Conn, error) {
 	endpoint, use := f.pinned(address)
 	if kind == KindHello || !use {
-		c, err := network.Dial(ctx, address)
+		c, err := f.dialName(ctx, network, kind, address)
 		_, unresolved := errors.AsType[*net.DNSError](err)
 		f.setUnresolved(address, unresolved)
 		endpoint, use = f.pinned(address)
@@ -77,4 +83,24 @@ func (f *dnsFallback) dial(ctx context.Context, network Network, kind Kind, addr
 		f.setUnresolved(address, false) // the server may have moved
 	}
 	return c, err
+}
+
+// dialName resolves address and connects to it. If the dial can fall back, a lookup that takes longer
+// than lookupWait fails with a [net.DNSError].
+func (f *dnsFallback) dialName(ctx context.Context, network Network, kind Kind, address string) (net.Conn, error) {
+	f.mu.Lock()
+	_, known := f.peers[address]
+	f.mu.Unlock()
+	if kind == KindHello || !known {
+		return network.Dial(ctx, address)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var timeout *time.Timer
+	// net.Dialer calls these hooks too.
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart: func(httptrace.DNSStartInfo) { timeout = time.AfterFunc(lookupWait, cancel) },
+		DNSDone:  func(httptrace.DNSDoneInfo) { timeout.Stop() },
+	})
+	return network.Dial(ctx, address)
 }
