@@ -61,6 +61,12 @@ func TestOversizedPage(t *testing.T) {
 		proposeAll(t, c, n, func(i int) fsm.Body {
 			return &fsm.Block{Subject: snapshot.Subject{Identity: placement.Identity{Kind: "other", Key: name(i)}}}
 		})
+		view, files := c.Leader(nil).Node.Group().View(), nodetest.Files(0, n)
+		proposeAll(t, c, n, func(i int) fsm.Body {
+			e, _ := view.Lookup(files[i])
+			owner := fsm.AlarmOwner{Identity: files[i], Incarnation: e.Owner, Epoch: e.Epoch}
+			return &fsm.SetAlarm{AlarmOwner: owner, Due: snapshot.AlarmDueMax}
+		})
 		conn := nodetest.DialStrict(t, c, c.Servers[0])
 		defer conn.Close()
 		for i := range n {

@@ -35,7 +35,7 @@ func TestCommandTree(t *testing.T) {
 			}
 		})
 		for _, line := range strings.Split(c.Example, "\n") {
-			if f := strings.Fields(line); len(f) > 1 && f[0] == "berth" && !strings.HasPrefix(strings.Join(f, " ")+" ", name+" ") {
+			if f := strings.Fields(line); len(f) > 1 && f[0] == "berth" && !strings.Contains("| "+strings.Join(f, " ")+" ", "| "+name+" ") {
 				t.Errorf("%s: its example uses another command: %s", name, line)
 			}
 		}

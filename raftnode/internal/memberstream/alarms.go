@@ -48,13 +48,10 @@ func alarmOrders(v *snapshot.View, list []orders.Order, held []*apiv1.Held) *api
 }
 
 // handleReports handles one message of the member.
-func (h *alarmHandler) handleReports(list []*apiv1.AlarmReport) error {
-	if len(list) > apimsg.HeldMax {
-		return apimsg.Invalid("%d alarm reports in one message, at most %d are allowed", len(list), apimsg.HeldMax)
-	}
+func (h *alarmHandler) handleReports(list []*apiv1.AlarmReport) {
 	if h.Group.View().Cluster.FeatureLevel >= fsm.AlarmLevel {
 		h.process(list, nil)
-		return nil
+		return
 	}
 	// An older server would stop at the commands. A new cluster reaches the level in a moment, and
 	// keepalives must not wait for that.
@@ -66,7 +63,6 @@ func (h *alarmHandler) handleReports(list []*apiv1.AlarmReport) error {
 		})
 	default: // the member reports again
 	}
-	return nil
 }
 
 // process queues a command for each valid SET and END, and responds to the other reports. If

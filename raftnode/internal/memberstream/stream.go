@@ -346,7 +346,7 @@ func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 	case *apiv1.FromMember_Failed:
 		return m.handleFailures(x.Failed.Failures)
 	case *apiv1.FromMember_AlarmReports:
-		return m.alarms.handleReports(x.AlarmReports.GetReports())
+		m.alarms.handleReports(x.AlarmReports.GetReports())
 	case *apiv1.FromMember_Starting:
 		return m.handleStarting(x.Starting.Held)
 	case *apiv1.FromMember_Overflow:
