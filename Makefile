@@ -330,7 +330,7 @@ jepsen: build ## run all fault scenarios on simulated and real clusters, and che
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --duration 8s --seed $(SEED) --store .ci/faults)
 
 sites: build ## check that members keep their leases, in every site and cluster size: 18 runs, root, Linux
-	./bin/berth fault run failovers glitches planned-steps --site regions,region,zone --cluster-size 5,3 --at-once 3 --duration 2s --seed $(SEED) --store .ci/faults
+	./bin/berth fault run failovers glitches planned-steps --site regions,region,zone --cluster-size 5,3 --at-once 2 --duration 2s --seed $(SEED) --store .ci/faults
 
 soak: build ## repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round
 	./bin/berth fault run --all --at-once 2 --duration 30s --seed $(SEED) --for $(HOURS)h --store .ci/faults
