@@ -25,7 +25,9 @@ func tryAlarm(c *lookupclient.Client) string {
 	defer func() { check(m.Leave(ctx)) }()
 	p, _, err := c.Place(ctx, placement.Identity{Kind: "sleeper", Key: "1"})
 	check(err)
-	err = must(m.Activation(ctx, p.Identity, p.Epoch)).WakeBy(ctx, time.Now())
+	err = m.Do(ctx, p.Identity, p.Epoch, func(ctx context.Context, a *lookupclient.Activation) error {
+		return a.WakeBy(ctx, time.Now())
+	})
 	if rejected, ok := errors.AsType[*lookupclient.Error](err); ok {
 		return string(rejected.Reason)
 	}
