@@ -181,6 +181,32 @@ func TestOutage_ReusedAddress(t *testing.T) {
 	}
 }
 
+// httputil.ReverseProxy, and so the agent of 0.3.0, clears the headers after a 1xx response.
+func TestOutage_MarkOnInformationalResponse(t *testing.T) {
+	bubbleWith(t, 1, withLongLease, func(t *testing.T, w *world) {
+		owner, caller := w.app(appHosts[0]), w.gateway("caller")
+		must(caller.call("gRPC", cart(1)))(t)
+		w.failServers("killed", 0)
+		for _, status := range []int{http.StatusContinue, http.StatusEarlyHints} {
+			proxy := func(w http.ResponseWriter, _ *http.Request, _ *lookupclient.Activation) {
+				w.WriteHeader(status)
+				clear(w.Header())
+			}
+			member, other := http.NewServeMux(), http.NewServeMux()
+			member.Handle("/{key}", owner.http.Handler(httproute.PathValue("cart", "key"), proxy))
+			other.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { proxy(w, r, nil) })
+			for handler, want := range map[http.Handler]error{member: nil, other: httproute.ErrOutcomeUnknown} {
+				owner.stop()
+				owner.serve(handler)
+				time.Sleep(time.Second) // the caller sees its connection close
+				if _, err := caller.call("HTTP", cart(1)); !errors.Is(err, want) {
+					t.Errorf("after status %d: got %v, want %v", status, err, want)
+				}
+			}
+		}
+	})
+}
+
 // reachAttempts returns the placements that Reach tries for cart 1, if the first few are gone.
 func reachAttempts(c *lookupclient.Client, gone int) (tried []lookupclient.Placement, err error) {
 	err = c.Reach(context.Background(), cart(1), func(_ context.Context, p lookupclient.Placement) error {

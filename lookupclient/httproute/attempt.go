@@ -47,6 +47,7 @@ type attempt struct {
 	conn    io.Closer  // the last of them
 	connID  route.Conn
 	trusted bool // conn is known to lead to a member
+	marked  bool // a 1xx response on conn had the owner's mark
 	aborted bool
 }
 
@@ -71,9 +72,7 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 		}
 	}
 	a.hooks.GetConn, a.hooks.GotConn = a.getConn, a.gotConn
-	if trace := httptrace.ContextClientTrace(ctx); trace != nil && trace.Got1xxResponse != nil {
-		a.hooks.Got1xxResponse = hideMark // it runs before the caller's hook
-	}
+	a.hooks.Got1xxResponse = a.gotInformational // it runs before the caller's hook
 	a.req = *req.WithContext(httptrace.WithClientTrace(ctx, &a.hooks))
 	a.req.URL, a.req.Header = &a.url, make(http.Header, len(req.Header)+1)
 	maps.Copy(a.req.Header, req.Header)
@@ -81,8 +80,13 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	return a
 }
 
-func hideMark(_ int, informational textproto.MIMEHeader) error {
-	delete(informational, headerAccepted)
+// gotInformational records and removes the mark of a 1xx response. The final response may have none,
+// because httputil.ReverseProxy clears the headers in between.
+func (a *attempt) gotInformational(_ int, header textproto.MIMEHeader) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.marked = a.marked || len(header[headerAccepted]) > 0
+	delete(header, headerAccepted)
 	return nil
 }
 
@@ -102,6 +106,7 @@ func (a *attempt) gotConn(info httptrace.GotConnInfo) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.sends++
+	a.marked = false
 	first := a.conn == nil
 	a.conn, a.connID = info.Conn, route.ConnOf(a.target.Address, info.Conn.LocalAddr())
 	a.trusted = info.Reused && a.owners.Conns.Trusted(a.connID)
@@ -140,6 +145,7 @@ func (a *attempt) send() (resp *http.Response, retry, final error) {
 	resp, err := a.transport.RoundTrip(&a.req)
 	a.mu.Lock()
 	traced, sends, conn, trusted, aborted := a.traced, a.sends, a.connID, a.trusted, a.aborted
+	marked := a.marked
 	a.mu.Unlock()
 	switch {
 	case err == nil && route.Marks(resp.Header[headerNotHandled], a.id):
@@ -153,7 +159,7 @@ func (a *attempt) send() (resp *http.Response, retry, final error) {
 		return nil, nil, route.NotHandled(err)
 	case err == nil:
 		a.owners.Waits.End(&a.wait) // the response has arrived
-		marked := len(resp.Header[headerAccepted]) > 0
+		marked = marked || len(resp.Header[headerAccepted]) > 0
 		delete(resp.Header, headerAccepted)
 		delete(resp.Header, headerNotHandled)
 		if trusted || sends == 0 && a.owners.Conns.Trusted(conn) {
