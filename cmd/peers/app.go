@@ -50,7 +50,7 @@ func (s setup) String() string {
 // withCluster calls f with a new cluster that has no members.
 func (s setup) withCluster(ctx context.Context, f func(*berth) error) error {
 	return inTempDir(func(dir string) error {
-		b, err := startBerth(ctx, dir, 0, nil, "--member-ttl", s.lease.String())
+		b, err := startBerth(ctx, binary("berth"), dir, 0, nil, "--member-ttl", s.lease.String())
 		if err != nil {
 			return err
 		}

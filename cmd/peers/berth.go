@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,7 @@ const (
 // berth is a cluster whose members are processes.
 type berth struct {
 	*processes
+	program string   // the berth binary
 	servers []string // gRPC addresses
 	flags   []string // of the servers
 	client  *lookupclient.Client
@@ -32,15 +34,25 @@ type berth struct {
 
 // berthWith returns the function that starts a cluster with three such members.
 func berthWith(member memberCommand) func(context.Context, string, int) (system, error) {
-	return func(ctx context.Context, dir string, _ int) (system, error) { return startBerth(ctx, dir, 3, member) }
+	return func(ctx context.Context, dir string, _ int) (system, error) {
+		return startBerth(ctx, binary("berth"), dir, 3, member)
+	}
 }
 
-func startBerth(ctx context.Context, dir string, members int, member memberCommand, flags ...string) (*berth, error) {
+// startEarlierBerth starts a cluster of the binary of -earlier. The client is still this version's.
+func startEarlierBerth(ctx context.Context, dir string, _ int) (system, error) {
+	if !filepath.IsAbs(*earlier) {
+		return nil, fmt.Errorf("invalid -earlier %q: must be the absolute path of a berth binary", *earlier)
+	}
+	return startBerth(ctx, *earlier, dir, 3, demoMember)
+}
+
+func startBerth(ctx context.Context, program, dir string, members int, member memberCommand, flags ...string) (*berth, error) {
 	p, err := newProcesses(dir)
 	if err != nil {
 		return nil, err
 	}
-	b := &berth{processes: p, flags: flags}
+	b := &berth{processes: p, program: program, flags: flags}
 	if err := b.startAll(ctx, members, member); err != nil {
 		b.Close()
 		return nil, err
@@ -56,7 +68,7 @@ func (b *berth) startAll(ctx context.Context, members int, member memberCommand)
 	servers := strings.Join(b.servers, ",")
 	for i := range members {
 		name := fmt.Sprint("m", i+1)
-		program, args := member(name, servers)
+		program, args := member(b.program, name, servers)
 		err = errors.Join(err, b.start(name, program, args...))
 	}
 	if err != nil {
@@ -74,7 +86,7 @@ func (b *berth) startAll(ctx context.Context, members int, member memberCommand)
 	}); err != nil {
 		return err
 	}
-	set := exec.CommandContext(ctx, binary("berth"), "kind", "set", onPlaceKind, "--settle", "on-place", "--server", servers)
+	set := exec.CommandContext(ctx, b.program, "kind", "set", onPlaceKind, "--settle", "on-place", "--server", servers)
 	if out, err := set.CombinedOutput(); err != nil {
 		return fmt.Errorf("berth kind set: %w: %s", err, out)
 	}
@@ -88,7 +100,7 @@ var serverNames = []string{"s1", "s2", "s3"}
 func (b *berth) startServer(i int) error {
 	name, join := serverNames[i], []string{b.address(0, 1), b.address(1, 1), b.address(2, 1)}
 	serve := child.Server{Name: name, DataDir: name, GRPC: b.address(i, 0), Raft: b.address(i, 1), HTTP: b.address(i, 2), Join: join, Expect: 3}
-	return b.start(name, binary("berth"), append(serve.Args(), b.flags...)...)
+	return b.start(name, b.program, append(serve.Args(), b.flags...)...)
 }
 
 // open returns a new client with the default configuration.

@@ -45,16 +45,18 @@ type contender struct {
 	failover bool
 	// operations lists the rates that are measured, comma-separated. If it is empty, all are.
 	operations string
-	// lockDuration is the shortest measurement of locks.
-	lockDuration time.Duration
 }
+
+// earlierName is the system that runs the binary of -earlier.
+const earlierName = "berth-earlier"
 
 // systems lists what is compared.
 var systems = []contender{
 	{name: "berth", start: berthWith(demoMember), failover: true},
+	{name: earlierName, start: startEarlierBerth, failover: true},
 	{name: "berth-activate", start: berthWith(activatingMember), operations: "place,place all"},
-	{name: "etcd", start: startEtcd, failover: true, lockDuration: etcdLockDuration},
-	{name: "etcd-leader", start: startEtcdAtLeader, operations: "place,place all,lookup,lock and unlock", lockDuration: etcdLockDuration},
+	{name: "etcd", start: startEtcd, failover: true},
+	{name: "etcd-leader", start: startEtcdAtLeader, operations: "place,place all,lookup,lock and unlock"},
 	{name: "ZooKeeper", start: startZooKeeper},
 	{name: "Redis", start: startRedis},
 }
@@ -106,6 +108,14 @@ type row struct {
 	system    string
 }
 
+// includes reports whether the run includes a system.
+func (c *comparison) includes(s contender) bool {
+	if s.name == earlierName && c.systems == "" {
+		return *earlier != ""
+	}
+	return selected(c.systems, s.name)
+}
+
 // measures reports whether the run includes the rate of an operation on a system.
 func (c *comparison) measures(of contender, operation string) bool {
 	return selected(c.operations, operation) && selected(of.operations, operation)
@@ -121,7 +131,7 @@ func (c *comparison) run(ctx context.Context) error {
 		for _, s := range systems {
 			rates := slices.ContainsFunc(operationNames, func(name string) bool { return c.measures(s, name) })
 			failover := s.failover && selected(c.operations, "failover")
-			if !selected(c.systems, s.name) || !rates && !failover {
+			if !c.includes(s) || (!rates && !failover) {
 				continue
 			}
 			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", round+1, c.rounds, s.name)
@@ -163,12 +173,8 @@ func (c *comparison) measure(ctx context.Context, of contender, s system) error 
 		if err != nil || !c.measures(of, operation) {
 			return
 		}
-		duration := c.duration
-		if operation == "lock and unlock" {
-			duration = max(duration, of.lockDuration)
-		}
 		var x sample
-		if x, err = load(ctx, s.Processes(), callers, size, duration, op); err != nil {
+		if x, err = load(ctx, s.Processes(), callers, size, c.duration, op); err != nil {
 			err = fmt.Errorf("%s, %d callers: %w", operation, callers, err)
 		}
 		r := row{operation, callers, of.name}

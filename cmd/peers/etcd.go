@@ -20,9 +20,6 @@ type etcd struct {
 	session *concurrency.Session
 }
 
-// etcdLockDuration is long enough for several calls of each caller: with 512, one takes up to 0.7 s.
-const etcdLockDuration = 5 * time.Second
-
 // startEtcdAtLeader starts etcd with a client that calls only the leader. By default, the client
 // spreads its calls over all servers.
 func startEtcdAtLeader(ctx context.Context, dir string, callers int) (system, error) {

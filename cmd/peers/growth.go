@@ -52,7 +52,7 @@ func measureGrowth(ctx context.Context, identities int, members []int, tables st
 // withBerth calls f with a new cluster.
 func withBerth(ctx context.Context, members int, f func(*berth) error) error {
 	return inTempDir(func(dir string) error {
-		b, err := startBerth(ctx, dir, members, demoMember)
+		b, err := startBerth(ctx, binary("berth"), dir, members, demoMember)
 		if err != nil {
 			return err
 		}

@@ -26,14 +26,16 @@ type operation func(ctx context.Context, caller int) error
 // errExhausted stops a caller that has no more work.
 var errExhausted = errors.New("no more work")
 
-// load runs op in a closed loop on each caller. It warms up for a fifth of duration and then
-// measures for duration. If duration is zero, it measures until op returns errExhausted. size is
-// the number of operations in one call.
+const warmUpMax = 500 * time.Millisecond
+
+// load runs op in a closed loop on each caller. It warms up for a fifth of duration, at most
+// warmUpMax, and then measures for duration. If duration is zero, it measures until op returns
+// errExhausted. size is the number of operations in one call.
 func load(ctx context.Context, p *processes, callers, size int, duration time.Duration, op operation) (sample, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	latencies := make([][]time.Duration, callers)
-	cpu, begin := p.cpu(), time.Now().Add(duration/5)
+	cpu, begin := p.cpu(), time.Now().Add(min(duration/5, warmUpMax))
 	end := begin.Add(duration)
 	var calls atomic.Int64 // including the warm-up, as the CPU time does
 	var tasks sync.WaitGroup

@@ -19,12 +19,15 @@ import (
 	"time"
 )
 
-var built = flag.String("built", "", "directory with the berth and etcd binaries")
+var (
+	built   = flag.String("built", "", "directory with the berth and etcd binaries")
+	earlier = flag.String("earlier", "", "another berth binary, for the servers and members of the system "+earlierName)
+)
 
 func main() {
 	var c comparison
-	callers := flag.String("callers", "1,64,512", "numbers of concurrent callers, comma-separated")
-	flag.DurationVar(&c.duration, "for", time.Second, "duration of each measurement")
+	callers := flag.String("callers", "1,16,64,512", "numbers of concurrent callers, comma-separated")
+	flag.DurationVar(&c.duration, "for", 5*time.Second, "duration of each measurement")
 	flag.IntVar(&c.rounds, "rounds", 3, "number of rounds; the table shows their median")
 	flag.StringVar(&c.systems, "only", "", "systems to compare, comma-separated: "+strings.Join(systemNames(), ", ")+" (default all)")
 	flag.StringVar(&c.operations, "operations", "", "operations to measure, comma-separated: "+strings.Join(operationNames, ", ")+

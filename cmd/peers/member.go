@@ -7,16 +7,17 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// memberCommand returns the command line of a member process. servers is comma-separated.
-type memberCommand func(name, servers string) (program string, args []string)
+// memberCommand returns the command line of a member process. berth is the servers' binary, and
+// servers is comma-separated.
+type memberCommand func(berth, name, servers string) (program string, args []string)
 
 // demoMember is `berth host`, whose kinds have no callbacks.
-func demoMember(name, servers string) (string, []string) {
-	return binary("berth"), []string{"host", "--name", name, "--kinds", confirmedKind + "," + onPlaceKind, "--server", servers}
+func demoMember(berth, name, servers string) (string, []string) {
+	return berth, []string{"host", "--name", name, "--kinds", confirmedKind + "," + onPlaceKind, "--server", servers}
 }
 
 // activatingMember is this program, which then calls runMember.
-func activatingMember(name, servers string) (string, []string) {
+func activatingMember(_, name, servers string) (string, []string) {
 	return "/proc/self/exe", []string{"-host", name, "-servers", servers}
 }
 
