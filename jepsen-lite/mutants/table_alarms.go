@@ -32,7 +32,7 @@ func alarmServerMutants() []Mutant {
 			patches: []patch{{"raftnode/internal/memberstream/orders.go", "	case orders.Alarm:\n", `	case orders.Alarm:
 		defer func() {
 			for _, o := range msg.GetAlarmOrders().Orders {
-				_ = m.alarms.handleReports([]*apiv1.AlarmReport{{Type: apiv1.AlarmReport_END, Held: o.Held, Version: o.Version}})
+				m.alarms.handleReports([]*apiv1.AlarmReport{{Type: apiv1.AlarmReport_END, Held: o.Held, Version: o.Version}})
 			}
 		}()
 `}},
