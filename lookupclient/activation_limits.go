@@ -73,6 +73,20 @@ func (r *recencyList) touchLocked(e *list.Element) {
 	r.entries.MoveToBack(e) // does nothing if e was removed
 }
 
+// expireIfUnused ends the idle time of an activation that has had no request.
+func (r *recencyList) expireIfUnused(a *Activation) {
+	e := a.recency.Load()
+	if e == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if x := e.Value.(*recency); !x.used {
+		x.at = time.Time{}
+		r.entries.MoveToFront(e)
+	}
+}
+
 // takeExcess closes the gates of up to limit activations that are idle or above the maximum, and
 // returns them. None is idle unless the member is connected, because it could not be placed again.
 func (r *recencyList) takeExcess(k *Kind, limit int, connected bool) (excess []*Activation) {

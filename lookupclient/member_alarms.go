@@ -120,6 +120,10 @@ func (x *memberAlarms) run(incarnation *leaseclock.Lease, key reports.Key) {
 	} else if err != nil && !isPanic(err) {
 		x.m.client.conn.warnings.callbackFailed("alarm failed", key.Identity, err)
 	}
+	// Otherwise a burst of alarms would occupy the member for a whole idle timeout.
+	if capacity := x.m.config.Capacity; capacity > 0 && x.m.State().Held > int(capacity/2) {
+		a.kind.recent.expireIfUnused(a)
+	}
 }
 
 // report queues the result of an order, from any goroutine.

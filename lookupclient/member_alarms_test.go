@@ -237,6 +237,41 @@ func TestAlarm_KindsAreIndependent(t *testing.T) {
 	})
 }
 
+// More alarms are due than the member can hold. A request gets room, and keeps its activation.
+func TestAlarm_BurstAboveCapacity(t *testing.T) {
+	runAlarmLab(t, 1, func(l *alarmLab) {
+		const count = 25
+		var calls atomic.Int64
+		kind := lookupclient.Kind{IdleTimeout: time.Hour, Alarm: func(context.Context, *lookupclient.Activation) (time.Time, error) {
+			time.Sleep(time.Second)
+			calls.Add(1)
+			return time.Time{}, nil
+		}}
+		l.member = l.cluster.Join(lookupclient.MemberConfig{Name: "m", Capacity: 10, Kinds: map[string]lookupclient.Kind{"cart": kind}})
+		due := time.Now().Add(4 * time.Second)
+		for i := range count {
+			l.do("cart", fmt.Sprint(i), func(ctx context.Context, a *lookupclient.Activation) error {
+				defer a.Stop()
+				return a.WakeBy(ctx, due)
+			})
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(time.Until(due) + 500*time.Millisecond)
+		if _, _, err := l.cluster.Client().Place(l.Context(), placement.Identity{Kind: "cart", Key: "used"}); err != nil {
+			l.Fatal(err)
+		}
+		var used *lookupclient.Activation
+		l.do("cart", "used", func(ctx context.Context, a *lookupclient.Activation) error {
+			used = a
+			return a.WakeBy(ctx, due)
+		})
+		l.wantAfter(12*time.Second, &calls, count+1)
+		if err := used.Check(); err != nil {
+			l.Errorf("the activation with a request has stopped: %v", err)
+		}
+	})
+}
+
 func TestWakeBy_Errors(t *testing.T) {
 	runAlarmLab(t, 1, func(l *alarmLab) {
 		want := func(what string, got, want error) {

@@ -210,7 +210,7 @@ func TestHangingKindDelaysNoOther(t *testing.T) {
 	w.add("cart", scanMax+1000, startMs)
 	w.add("room", 1, startMs+1100)
 	w.want("orders for carts", w.run(time.Second, nil), openMax)
-	w.want("carts that were woken", w.placed, openMax+queueMax)
+	w.want("carts that were woken", w.placed, openMax)
 	w.want("orders for rooms", w.run(tick, w.end), 1)
 	w.connect(w.session.Incarnation)
 	w.want("orders after the repair", w.run(2*time.Second, w.end), scanMax+1000)
@@ -225,6 +225,49 @@ func TestLeavesPlacementsToRequests(t *testing.T) {
 	for a := range w.view.Alarms() {
 		w.wantDelay(a.Identity, "--max-placements")
 	}
+}
+
+// The member passivates the identities that wait while its callbacks are slow.
+func TestPassivatedBeforeItsTurn(t *testing.T) {
+	w := newWorld(t)
+	w.add("cart", 1, startMs)
+	w.run(tick, w.end) // a fast callback, so the dispatcher wakes ahead
+	w.add("cart", 3*openMax, startMs)
+	var running []fsm.AlarmOwner
+	begin := func(o fsm.AlarmOwner) { running = append(running, o) }
+	w.run(time.Second, begin)
+	for _, id := range w.lanes["cart"].hosts[w.session.Incarnation].queue {
+		e, _ := w.view.Lookup(id)
+		w.release(fsm.AlarmOwner{Identity: id, Incarnation: e.Owner, Epoch: e.Epoch})
+	}
+	w.elapsed += 27 * time.Second
+	for _, o := range running {
+		w.end(o)
+	}
+	w.placed = 0
+	w.want("orders", w.run(time.Second, begin), openMax)
+	w.want("carts that were woken again", w.placed, openMax)
+	w.want("failures", int(w.Failures()), 0)
+}
+
+func TestActiveIdentitiesStarveNoOthers(t *testing.T) {
+	w := newWorld(t)
+	for range 2 * openMax {
+		w.activate(w.add("cart", 1, startMs))
+	}
+	w.add("cart", 1, startMs+500)
+	w.placed = 0
+	w.run(time.Second, nil)
+	w.want("carts that were woken", w.placed, 1)
+}
+
+// An application that sets its stored deadline at each start gets a second call.
+func TestDeadlineSetAgainIsNoFailure(t *testing.T) {
+	w := newWorld(t)
+	w.add("cart", 1, startMs)
+	w.run(tick, func(o fsm.AlarmOwner) { w.postpone(o, startMs) })
+	w.want("further orders", w.run(time.Second, w.end), 1)
+	w.want("failures", int(w.Failures()), 0)
 }
 
 func TestDateAYearAhead(t *testing.T) {

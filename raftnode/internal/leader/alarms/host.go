@@ -1,6 +1,8 @@
 package alarms
 
 import (
+	"time"
+
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/raftnode/lease"
@@ -11,6 +13,9 @@ const (
 	openMax = 64
 	// queueMax is how many more may wait for their turn. A later scan finds the others again.
 	queueMax = 1024
+	// wakeAhead is how long a woken identity should wait for its turn at most. After a longer wait, its
+	// owner may have passivated it.
+	wakeAhead = 400 * time.Millisecond
 )
 
 // host holds the orders of one kind for one connected member.
@@ -19,6 +24,10 @@ type host struct {
 	open    map[placement.Identity]openOrder
 	queue   []placement.Identity
 	queued  map[placement.Identity]bool // the elements of queue
+
+	callTime   time.Duration // moving average of how long an order is open; zero before the first result
+	room       int           // how many identities the current step may wake for the member
+	readmitted int           // how many of them have missed their turn before
 }
 
 // openOrder is an order whose result has not been reported.
@@ -30,6 +39,35 @@ type openOrder struct {
 
 func newHost(s *orders.Session) *host {
 	return &host{session: s, open: map[placement.Identity]openOrder{}, queued: map[placement.Identity]bool{}}
+}
+
+// resetRoom lets a step wake as many identities as the member can call within wakeAhead. Only those
+// that were woken use up the room, so that the alarms of active identities cannot starve the others.
+func (h *host) resetRoom(attempts map[string]attempt) {
+	room := openMax
+	if h.callTime > 0 {
+		room += int(min(openMax*wakeAhead/h.callTime, queueMax))
+	}
+	for id := range h.open {
+		if attempts[id.Key].placed {
+			room--
+		}
+	}
+	for _, id := range h.queue {
+		if attempts[id.Key].placed {
+			room--
+		}
+	}
+	h.room = max(0, min(room, queueMax-len(h.queue)))
+	h.readmitted = 0
+}
+
+// recordCall records how long an order was open.
+func (h *host) recordCall(took time.Duration) {
+	if h.callTime > 0 {
+		took = (15*h.callTime + took) / 16
+	}
+	h.callTime = max(took, 1)
 }
 
 // enqueue adds an identity, unless the host has it or the queue is full.

@@ -22,8 +22,9 @@ const (
 
 // The failures that no member reports.
 const (
-	failureEnded    = "the activation ended before its callback returned"
-	failureNotLater = "the callback returned a time that is not after the alarm's"
+	failureEnded     = "the activation ended before its callback returned"
+	failureNotCalled = "the activation was refused, or ended without a result"
+	failureNotLater  = "the callback returned a time that is not after the alarm's"
 )
 
 // lane delivers the alarms of one kind.
@@ -43,6 +44,9 @@ type attempt struct {
 	failures    uint32 // in a row
 	lastFailure string
 	retryAt     lease.Instant
+	// queuedAt is the owner that was too busy for the order. If that owner passivates the identity, the
+	// attempt has not failed: it is repeated when the owner has room.
+	queuedAt placement.Incarnation
 }
 
 func newLane(kind string, c starter.Config) *lane {
@@ -68,6 +72,7 @@ func (l *lane) review(m moment) {
 			}
 		}
 		h.refill(m)
+		h.resetRoom(l.attempts)
 	}
 	l.prune(m)
 }
@@ -116,27 +121,44 @@ func (l *lane) advance(m moment, id placement.Identity) {
 		if h := l.hosts[e.Owner]; h != nil {
 			h.enqueue(id)
 			h.refill(m)
+			if _, sent := h.open[id]; a.placed && !sent {
+				a.queuedAt = e.Owner
+				l.attempts[id.Key] = a
+			}
 		}
 	case e.Phase != placement.Absent:
-	case a.placed:
-		l.fail(m, id, cmp.Or(a.lastFailure, failureEnded))
-	default:
-		if _, kept := m.view.Kept(id); !kept { // otherwise the keeper places it, with its hint
-			l.starter.Enqueue(m.view, id, m.now)
+	case l.hosts[a.queuedAt] != nil:
+		if h := l.hosts[a.queuedAt]; h.readmitted < h.room && l.wake(m, id) {
+			h.readmitted++
 		}
+	case a.placed:
+		l.fail(m, id, cmp.Or(a.lastFailure, failureNotCalled))
+	default:
+		l.wake(m, id)
 	}
 }
 
-// begin returns at most limit identities to place, and no more than the members' queues have room for.
+// wake passes an identity to the starter. It returns false if the identity is blocked, or if the
+// keeper places it, with its hint.
+func (l *lane) wake(m moment, id placement.Identity) bool {
+	if _, kept := m.view.Kept(id); kept {
+		return false
+	}
+	l.starter.Enqueue(m.view, id, m.now)
+	_, blocked := m.view.Block(snapshot.Subject{Identity: id})
+	return !blocked
+}
+
+// begin returns at most limit identities to place, and no more than the members have room for.
 func (l *lane) begin(m moment, limit int) []placement.Identity {
 	room := 0
 	for _, h := range l.hosts {
-		room += queueMax - len(h.queue)
+		room += h.room
 	}
-	place := l.starter.BeginAtMost(m.view, m.now, min(limit, room))
+	place := l.starter.BeginAtMost(m.view, m.now, min(limit, room, capacityRoom(m.view, l.kind)))
 	for _, id := range place {
 		a := l.attempts[id.Key]
-		a.placed = true
+		a.placed, a.queuedAt = true, 0
 		l.attempts[id.Key] = a
 	}
 	return place
@@ -166,6 +188,7 @@ func (l *lane) finish(m moment, owner fsm.AlarmOwner, next uint64, failure strin
 		return
 	}
 	delete(h.open, id)
+	h.recordCall(m.now.Sub(o.sent))
 	switch {
 	case failure != "":
 		l.fail(m, id, failure)
@@ -182,5 +205,8 @@ func (l *lane) fail(m moment, id placement.Identity, why string) {
 	earlier := l.attempts[id.Key].failures
 	backoff := min(backoffMin<<min(earlier, 16), backoffMax)
 	l.attempts[id.Key] = attempt{failures: earlier + 1, lastFailure: why, retryAt: m.now.Add(backoff)}
-	l.failures++
+	// One such result is normal: the owner has set the same deadline again during the call.
+	if why != failureNotLater || earlier > 0 {
+		l.failures++
+	}
 }

@@ -37,6 +37,8 @@ func (d *Dispatcher) Delay(id placement.Identity) Delay {
 		delay.WaitsFor = "a member with an alarm callback for the kind"
 	case d.placementRoom(m.view) == 0:
 		delay.WaitsFor = "the placements to fall below 90% of --max-placements"
+	case capacityRoom(m.view, id.Kind) == 0:
+		delay.WaitsFor = "the kind's members to fall below 90% of their capacity"
 	}
 	return delay
 }
