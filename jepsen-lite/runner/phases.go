@@ -103,8 +103,10 @@ func (r *run) missingProgress(before map[string]int) (list []string) {
 	if r.config.counters {
 		list = append(list, r.resource.Counters.MissingProgress(r.Members())...)
 	}
-	if waiting, _ := r.resource.Counters.Timers(); len(waiting) > 0 {
-		list = append(list, fmt.Sprintf("the alarms of %v are called", waiting))
+	if r.config.timers {
+		if err := r.resource.Counters.CloseTimers(); err != nil {
+			list = append(list, fmt.Sprintf("every alarm is called (%v)", err))
+		}
 	}
 	if !r.clients.Covered() {
 		list = append(list, "every kind of operation succeeds")

@@ -290,7 +290,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	}
 	var timersUntil func() bool
 	if c.timers {
-		timersUntil = r.healed.Load
+		timersUntil = func() bool { return r.healed.Load() && r.resource.Counters.HasTimers() }
 	}
 	r.clients = workload.NewClients(workload.ClientsConfig{
 		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: identities, Summoned: c.Scenario.summoned(), Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,

@@ -25,8 +25,9 @@ type CounterDatabase interface {
 type CounterStore struct {
 	rec TimedJournal
 
-	mu       sync.Mutex
-	counters map[string]*storedCounter
+	mu           sync.Mutex
+	counters     map[string]*storedCounter
+	timersClosed bool // see CloseTimers
 }
 
 type storedCounter struct {
@@ -62,6 +63,9 @@ func (s *CounterStore) Load(name string, token uint64) (value uint64, err error)
 func (s *CounterStore) Store(name, writer string, token, value uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.timersClosed && history.IsTimer(name) {
+		return errTimersClosed
+	}
 	c := s.counterLocked(name)
 	err := c.guard.Check(placement.Epoch(token))
 	if err == nil {

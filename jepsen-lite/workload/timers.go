@@ -2,6 +2,8 @@ package workload
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -102,10 +104,30 @@ func (h *timerHost) alarm(ctx context.Context, a *lookupclient.Activation) (time
 	return time.Time{}, h.state.Set(ctx, a, history.TimerDone)
 }
 
-// Timers returns the timers that have a deadline, sorted, and the number of those that are done.
-func (s *CounterStore) Timers() (waiting []string, done int) {
+var errTimersClosed = errors.New("the run accepts no more deadlines")
+
+// HasTimers reports whether any timer has stored a deadline.
+func (s *CounterStore) HasTimers() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	waiting, done := s.timersLocked()
+	return len(waiting)+done > 0
+}
+
+// CloseTimers returns an error unless some deadlines were stored, and all have been handled. After it
+// has succeeded, the store rejects new deadlines, because the run could end before their alarms.
+func (s *CounterStore) CloseTimers() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if waiting, done := s.timersLocked(); len(waiting) > 0 || done == 0 {
+		return fmt.Errorf("%d timers are done, and %v are waiting", done, waiting)
+	}
+	s.timersClosed = true
+	return nil
+}
+
+// timersLocked returns the timers that have a deadline, sorted, and the number that are done.
+func (s *CounterStore) timersLocked() (waiting []string, done int) {
 	for name, c := range s.counters {
 		switch {
 		case !history.IsTimer(name):

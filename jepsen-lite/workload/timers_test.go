@@ -33,6 +33,9 @@ func TestTimers_CrashAfterWrite(t *testing.T) {
 		kinds := func(name string, db CounterDatabase) map[string]lookupclient.Kind {
 			return map[string]lookupclient.Kind{history.TimerKind: TimerKind(name, db, time.Now)}
 		}
+		if store.CloseTimers() == nil {
+			t.Error("CloseTimers has succeeded without a deadline")
+		}
 		unwritten, written := context.WithCancel(t.Context())
 		defer written()
 		first := cluster.Join(lookupclient.MemberConfig{Name: "m1", Kinds: kinds("m1", crashingDatabase{store, func() {
@@ -43,8 +46,11 @@ func TestTimers_CrashAfterWrite(t *testing.T) {
 		first.Close()
 		cluster.Join(lookupclient.MemberConfig{Name: "m2", Kinds: kinds("m2", store)})
 		time.Sleep(20 * time.Second)
-		if waiting, done := store.Timers(); len(waiting) != 0 || done != 1 {
-			t.Errorf("got %d timers that are done, and %q waiting; want 1 and none", done, waiting)
+		if err := store.CloseTimers(); err != nil {
+			t.Error(err)
+		}
+		if store.Store("timer/late", "m2", 1, 2) == nil {
+			t.Error("the store has accepted a deadline after CloseTimers")
 		}
 	})
 }
