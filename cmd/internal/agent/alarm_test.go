@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -80,6 +81,14 @@ func TestAlarm_BadRequests(t *testing.T) {
 		a.wantSet(http.StatusConflict, valid)
 		l.wantCount("alarm", 0)
 	})
+}
+
+func TestAlarm_StatusOfRejections(t *testing.T) {
+	for reason, want := range map[apiv1.Reason]int{apiv1.ReasonLimitReached: 429, apiv1.ReasonUnsupportedVersion: 501} {
+		if got := alarmStatus(&lookupclient.Error{Reason: reason}); got != want {
+			t.Errorf("%s: got %d, want %d", reason, got, want)
+		}
+	}
 }
 
 // The alarm of a released key is repeated until the hook responds with null.
