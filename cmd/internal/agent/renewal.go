@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 // A renewal is a request that has a key and creates another, such as a login. Only the first key's
@@ -52,13 +53,29 @@ func (t *routeTable) renewalReserve(capacity uint32) int64 {
 // after the placement.
 func (c *creator) awaitRoom(ctx context.Context, member *lookupclient.Member) (done func()) {
 	capacity := int64(c.config.Member.Capacity)
-	for begin := time.Now(); ; ctxtime.Wait(ctx, creationPollInterval) {
-		fits := c.placing.Add(1)+int64(member.State().Held)+c.usage.releasing.Load() <= capacity
-		if fits || capacity == 0 || ctx.Err() != nil || time.Since(begin) > roomTimeout {
+	ctx, cancel := context.WithTimeout(ctx, roomTimeout)
+	defer cancel()
+	for ; ; ctxtime.Wait(ctx, creationPollInterval) {
+		loadMax := capacity - c.placing.Add(1)
+		if capacity == 0 || ctx.Err() != nil || c.hasAtMost(ctx, member.State(), loadMax) {
 			return func() { c.placing.Add(-1) }
 		}
 		c.placing.Add(-1)
 	}
+}
+
+// hasAtMost reports whether the member has at most the given number of keys. The leader decides,
+// because it counts a released key for longer than the member does. If the leader cannot be
+// queried, the placement reports the error.
+func (c *creator) hasAtMost(ctx context.Context, member lookupclient.MemberState, keys int64) bool {
+	if int64(member.Held) > keys {
+		return false
+	}
+	req := &apiv1.ListMembersRequest{Name: string(c.config.Member.Name)}
+	list, _ := apiv1.NewMembersClient(c.client.Conn()).ListMembers(ctx, req)
+	return !slices.ContainsFunc(list.GetMembers(), func(m *apiv1.Member) bool {
+		return m.Incarnation == uint64(member.Incarnation) && int64(m.Settled+m.Pending) > keys
+	})
 }
 
 // mayRenew reports whether a lingering agent must still be able to take keys. Other agents send it

@@ -3,6 +3,7 @@
 package agent
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -90,6 +91,27 @@ func TestSession_RenewedOnFullCopy(t *testing.T) {
 			a.setCookie(200, fmt.Sprint(i), fmt.Sprint(i+1))
 		}
 		l.wantOwner("5", "a1")
+	})
+}
+
+// The cluster counts a replaced key until its release has committed, however long that takes.
+func TestSession_RenewedDuringSlowRelease(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newSessionAgent("a1")
+		a.config.Member.Capacity = 2
+		a.handle = func(_ context.Context, what, key string) int {
+			if what == "deactivate" && key == "0" {
+				l.cluster.Cut("a1", "s1")
+				time.AfterFunc(time.Second, l.cluster.Heal)
+			}
+			return http.StatusOK
+		}
+		a.config.Hooks = "/berth"
+		a.start().setCookie(200, "", "0")
+		l.newSessionAgent("a2").start()
+		a.setCookie(200, "0", "1")
+		a.setCookie(200, "1", "2")
+		l.wantOwner("2", "a1")
 	})
 }
 

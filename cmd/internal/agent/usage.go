@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
@@ -17,15 +16,10 @@ const (
 	releaseService  = "service"
 )
 
-// releaseCommitTime is how long the cluster gets to commit a release. The member stops counting the
-// key before that.
-const releaseCommitTime = 500 * time.Millisecond
-
 // usageTable releases the keys for which the service has rejected every request. A request enters
 // the table before the member admits it, so none can be accepted while its key is being released.
 type usageTable struct {
-	report    *reporter
-	releasing atomic.Int64 // released keys that the cluster may still count against the capacity
+	report *reporter
 
 	mu   sync.Mutex
 	keys map[placement.Identity]*keyUsage // those with a request or an activation
@@ -96,10 +90,6 @@ func (t *usageTable) discard(a *lookupclient.Activation) {
 
 func (t *usageTable) release(a *lookupclient.Activation, reason string) {
 	t.report.released.WithLabelValues(reason).Inc()
-	t.releasing.Add(1)
-	context.AfterFunc(a.Context(), func() {
-		time.AfterFunc(releaseCommitTime, func() { t.releasing.Add(-1) })
-	})
 	a.Stop()
 }
 
