@@ -78,16 +78,7 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	context.AfterFunc(running, a.linger.begin)
-	listenersMayClose := newEvent()
-	context.AfterFunc(running, func() { time.AfterFunc(a.config.ShutdownDelay, listenersMayClose.fire) })
-	leaveTimedOut := newEvent()
-	context.AfterFunc(a.linger.ctx, func() { time.AfterFunc(a.config.LeaveTimeout, leaveTimedOut.fire) })
-	defer func() {
-		if !a.config.ExtendStop || ctx.Err() == nil {
-			leaveTimedOut.fire()
-		}
-		a.closeServers(leaveTimedOut)
-	}()
+	defer func() { a.closeServers(a.config.ExtendStop && ctx.Err() != nil) }()
 	peerAddress, err := a.listen(running, trust, stop)
 	if err != nil {
 		return err
@@ -105,7 +96,9 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 	if ctx.Err() == nil {
 		err = errors.Join(err, context.Cause(running))
 	} else {
-		<-listenersMayClose.done // load balancers need time to notice that /readyz fails
+		// Load balancers must notice that /readyz fails, and other agents that the keys have moved.
+		// Closing a port resets the requests that are arriving at it.
+		time.Sleep(min(a.config.ShutdownDelay, a.timeLeft()))
 		a.linger.awaitConnections()
 	}
 	return err
@@ -160,16 +153,20 @@ func closeAfter(ctx context.Context, next http.Handler) http.Handler {
 	})
 }
 
-// closeServers lets the requests that this agent forwards finish, until the stop timeout has passed
-// and mayCut has fired. It ends the forwarded WebSockets and subscriptions.
-func (a *Agent) closeServers(mayCut *event) {
-	ctx, cancel := context.WithCancel(context.Background())
+// timeLeft returns the rest of --leave-timeout.
+func (a *Agent) timeLeft() time.Duration {
+	return a.config.LeaveTimeout - time.Since(a.linger.leaveStart())
+}
+
+// closeServers lets the requests that this agent forwards finish, within the stop timeout unless
+// extend is set. It ends the forwarded WebSockets and subscriptions.
+func (a *Agent) closeServers(extend bool) {
+	limit := a.timeLeft()
+	if !extend {
+		limit = min(limit, a.config.StopTimeout)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	timeout := time.AfterFunc(a.config.StopTimeout, func() {
-		<-mayCut.done
-		cancel()
-	})
-	defer timeout.Stop()
 	var closing sync.WaitGroup
 	closing.Go(func() { _ = a.front.router.Shutdown(ctx) })
 	for _, server := range a.servers {

@@ -64,8 +64,8 @@ type Config struct {
 	ResponseTimeout time.Duration // for the headers of a response
 	IdleTimeout     time.Duration // until an unused key is released; zero means never
 	StopTimeout     time.Duration // for running requests, the deactivate hook, and the service's exit
-	LeaveTimeout    time.Duration // for releasing all keys
-	ShutdownDelay   time.Duration // from the start of a shutdown until the ports may close
+	LeaveTimeout    time.Duration // for a whole stop, apart from the linger
+	ShutdownDelay   time.Duration // from the release of the keys until the ports close
 	RepeatGetAfter  time.Duration // until a GET that blocks a stop moves; zero means never
 
 	// EndGetAfter, if not zero, replaces RepeatGetAfter: the GET gets status 504 and does not move.
@@ -87,6 +87,19 @@ func (c *Config) requestTime() time.Duration {
 	}
 	const limit = time.Hour - requestMargin // of Kind.StopTimeout
 	return min(max(c.StopTimeout, c.LeaveTimeout-c.StopTimeout), limit)
+}
+
+// saveStart returns how long after the start of a stop the save begins, even if requests still run.
+func (c *Config) saveStart() time.Duration {
+	const saveTimeMin = 5 * time.Second
+	latest := c.LeaveTimeout - min(saveTimeMin, c.LeaveTimeout/2)
+	return min(max(c.StopTimeout, c.LeaveTimeout-c.StopTimeout), latest)
+}
+
+// FitLeaveTimeout raises a default LeaveTimeout, so that it cuts no step that the user has made longer.
+func (c *Config) FitLeaveTimeout() {
+	const otherSteps = 10 * time.Second
+	c.LeaveTimeout = max(c.LeaveTimeout, 2*c.StopTimeout+otherSteps, c.ShutdownDelay+otherSteps)
 }
 
 // validate checks everything but the routes.

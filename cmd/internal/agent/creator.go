@@ -87,7 +87,7 @@ func (c *creator) expect() (finish func()) {
 // it once, before the member leaves. Until linger is done, admitted requests have no timeout.
 func (c *creator) stop(ctx, linger context.Context) {
 	close(c.stopped)
-	limited, cancel := context.WithTimeout(ctx, min(c.config.requestTime(), c.config.LeaveTimeout))
+	limited, cancel := context.WithTimeout(ctx, min(c.config.requestTime(), c.config.saveStart()))
 	defer cancel()
 	for c.pending.Load()+c.keyed.Load() > 0 && limited.Err() == nil {
 		ctxtime.Wait(limited, creationPollInterval)

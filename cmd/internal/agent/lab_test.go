@@ -132,6 +132,7 @@ type labAgent struct {
 	// the name of a hook, or the method of any other request. ctx ends with the process.
 	handle             func(ctx context.Context, what, key string) int
 	exitTime, killTime time.Duration // how long the service survives SIGTERM and SIGKILL
+	searchTime         time.Duration // how long the search for workers takes
 	// serve, if not nil, handles the requests of clients instead.
 	serve http.HandlerFunc
 	// hook, if not nil, handles the hooks instead.
@@ -219,7 +220,10 @@ func (a *labAgent) want(status int, method, path string, header ...string) strin
 	return body
 }
 
-func (a *labAgent) workers(context.Context) []int { return nil }
+func (a *labAgent) workers(context.Context) []int {
+	time.Sleep(a.searchTime)
+	return nil
+}
 
 func (a *labAgent) listen(address string) (net.Listener, error) {
 	if address == "127.0.0.1:0" {

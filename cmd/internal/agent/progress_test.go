@@ -276,12 +276,12 @@ func TestProgress_MaxHooks(t *testing.T) {
 	})
 }
 
-// The keys do not wait for the service's exit beyond the leave timeout, or with a leave rate.
+// The keys do not wait for the service's exit near the leave timeout, or with a leave rate.
 func TestProgress_SlowExitIsNotKilled(t *testing.T) {
-	for rate, timeout := range map[uint32]time.Duration{0: 5 * time.Second, 10: time.Minute} {
+	for rate, timeout := range map[uint32]time.Duration{0: 10 * time.Second, 10: time.Minute} {
 		runLab(t, func(l *lab) {
 			a := l.newAgent("a1")
-			a.config.Hooks, a.exitTime = "", 9*time.Second
+			a.config.Hooks, a.exitTime = "", 9800*time.Millisecond
 			a.config.Member.LeaveRate, a.config.LeaveTimeout = rate, timeout
 			defer l.startPair(a).load(2)()
 			a.stop()

@@ -1,37 +1,89 @@
 package agent
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/berth/berth/lookupclient"
 )
 
 // uploadProgressMax is how long an upload counts as progress. The kernel accepts data for a service
 // that hangs, so a slow client could otherwise delay the restart without limit.
 const uploadProgressMax = 10 * time.Minute
 
+var errSaveIsDue = errors.New("the rest of --leave-timeout is needed to save the key")
+
 // requestSet holds the requests whose responses have not ended. It is safe for concurrent use.
 type requestSet struct {
-	requests sync.Map // the keys are of type *runningRequest
+	mu       sync.Mutex
+	requests map[*runningRequest]struct{}
 }
 
-func (s *requestSet) add(r *runningRequest)    { s.requests.Store(r, nil) }
-func (s *requestSet) remove(r *runningRequest) { s.requests.Delete(r) }
+func (s *requestSet) add(r *runningRequest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.requests == nil {
+		s.requests = map[*runningRequest]struct{}{}
+	}
+	s.requests[r] = struct{}{}
+}
+
+func (s *requestSet) remove(r *runningRequest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.requests, r)
+}
+
+// all holds the lock while it iterates, so no request's handler returns meanwhile.
+func (s *requestSet) all(yield func(*runningRequest) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for r := range s.requests {
+		if !yield(r) {
+			return
+		}
+	}
+}
 
 func (s *requestSet) isEmpty() bool {
-	for range s.requests.Range {
+	for range s.all {
 		return false
 	}
 	return true
 }
 
+// cancelStopping ends the requests that had begun by the given time, and whose keys are stopping.
+func (s *requestSet) cancelStopping(begunBy time.Time) {
+	for r := range s.all {
+		if r.activation == nil || r.begin.After(begunBy) {
+			continue
+		}
+		select {
+		case <-r.activation.Stopping():
+			cancelHandler(r.req, errSaveIsDue)
+			// The handler may also be waiting for its client.
+			_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(requestMargin))
+			if r.req.ContentLength != 0 {
+				_ = http.NewResponseController(r.w).SetReadDeadline(time.Now())
+			}
+		default:
+		}
+	}
+}
+
+// cancelHandler cancels the context that the member has made for a request with a key.
+func cancelHandler(req *http.Request, cause error) {
+	req.Context().(interface{ Cancel(error) }).Cancel(cause)
+}
+
 // lastUpload returns when the service was last sent a part of the body of a request that had begun
 // by the given time. It returns the zero time if there is no such request.
 func (s *requestSet) lastUpload(begunBy time.Time) (last time.Time) {
-	for key := range s.requests.Range {
-		r := key.(*runningRequest)
+	for r := range s.all {
 		sent := r.begin.Add(min(time.Duration(r.lastRead.Load()), uploadProgressMax))
 		if r.lastRead.Load() > 0 && !r.begin.After(begunBy) && sent.After(last) {
 			last = sent
@@ -41,8 +93,11 @@ func (s *requestSet) lastUpload(begunBy time.Time) (last time.Time) {
 }
 
 type runningRequest struct {
-	begin    time.Time
-	lastRead atomic.Int64 // of the body, as a duration since begin
+	w          http.ResponseWriter
+	req        *http.Request
+	activation *lookupclient.Activation // nil if the request has no key
+	begin      time.Time
+	lastRead   atomic.Int64 // of the body, as a duration since begin
 }
 
 // watchBody makes each read of the body of out update lastRead.

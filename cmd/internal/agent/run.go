@@ -34,7 +34,7 @@ import (
 //	any          the service is killed                                ended
 //
 // A service is retired if it needs a graceful restart: after failed health checks, or a stuck key.
-// From leaving on, the leave timeout kills the service unless the member has left.
+// The leave timeout bounds all states after serving, apart from the time of --linger.
 //
 // A kill never waits for the state machine. The goroutine that sees a failure calls service.kill,
 // which cancels service.ctx. SIGKILL and Member.Close follow concurrently, and the remaining states
@@ -127,7 +127,7 @@ func (r *run) start() (runState, error) {
 		return stateEnded, r.startFailure(err)
 	}
 	if !r.wasReady {
-		r.tasks.Go(r.warnOfWorkers)
+		go r.warnOfWorkers() // a stop must not wait for it: reading /proc can take many seconds
 	}
 	r.wasReady = true
 	r.tasks.Go(func() { r.service.watchHealth(r.tasksCtx) })
@@ -230,7 +230,7 @@ func (r *run) serve() (runState, error) {
 // cordonAndLinger takes no new keys, and lets keys and requests finish within --linger.
 func (r *run) cordonAndLinger() (runState, error) {
 	pollsAnswered := r.front.polls.currentPolls()
-	pollDeadline := time.Now().Add(min(r.config.StopTimeout, r.config.LeaveTimeout))
+	pollDeadline := time.Now().Add(min(r.config.StopTimeout, r.config.LeaveTimeout/3))
 	r.front.creator.stop(r.service.retired, r.linger.ctx)
 	r.report.log.Info("leaving the cluster", "keys", r.member.State().Held, "linger", r.linger.limit)
 	if r.linger.limit > 0 {
@@ -252,26 +252,29 @@ func (r *run) cordonAndLinger() (runState, error) {
 
 // leave stops all keys, and lets the running requests finish.
 func (r *run) leave() (runState, error) {
-	begin, timeout := time.Now(), r.config.LeaveTimeout
-	r.after(timeout, func() {
+	begin, timeout := r.linger.leaveStart(), r.config.LeaveTimeout
+	saveTime := begin.Add(r.config.saveStart())
+	requestsEnd := time.Now().Add(min(r.config.requestTime(), time.Until(saveTime)))
+	r.at(begin.Add(timeout), func() {
 		if !r.leaveReturned.hasFired() { // the remaining keys get new owners when the lease expires
 			r.service.kill(fmt.Errorf("--leave-timeout %v has passed", timeout))
 		}
 	})
 	if r.savesOnExit() {
-		r.holdKeys()
+		r.holdKeys(begin)
+	} else {
+		r.at(saveTime.Add(requestMargin), func() { r.proxy.requests.cancelStopping(saveTime) })
 	}
 	r.member.EndLinger()
 	r.beginLeave()
 	r.await(func() bool {
-		// holdKeys may have used a part of the requests' time.
-		saveIsDue := !r.exitDeadline.IsZero() && time.Since(begin) > r.config.requestTime()+requestMargin
+		saveIsDue := r.savesOnExit() && time.Since(saveTime) > requestMargin
 		return saveIsDue || r.leaveReturned.hasFired() || r.hold.holdsAll() || r.hooks.stuck.hasFired()
 	})
 	if r.hooks.stuck.hasFired() {
 		return stateRescuing, nil
 	}
-	r.finishKeylessRequests(r.config.requestTime() - time.Since(begin))
+	r.finishKeylessRequests(time.Until(requestsEnd))
 	return stateTerminating, nil
 }
 
@@ -280,19 +283,19 @@ func (r *run) leave() (runState, error) {
 func (r *run) savesOnExit() bool { return r.config.Hooks == "" && r.config.Member.LeaveRate == 0 }
 
 // holdKeys makes the member keep its keys until the service has exited, or the leave timeout is near.
-func (r *run) holdKeys() {
+func (r *run) holdKeys(begin time.Time) {
 	timeout := r.config.LeaveTimeout
 	holdTime := timeout - min(releaseTime, timeout/2)
 	if r.config.ExtendStop {
-		r.exitDeadline = time.Now().Add(holdTime - exitMargin)
+		r.exitDeadline = begin.Add(holdTime - exitMargin)
 	}
-	r.after(holdTime, func() {
+	r.at(begin.Add(holdTime), func() {
 		if !r.hold.ended.hasFired() && !r.leaveReturned.hasFired() {
 			r.report.log.Warn("releasing the keys before the service has exited; raise --leave-timeout")
 		}
 		r.hold.ended.fire()
 	})
-	r.finishKeylessRequests(min(r.config.StopTimeout, timeout/3)) // first, while the keys are still served
+	r.finishKeylessRequests(min(r.config.StopTimeout, timeout/3) - time.Since(begin)) // first, while the keys are still served
 	r.hold.began.fire()
 }
 
@@ -311,6 +314,7 @@ func (r *run) terminate() (runState, error) {
 	}
 	r.detach()
 	limit := max(r.config.StopTimeout, time.Until(r.exitDeadline))
+	limit = min(limit, r.config.LeaveTimeout-time.Since(r.linger.leaveStart()))
 	killed, err := r.service.terminate(limit)
 	if err != nil {
 		return stateEnded, err
@@ -376,10 +380,10 @@ func (r *run) awaitUntil(deadline time.Time, done func() bool) {
 	r.await(func() bool { return done() || !time.Now().Before(deadline) })
 }
 
-// after calls f after a delay, unless the run has ended.
-func (r *run) after(delay time.Duration, f func()) {
+// at calls f at a time, unless the run has ended.
+func (r *run) at(t time.Time, f func()) {
 	go func() {
-		if ctxtime.Wait(r.service.ctx, delay) {
+		if ctxtime.Wait(r.service.ctx, time.Until(t)) {
 			f()
 		}
 	}()

@@ -87,7 +87,7 @@ func (s *service) killForLostLease() { s.fail(reasonLeaseLost, lookupclient.ErrL
 func (s *service) terminate(limit time.Duration) (killed bool, _ error) {
 	s.process.terminate()
 	timeout := time.AfterFunc(limit, func() {
-		s.report.log.Warn("killing the service, because it has not exited within --stop-timeout of SIGTERM", "waited", limit.Round(time.Millisecond))
+		s.report.log.Warn("killing the service, because it has not exited within --stop-timeout of SIGTERM, or within --leave-timeout", "waited", limit.Round(time.Millisecond))
 		s.process.kill()
 	})
 	err := s.process.wait()

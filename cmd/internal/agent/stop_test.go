@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -103,5 +104,71 @@ func TestShortKeepAlive(t *testing.T) {
 			}
 			time.Sleep(keepAlive)
 		}
+	})
+}
+
+// Whatever hangs, the service can save, and the agent exits within the leave timeout.
+func TestStop_LeaveTimeoutBoundsAllSteps(t *testing.T) {
+	for _, first := range []string{"GET /docs/1?", "POST /docs?id=new&"} {
+		for _, hooks := range []string{"", "/berth"} {
+			runLab(t, func(l *lab) {
+				a := l.newScriptedAgent("a1")
+				a.config.Hooks, a.config.ExtendStop = hooks, true
+				a.config.EndGetAfter, a.config.ShutdownDelay = EndGetAfterDefault, 5*time.Second
+				a.config.ResponseTimeout, a.exitTime = time.Hour, time.Hour
+				a.start().want(200, "PUT", "/docs/1")
+				l.newScriptedAgent("a2").start().want(200, "POST", "/docs?id=forwarded")
+				hang := func(request string) {
+					method, path, _ := strings.Cut(request, " ")
+					go l.request(method, "http://a1:8080"+path+"wait=2m")
+				}
+				hang(first)
+				time.Sleep(time.Second)
+				begin := time.Now()
+				a.shutDown()
+				time.Sleep(9 * time.Second)
+				hang("POST /docs/1?")
+				hang("POST /docs/forwarded?")
+				hang("POST /lobby?")
+				time.Sleep(13 * time.Second)
+				l.wantCount("a1 SIGTERM", 1)
+				_ = a.wait() // it kills the service
+				if took := time.Since(begin); took > a.config.LeaveTimeout+100*time.Millisecond {
+					l.Errorf("%s, hooks %q: the stop took %v, want at most 30s", first, hooks, took)
+				}
+				if hooks != "" {
+					l.wantOrder("a1 deactivate 1", "a1 SIGTERM")
+				}
+				l.wantOwner("1", "")
+			})
+		}
+	}
+}
+
+// The search reads all of /proc, which takes long on a busy machine.
+func TestStop_DoesNotWaitForWorkerSearch(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Hooks, a.searchTime = "", 20*time.Second
+		end := l.startPair(a).load(2)
+		time.Sleep(workerStartTime)
+		a.stop()
+		if longest := end(); longest > 2*time.Second {
+			l.Errorf("a request waited for %v, want at most 2s", longest)
+		}
+	})
+}
+
+// Other agents send requests until they learn of the release. A port that closes resets some of them.
+func TestStop_PortOutlivesSlowRelease(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Hooks, a.exitTime = "", 8*time.Second
+		a.config.ShutdownDelay = 5 * time.Second
+		l.startPair(a)
+		a.shutDown()
+		l.awaitEvent("a1 exit")
+		time.Sleep(3 * time.Second)
+		a.want(200, "PUT", "/docs/1")
 	})
 }

@@ -97,7 +97,7 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 		p.keyless.Add(1)
 		defer p.keyless.Add(-1)
 	}
-	running := &runningRequest{begin: time.Now()}
+	running := &runningRequest{w: w, req: req, activation: a, begin: time.Now()}
 	if req.Header["Upgrade"] == nil { // an open WebSocket is not work
 		p.requests.add(running)
 		defer p.requests.remove(running)
