@@ -19,9 +19,10 @@ const kind = "shopping-cart"
 // join makes this process a member, and returns a router for the requests to its carts.
 func (s *shop) join(ctx context.Context, client *lookupclient.Client, address string) (*httproute.Router, error) {
 	s.carts = &lookupclient.State[cart]{Claim: s.claim, Write: s.write}
+	hosting := s.carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, Activate: openFeed, Alarm: s.expire})
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
 		Name: placement.MemberID(s.name), Address: address,
-		Kinds: map[string]lookupclient.Kind{kind: s.carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, Alarm: s.expire})},
+		Kinds: map[string]lookupclient.Kind{kind: hosting},
 	})
 	if err != nil {
 		return nil, err
@@ -36,6 +37,7 @@ func (s *shop) handler(router *httproute.Router) http.Handler {
 	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
 		mux.Handle(method+" /carts/{key...}", carts)
 	}
+	mux.Handle("GET /events/{key...}", router.SubscriberHandler(httproute.PathValue(kind, "key"), s.events))
 	return mux
 }
 

@@ -13,7 +13,7 @@ type cart struct {
 	expires time.Time // zero if it never does
 }
 
-// save stores the items, and restarts the cart's lifetime.
+// save stores the items, restarts the cart's lifetime, and notifies its subscribers.
 func (s *shop) save(ctx context.Context, a *lookupclient.Activation, items []string) error {
 	c := cart{items: items}
 	if s.lifetime > 0 && len(items) > 0 {
@@ -22,7 +22,11 @@ func (s *shop) save(ctx context.Context, a *lookupclient.Activation, items []str
 			return err
 		}
 	}
-	return s.carts.Set(ctx, a, c)
+	if err := s.carts.Set(ctx, a, c); err != nil {
+		return err
+	}
+	a.Value.(*feed).notify()
+	return nil
 }
 
 // expire is the alarm callback. It empties the cart, or returns when to call it again.

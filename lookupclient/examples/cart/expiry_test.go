@@ -27,7 +27,7 @@ func TestExpire(t *testing.T) {
 		must(createTables(t.Context(), db))
 		s := &shop{name: "shop-1", db: db, lifetime: 10 * time.Second}
 		s.carts = &lookupclient.State[cart]{Claim: s.claim, Write: s.write}
-		kinds := map[string]lookupclient.Kind{kind: s.carts.Kind(lookupclient.Kind{IdleTimeout: time.Second, Alarm: s.expire})}
+		kinds := map[string]lookupclient.Kind{kind: s.carts.Kind(lookupclient.Kind{IdleTimeout: time.Second, Activate: openFeed, Alarm: s.expire})}
 		cluster := lookuptest.Start(t, lookuptest.Config{Servers: 1})
 		member := cluster.Join(lookupclient.MemberConfig{Name: "shop-1", Kinds: kinds})
 

@@ -2,37 +2,74 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 )
 
-// A client that disconnects during a write does not stop the cart's activation.
-func TestServe_ClientDisconnects(t *testing.T) {
-	t.Parallel()
+// startShop joins a shop to a new cluster of one server, and serves it on a loopback port.
+func startShop(t *testing.T) (*shop, *httproute.Router, *httptest.Server) {
+	t.Helper()
 	db, err := openSQLite(filepath.Join(t.TempDir(), "carts.db"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer db.Close()
+	t.Cleanup(func() { db.Close() })
 	if err := createTables(t.Context(), db); err != nil {
 		t.Fatal(err)
 	}
 	s, client := &shop{name: "shop-1", db: db}, lookuptest.Start(t, lookuptest.Config{Servers: 1}).Client()
-	router, err := s.join(t.Context(), client, "shop-1:80")
+	server := httptest.NewUnstartedServer(nil)
+	t.Cleanup(server.Close)
+	router, err := s.join(t.Context(), client, server.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { router.Member.Close() })
+	server.Config.Handler = s.handler(router)
+	server.Start()
+	return s, router, server
+}
+
+// A subscriber gets the current items and each change, and does not block the cart's requests.
+func TestEvents(t *testing.T) {
+	t.Parallel()
+	_, _, server := startShop(t)
+	client := &http.Client{Timeout: time.Minute}
+	stream, err := client.Get(server.URL + "/events/42")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Body.Close()
+	for _, want := range []string{`[]`, `["tea"]`, `["tea","tea"]`} {
+		var got string
+		if _, err := fmt.Fscanf(stream.Body, "data: %s\n\n", &got); err != nil || got != want {
+			t.Fatalf("got the event %s, %v; want %s", got, err, want)
+		}
+		response, err := client.Post(server.URL+"/carts/42", "text/plain", strings.NewReader("tea"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+	}
+}
+
+// A client that disconnects during a write does not stop the cart's activation.
+func TestServe_ClientDisconnects(t *testing.T) {
+	t.Parallel()
+	s, router, _ := startShop(t)
 	member := router.Member
-	defer member.Close()
 	w := httptest.NewRecorder()
-	err = client.Reach(t.Context(), placement.Identity{Kind: kind, Key: "42"}, func(ctx context.Context, p lookupclient.Placement) error {
+	err := router.Client.Reach(t.Context(), placement.Identity{Kind: kind, Key: "42"}, func(ctx context.Context, p lookupclient.Placement) error {
 		return member.Do(ctx, p.Identity, p.Epoch, func(ctx context.Context, a *lookupclient.Activation) error {
 			ctx, disconnect := context.WithCancel(ctx)
 			disconnect()

@@ -16,7 +16,7 @@ func TestTutorial(t *testing.T) {
 		}
 		return strings.ReplaceAll(string(b), "\t", "")
 	}
-	source := read("berth.go")
+	source := read("berth.go") + read("events.go") + read("expiry.go")
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read("../../../docs/tutorial.md"), -1)
 	if len(blocks) == 0 {
 		t.Error("the tutorial has no Go code")
