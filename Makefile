@@ -42,19 +42,27 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent bench-incidents bench-alarms test test-long test-system test-console test-node test-etcd test-protoactor test-differential test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+# A target with a comment after "##" is listed under the group that the comment starts with.
+GROUPS := Daily Demos Tests Faults Benchmarks Releases
 
-build: ## build bin/berth
+help:
+	@for group in $(GROUPS); do \
+		echo "$$group"; \
+		awk -F ":.*## $$group: " '/^[a-z0-9-]+:/ && NF == 2 { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST); \
+		echo; \
+	done
+	@echo "docs/contributing.md says which to run before a commit."
+
+build: ## Daily: build bin/berth
 	$(GO) build -o bin/berth ./cmd/berth
 
-dist: ## build archives, Debian packages, an image and the Helm chart of the last commit in dist/; TARGETS=linux/amd64 builds fewer
+dist: ## Releases: build archives, Debian packages, an image and the Helm chart of the last commit in dist/; TARGETS=linux/amd64 builds fewer
 	$(GO) -C deploy/tools run ./dist -repository "$(CURDIR)" -out "$(CURDIR)/dist" -targets "$(TARGETS)"
 
-demo: build ## run the demo: place real files, kill the leader, and verify that nothing was lost
+demo: build ## Demos: run the demo: place real files, kill the leader, and verify that nothing was lost
 	./bin/berth demo
 
-rooms: build $(ROOMS)/node_modules/.package-lock.json ## run a multiplayer game in Node.js behind three agents; Linux, Node.js 20 or later
+rooms: build $(ROOMS)/node_modules/.package-lock.json ## Demos: run a multiplayer game in Node.js behind three agents; Linux, Node.js 20 or later
 	BERTH=$(CURDIR)/bin/berth exec node $(ROOMS)/demo.js
 
 # A fault test that fails leaves its run directory in .ci/failed.
@@ -62,19 +70,21 @@ FAILED := .ci/failed
 
 # Clusters in virtual time hand work from goroutine to goroutine, which costs a third less on one processor.
 # The processes that tests start use all processors, and so does `make test-long`.
-test: ## run the tests that any user can run: about 5 minutes on 2 cores; SLOW=1 adds the slow ones, as CI does
+test: ## Daily: run the tests that any user can run: about 5 minutes on 2 cores; SLOW=1 adds the slow ones, as CI does
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
-	$(GO) test -count=1 -timeout 20m $(ATONCE) -cpu 1 $(if $(SLOW),,-short) -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ $(ALL)
+	@echo "TEST_SEED=$(TEST_SEED) go test $(if $(SLOW),,-short )./..."
+	@$(GO) test -count=1 -timeout 20m $(ATONCE) -cpu 1 $(if $(SLOW),,-short) -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ $(ALL)
 	@rm -rf $(FAILED)/$@
 	@echo "make test passed. The tests that need root, PostgreSQL or Redis are in: make test-system"
 
-test-long: ## run the tests of `make test SLOW=1` with all their rounds, and the long searches that it skips: about 8 minutes
-	TEST_LONG=1 $(GO) test -count=1 -timeout 1h $(ATONCE) $(ALL)
+test-long: ## Tests: run the tests of `make test SLOW=1` with all their rounds, and the long searches that it skips: about 8 minutes
+	@echo "TEST_SEED=$(TEST_SEED) TEST_LONG=1 go test ./..."
+	@TEST_LONG=1 $(GO) test -count=1 -timeout 1h $(ATONCE) $(ALL)
 
 # System tests are the tests in files named *_system_test.go, which have the build tag "system".
 SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -name '*_system_test.go' -print))
 
-test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
+test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
 	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-system must run as root on Linux: it creates network namespaces and mounts"; exit 1; }
 	@$(call install,command -v unshare && command -v setpriv && command -v mount && command -v nginx && command -v promtool,util-linux mount nginx-light prometheus)
 	@$(MAKE) --no-print-directory testdrivers
@@ -84,11 +94,11 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 	$(GO) test -count=1 -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),1)' $(sort $(dir $(SYSTEM_FILES)))
 	@rm -rf $(FAILED)/$@
 
-test-console: build jstools ## run the part of test-system that tests the web console in Chromium; needs Node.js 20 or later
+test-console: build jstools ## Tests: run the part of test-system that tests the web console in Chromium; needs Node.js 20 or later
 	@$(call install,command -v $${CHROMIUM:-chromium},chromium)
 	node --test --test-concurrency 3 --test-reporter spec $(JS)/console/*.test.js $(if $(TEST_LONG),$(JS)/rooms.test.js)
 
-test-node: build jstools ## run the part of test-system that tests the Node.js member against real servers
+test-node: build jstools ## Tests: run the part of test-system that tests the Node.js member against real servers
 	node --test --test-timeout 300000 --test-reporter spec $(NODE)/test/*.test.js
 
 # The tag nomsgpack spares gin its largest dependency.
@@ -96,13 +106,13 @@ test-differential: build # the part of test-system that compares applications wi
 	$(GO) -C cmd/differential test -count=1 -vet=off -tags nomsgpack .
 
 # The cases mostly wait, so many run at the same time.
-test-etcd: ## run the part of test-system that tests the etcd store against a real etcd, which it builds
+test-etcd: ## Tests: run the part of test-system that tests the etcd store against a real etcd, which it builds
 	$(GO) -C $(ETCD) test -count=1 -tags system -parallel 8 -timeout 20m .
 
 KUBE_PACKAGES := kubernetes-helm kubernetes-server kubernetes-client etcd
 KUBE          := $(CURDIR)/$(CACHE)/kubernetes
 
-test-deploy: ## test the installations and the Helm chart: over ten minutes, root, Linux; see docs/testing.md
+test-deploy: ## Tests: test the installations and the Helm chart: over ten minutes, root, Linux; see docs/testing.md
 	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-deploy must run as root on Linux: it creates namespaces and mounts"; exit 1; }
 	@$(call install,command -v ip && command -v setpriv && command -v openssl && command -v adduser && command -v dpkg && command -v sudo && command -v lintian && ls /lib/systemd/systemd,iproute2 util-linux openssl adduser dpkg sudo lintian systemd)
 	@export PATH="$$PATH:$(KUBE)/bin"; \
@@ -114,10 +124,10 @@ test-deploy: ## test the installations and the Helm chart: over ten minutes, roo
 	set -x; $(GO) -C deploy/tools test -count=1 ./dist && $(GO) -C deploy/tools test -count=1 -timeout 1h -v ./deploytest -run '$(RUN)'
 
 # The checks mostly wait, so many run at the same time.
-compat: ## check that the tree is compatible with every release: see .ci/compat/doc.go
+compat: ## Releases: check that the tree is compatible with every release: see .ci/compat/doc.go
 	$(GO) -C .ci/compat test -count=1 -timeout 30m -parallel 10 .
 
-modules: ## make the nested modules that users import require the last commit of berth
+modules: ## Releases: make the nested modules that users import require the last commit of berth
 	@set -e; version=$$($(GO) -C .ci/tools run ./headversion); for module in $$(cat .ci/compat/modules.txt); do \
 		$(GO) -C $$module mod edit -require github.com/berth/berth@$$version; $(GO) -C $$module mod tidy; \
 		echo "$$module requires berth $$version"; \
@@ -130,7 +140,7 @@ testdrivers: databases # the part of test-system that tests fencing and the tuto
 # protoactor-go has data races of its own, which the suppressions list. The tests mostly wait. The adapter must also
 # build with a newer version, which has changed some types. That compiles berth again, so it needs TEST_LONG.
 NEWER_ACTOR := github.com/asynkron/protoactor-go@v0.0.0-20260118094027-288962e52f3f
-test-protoactor: build ## run the part of test-system that tests the protoactor-go adapter, with the race detector; Linux
+test-protoactor: build ## Tests: run the part of test-system that tests the protoactor-go adapter, with the race detector; Linux
 	GORACE="suppressions=$(CURDIR)/$(ACTOR)/testdata/races.txt atexit_sleep_ms=10" $(GO) -C $(ACTOR) test -count=1 -race -vet=off -parallel 8 .
 	@test -n "$(TEST_LONG)" || exit 0; set -ex; dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; cp $(ACTOR)/go.mod $(ACTOR)/go.sum "$$dir"; \
 	$(GO) -C $(ACTOR) get -modfile="$$dir/go.mod" $(NEWER_ACTOR); $(GO) -C $(ACTOR) vet -modfile="$$dir/go.mod" -mod=mod ./...
@@ -144,7 +154,7 @@ databases:
 # test32 builds for 386. If the kernel cannot run 386 binaries, it emulates arm instead, because qemu
 # runs Go's 386 binaries incorrectly. Emulation is slow, so it skips the tests that fill tables.
 AGREED := ./placement ./snapshot ./fsm
-test32: ## test the replicated state's packages as 32-bit binaries
+test32: ## Tests: test the replicated state's packages as 32-bit binaries
 	@if GOARCH=386 CGO_ENABLED=0 $(GO) test -count=1 -run '^$$' ./placement >/dev/null 2>&1; then \
 		set -x; GOARCH=386 CGO_ENABLED=0 $(GO) test -count=1 $(AGREED); \
 	else \
@@ -182,8 +192,8 @@ race race-full: export GORACE := atexit_sleep_ms=10
 race: RACE := -race -short -timeout 20m
 race-full: RACE := -race -timeout 2h
 race-full: export TEST_LONG := 1
-race: ## run the short tests with the race detector; PARTS=n runs one in n of those that start clusters
-race-full: ## run all tests of `make test-long` with the race detector
+race: ## Daily: run the short tests with the race detector; PARTS=n runs one in n of those that start clusters
+race-full: ## Tests: run all tests of `make test-long` with the race detector
 race race-full:
 	@scratch=$$(mktemp -d $(addsuffix /berth.XXXXXX,$(MEMORY))) || exit 1; trap 'rm -rf "$$scratch"' EXIT; trap 'exit 1' INT TERM; \
 	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; echo "go test $(RACE)"; \
@@ -202,7 +212,7 @@ TESTDATA := ./jepsen-lite/clockskew/testdata/measure .ci/compat/testdata/client
 # For builds whose result is discarded.
 UNOPTIMIZED := -gcflags='-N -l -dwarf=false'
 
-lint: $(CACHE)/staticcheck lintjs lintpy lintsh ## run gofmt, vet, staticcheck and go mod tidy on all modules, lint the JavaScript, Python and shell scripts, and build for macOS and Windows
+lint: $(CACHE)/staticcheck lintjs lintpy lintsh ## Daily: run gofmt, vet, staticcheck and go mod tidy on all modules, lint the JavaScript, Python and shell scripts, and build for macOS and Windows
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "gofmt would change: $$bad"; exit 1; }
 	@bad=$$(git grep -lE '^//go:build.*\bsystem\b' -- '*.go' ':!*_system_test.go'); test -z "$$bad" || { echo "make test-system runs only files named *_system_test.go, not: $$bad"; exit 1; }
 	@set -e; for module in $(MODULES); do ( \
@@ -254,16 +264,16 @@ shellcheck:
 $(CACHE)/staticcheck: .ci/tools/go.mod .ci/tools/go.sum
 	$(GO) -C .ci/tools build -o ../cache/staticcheck honnef.co/go/tools/cmd/staticcheck
 
-gen: ## regenerate the protobuf code with the pinned tools, and the manual's reference pages
+gen: ## Daily: regenerate the protobuf code with the pinned tools, and the manual's reference pages
 	$(GO) -C .ci/tools run ./protogen
 	$(GO) run ./cmd/internal/refgen
 
-gencheck: ## check that the generated code and pages are up to date
+gencheck: ## Tests: check that the generated code and pages are up to date
 	@before=$$(git status --porcelain; git diff | cksum); $(MAKE) --no-print-directory gen || exit 1; \
 	after=$$(git status --porcelain; git diff | cksum); \
 	test "$$before" = "$$after" || { echo "make gen changed:"; git status --porcelain; exit 1; }
 
-fuzz: ## run each fuzz target for FUZZTIME
+fuzz: ## Tests: run each fuzz target for FUZZTIME
 	@set -e; program=$(CURDIR)/$(CACHE)/fuzz.test; mkdir -p $(CACHE); trap 'rm -f "$$program"' EXIT; \
 	for package in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u); do \
 		$(GO) test -c -fuzz . -o "$$program" $$package; \
@@ -273,51 +283,51 @@ fuzz: ## run each fuzz target for FUZZTIME
 		done; \
 	done
 
-model: ## model-check the lease protocol within the bounds in docs/leases.md: 30 minutes, 6 GB
+model: ## Faults: model-check the lease protocol within the bounds in docs/leases.md: 30 minutes, 6 GB
 	TEST_LONG=1 $(GO) test ./raftnode/lease -count=1 -v -timeout 4h -run TestModel_ -model
 
-bench: ## run all benchmarks
+bench: ## Benchmarks: run all benchmarks
 	$(GO) test -run '^$$' -bench . -timeout 60m ./...
 
-bench-agent: ## compare berth agent with Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about two minutes, Linux
+bench-agent: ## Benchmarks: compare berth agent with Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about two minutes, Linux
 	@$(call install,command -v nginx,nginx-light)
 	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./cmd/berth
 	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./cmd/berth
 
-bench-alarms: ## measure how late alarms are, 100,000 that are due together, and a million that wait: about 90 seconds
+bench-alarms: ## Benchmarks: measure how late alarms are, 100,000 that are due together, and a million that wait: about 90 seconds
 	$(GO) test -p 1 -run '^$$' -bench Alarms_ ./raftnode ./raftnode/internal/leader/alarms
 
-bench10m: ## compare the index with Go maps at ten million identities: about 15 minutes, 12 GB
+bench10m: ## Benchmarks: compare the index with Go maps at ten million identities: about 15 minutes, 12 GB
 	$(GO) test ./snapshot -run '^$$' -bench 'Lookup|Update|Stall' -benchtime 100x -timeout 60m -identities 10000000
 	$(GO) test ./snapshot -run '^$$' -bench 'Memory|Build|Encode|Decode' -benchtime 3x -timeout 60m -identities 10000000
 	$(GO) test ./fsm -run '^$$' -bench 'Apply' -benchtime 300x -cpu 1 -timeout 60m -identities 10000000
 
-determinism: ## check that a simulation seed gives the same trace in different processes: about a minute
+determinism: ## Faults: check that a simulation seed gives the same trace in different processes: about a minute
 	$(GO) test -count=1 -tags determinism -run OneTrace ./jepsen-lite/sim
 
-sim: ## simulate clusters in virtual time: SEEDS seeds starting at FIRST (default: new seeds); MUTANT=name injects a bug
+sim: ## Faults: simulate clusters in virtual time: SEEDS seeds starting at FIRST (default: new seeds); MUTANT=name injects a bug
 	@$(GO) build -o $(CACHE)/sim ./jepsen-lite/cmd/sim
 	exec $(CACHE)/sim -seeds $(or $(SEEDS),20) -first $(or $(FIRST),0) -drop "$(DROP)" -until $(or $(UNTIL),0) -for $(or $(FOR),0) -mutant "$(MUTANT)"
 
-seeds: ## run 25 simulation seeds derived from this commit
+seeds: ## Faults: run 25 simulation seeds derived from this commit
 	@$(MAKE) --no-print-directory sim SEEDS=25 FIRST=$(TEST_SEED) UNTIL=6s
 
-churn: ## measure memory use over 100 million updates of a million identities: a few minutes
+churn: ## Benchmarks: measure memory use over 100 million updates of a million identities: a few minutes
 	$(GO) test ./snapshot -run '^$$' -bench Churn -benchtime 1x -timeout 60m -churn 100000000
 
-overlap: ## stop and kill members 1,000 times, and check that no identity has two owners: about 10 minutes
+overlap: ## Faults: stop and kill members 1,000 times, and check that no identity has two owners: about 10 minutes
 	TEST_LONG=1 $(GO) test -count=1 ./lookupclient -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000
 
-peers: build ## benchmark berth, etcd, ZooKeeper and Redis: about eight minutes; root on Debian the first time
+peers: build ## Benchmarks: benchmark berth, etcd, ZooKeeper and Redis: about eight minutes; root on Debian the first time
 	@$(call install,command -v redis-server && command -v java && ls /usr/share/java/zookeeper.jar,redis-server libzookeeper-java default-jre-headless)
 	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin
 
-bench-incidents: build ## measure an application's requests during deployments, crashes and outages: about five minutes, 6 GiB, Linux
+bench-incidents: build ## Benchmarks: measure an application's requests during deployments, crashes and outages: about five minutes, 6 GiB, Linux
 	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -incidents
 
-growth: build ## measure berth with up to 10 million identities and 1,000 members, and under overload: about seven minutes, 8 GiB
+growth: build ## Benchmarks: measure berth with up to 10 million identities and 1,000 members, and under overload: about seven minutes, 8 GiB
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -growth 10000000
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -overload
 
@@ -326,30 +336,30 @@ growth: build ## measure berth with up to 10 million identities and 1,000 member
 AGAIN := $(MAKE)
 both = trap 'exit 130' INT; set -x; failed=0; $(1) || failed=1; $(2) || failed=1; exit $$failed
 
-jepsen: build ## run all fault scenarios on simulated and real clusters, and check the histories: about twelve minutes, root, Linux
+jepsen: build ## Faults: run all fault scenarios on simulated and real clusters, and check the histories: about twelve minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --duration 8s --seed $(SEED) --store .ci/faults)
 
-sites: build ## check that members keep their leases, in every site and cluster size: 18 runs, root, Linux
+sites: build ## Faults: check that members keep their leases, in every site and cluster size: 18 runs, root, Linux
 	./bin/berth fault run failovers glitches planned-steps --site regions,region,zone --cluster-size 5,3 --at-once 2 --duration 2s --seed $(SEED) --store .ci/faults
 
-soak: build ## repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round
+soak: build ## Faults: repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round
 	./bin/berth fault run --all --at-once 2 --duration 30s --seed $(SEED) --for $(HOURS)h --store .ci/faults
 
-faults: ## run SEEDS (default 200) new simulation seeds, then process and network faults: a few minutes, root, Linux
+faults: ## Faults: run SEEDS (default 200) new simulation seeds, then process and network faults: a few minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=$(or $(SEEDS),200) UNTIL=12s,\
 		$(GO) test -count=1 -tags system -v -run '^(TestRun_ProcessFaults|TestRun_Partition)$$' ./jepsen-lite/runner)
 
 # Each mutant starts with the simulation seed that detected it last time. A full run updates the file.
 MUTANT_SEEDS := jepsen-lite/mutants/seeds.json
 
-mutants: ## check that the fault tests detect deliberate bugs: about 40 minutes, root, Linux; SAMPLE=n or ONLY=names runs fewer
+mutants: ## Faults: check that the fault tests detect deliberate bugs: about 40 minutes, root, Linux; SAMPLE=n or ONLY=names runs fewer
 	$(GO) run ./jepsen-lite/cmd/mutants -store .ci/faults -table $(MUTANT_SEEDS) $(if $(SAMPLE)$(ONLY),-sample $(or $(SAMPLE),0) -only "$(ONLY)",-write $(MUTANT_SEEDS))
 
-verify: ## run what CI runs: up to 35 minutes, root, Linux
+verify: ## Tests: run what CI runs: up to 35 minutes, root, Linux
 	.ci/run
 
-verify-full: ## run the checks that are too slow for CI: several hours, root, Linux
+verify-full: ## Releases: run the checks that are too slow for CI: several hours, root, Linux
 	TEST_LONG=1 $(MAKE) --no-print-directory -j 1 --keep-going test-long test-system race-full test32 determinism fuzz model overlap mutants test-deploy jepsen sites soak
 
-clean: ## remove build output, caches and fault test results
+clean: ## Daily: remove build output, caches and fault test results
 	rm -rf bin dist $(CACHE) .ci/faults $(FAILED)

@@ -39,12 +39,5 @@
 // testdata do not exercise, Go declarations for other operating systems, or what the chart's
 // templates make of a value.
 //
-// # Making a release
-//
-//  1. Run `make verify-full` and `make modules`, put the version into the changelog and into
-//     cmd/internal/cli/version.go, and commit.
-//  2. Tag the commit, as in v0.3.0, and add the version and the commit to releases.txt.
-//  3. Run `make compat`. If the release has a new kind of stored record, the check data names it.
-//     Cause one in a new file of testdata/client whose name ends in .since-VERSION.go.
-//  4. Add command lines for new commands to testdata/online.txt or offline.txt, each after [VERSION].
+// docs/contributing.md#making-a-release describes how to add a release.
 package compat
