@@ -68,13 +68,14 @@ func fetch(t *testing.T, url string) string {
 
 type sessionStep struct{ command, output string }
 
-// session reads the README's terminal session.
+var consoleBlock = regexp.MustCompile("(?s)```console\n(.*?)```")
+
+// session reads the README's console blocks as one terminal session.
 func session(t *testing.T) []sessionStep {
 	t.Helper()
-	_, text, ok := strings.Cut(readme(t), "```console\n")
-	text, _, closed := strings.Cut(text, "```")
-	if !ok || !closed {
-		t.Fatal("the README has no session")
+	var text string
+	for _, block := range consoleBlock.FindAllStringSubmatch(readme(t), -1) {
+		text += block[1]
 	}
 	var steps []sessionStep
 	for line := range strings.Lines(text) {
