@@ -110,19 +110,3 @@ func shape(s string) string {
 	s = roles.ReplaceAllString(numbers.ReplaceAllString(s, "#"), "ROLE")
 	return strings.TrimSpace(spaces.ReplaceAllString(s, " "))
 }
-
-// TestReadme_Example checks that the README's Go code is part of lookupclient's runnable example.
-func TestReadme_Example(t *testing.T) {
-	_, text, _ := strings.Cut(readme(t), "```go\n")
-	text, _, ok := strings.Cut(text, "```")
-	if !ok {
-		t.Fatal("the README has no program")
-	}
-	b, err := os.ReadFile("../../lookupclient/example_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if example := strings.ReplaceAll(string(b), "\n\t", "\n"); !strings.Contains(example, strings.TrimSpace(text)) {
-		t.Error("the README's program is not that of lookupclient/example_test.go")
-	}
-}

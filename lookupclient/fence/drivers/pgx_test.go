@@ -69,14 +69,6 @@ func pgxDocument(t *testing.T) document {
 	}
 }
 
-func TestPgx_SampleOfManual(t *testing.T) {
-	_, sample, found := strings.Cut(text("../../docs/members.md"), "func claimCart")
-	sample, _, _ = strings.Cut(sample, "```")
-	if !found || !strings.Contains(text("drivers/pgx_test.go"), sample) {
-		t.Error("the sample in members.md is not the code of this file")
-	}
-}
-
 // Some writes fail before their commit, and some after it. Exactly the committed items are stored.
 func TestPgx_State(t *testing.T) {
 	openPool(t)

@@ -1,0 +1,226 @@
+// Package samples holds those Go samples of the manual that come from no example, so that the
+// compiler and the linters check them. Nothing runs them. A function's parameters stand for what
+// its page leaves to the reader. The test checks that the manual has no other Go code.
+package samples
+
+import (
+	"context"
+	"errors"
+	"expvar"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/grpcroute"
+	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/lookupclient/peertls"
+	"github.com/berth/berth/placement"
+)
+
+// Most samples assume these.
+var (
+	ctx       context.Context
+	client    *lookupclient.Client
+	member    *lookupclient.Member
+	id        placement.Identity
+	claimCart func(context.Context, placement.Identity, placement.Epoch) ([]string, error)
+	writeCart func(context.Context, placement.Identity, placement.Epoch, []string) error
+)
+
+// Cart is a state with a deadline.
+type Cart struct{ Expires time.Time }
+
+// generated stands for a package that protoc has generated.
+type generated interface {
+	NewCartClient(grpc.ClientConnInterface) interface {
+		Add(context.Context, any) (any, error)
+	}
+}
+
+// Resolve is in docs/go-client.md.
+func Resolve() error {
+	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"127.0.0.1:7420"}})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
+	p, err := client.Resolve(ctx, placement.Identity{Kind: "cart", Key: "42"})
+	if err != nil {
+		return err
+	}
+	fmt.Println(p.Address, p.Epoch) // 127.0.0.1:44857 65536
+	return nil
+}
+
+// InjectFaults is in docs/go-client.md.
+func InjectFaults(t *testing.T, members []lookupclient.MemberConfig) {
+	c := lookuptest.Start(t, lookuptest.Config{Members: members})
+	p, _, err := c.Client().Place(t.Context(), id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.CutMember(string(p.Member)) // partition the owner
+	c.Kill(c.WaitLeader())        // crash the leader
+}
+
+// Host is in docs/members.md.
+func Host(epoch placement.Epoch, item string) error {
+	carts := &lookupclient.State[[]string]{Claim: claimCart, Write: writeCart}
+	member, err := client.Join(ctx, lookupclient.MemberConfig{
+		Name: "shop-1", Address: "10.0.0.5:9000",
+		Kinds: map[string]lookupclient.Kind{"cart": carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute})},
+	})
+	if err != nil {
+		return err
+	}
+
+	// For each request:
+	return member.Do(ctx, id, epoch, func(ctx context.Context, a *lookupclient.Activation) error {
+		items, err := carts.Get(a)
+		if err != nil {
+			return err
+		}
+		return carts.Set(ctx, a, append(items, item))
+	})
+}
+
+// SaveOnStop is in docs/members.md.
+func SaveOnStop(kind *lookupclient.Kind) {
+	kind.Deactivate = func(a *lookupclient.Activation, d lookupclient.Deactivation) {
+		if !d.MaySave {
+			return
+		}
+		if err := writeCart(d.Context(), a.Identity, a.Epoch, a.Value.([]string)); err != nil {
+			log.Printf("save %s: %v", a.Identity, err)
+		}
+	}
+}
+
+// SetAlarm is in docs/alarms.md.
+func SetAlarm(a *lookupclient.Activation, carts *lookupclient.State[Cart], cart Cart) error {
+	cart.Expires = time.Now().Add(time.Hour)
+	if err := a.WakeBy(ctx, cart.Expires); err != nil {
+		return err
+	}
+	return carts.Set(ctx, a, cart)
+}
+
+// HandleAlarm is in docs/alarms.md.
+func HandleAlarm(carts *lookupclient.State[Cart]) lookupclient.Kind {
+	kind := carts.Kind(lookupclient.Kind{
+		IdleTimeout: 10 * time.Minute,
+		Alarm: func(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
+			cart, err := carts.Get(a)
+			if err != nil || cart.Expires.IsZero() || time.Now().Before(cart.Expires) {
+				return cart.Expires, err
+			}
+			return time.Time{}, carts.Set(ctx, a, Cart{})
+		},
+	})
+	return kind
+}
+
+// ServeHTTP is in docs/routing.md.
+func ServeHTTP(mux *http.ServeMux) {
+	router := &httproute.Router{Client: client, Member: member}
+	mux.Handle("/carts/{key...}", router.Handler(httproute.PathValue("cart", "key"),
+		func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
+			// This process owns the cart. a.Value is its state; fence writes with a.Epoch.
+		}))
+}
+
+// CallHTTP is in docs/routing.md.
+func CallHTTP(router *httproute.Router, body io.Reader) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, "POST", "/carts/"+httproute.EscapeKey(id.Key), body)
+	if err != nil {
+		return nil, err
+	}
+	return router.Do(id, req)
+}
+
+// Shutdown is in docs/routing.md.
+func Shutdown(router *httproute.Router, server *http.Server) error {
+	return errors.Join(member.Leave(ctx), router.Shutdown(ctx), server.Shutdown(ctx))
+}
+
+// ServeGRPC is in docs/routing.md.
+func ServeGRPC() *grpc.Server {
+	server := grpc.NewServer(
+		grpc.ChainUnaryInterceptor(grpcroute.UnaryInterceptor(member)),
+		grpc.ChainStreamInterceptor(grpcroute.StreamInterceptor(member)))
+	return server
+}
+
+// CallGRPC is in docs/routing.md.
+func CallGRPC(pb generated, creds credentials.TransportCredentials, request any) (any, error) {
+	router := grpcroute.NewRouter(client, grpc.WithTransportCredentials(creds))
+	defer router.Close()
+	return pb.NewCartClient(router.Conn(id)).Add(ctx, request)
+}
+
+// Lock is in docs/locks.md.
+func Lock(writeReport func(context.Context, placement.Epoch) error) error {
+	session, err := client.OpenSession(ctx, lookupclient.SessionConfig{Holder: "report"})
+	if err != nil {
+		return err
+	}
+	defer session.Close(ctx)
+
+	lock, err := session.Acquire(ctx, "nightly", lookupclient.LockOptions{})
+	if err != nil {
+		return err
+	}
+	return writeReport(lock.Context(), lock.Token) // the context is canceled if the lock is lost
+}
+
+// Watch is in docs/watch.md.
+func Watch() error {
+	for update, err := range client.Watch(ctx, lookupclient.WatchConfig{Kind: "cart"}) {
+		if err != nil {
+			return err
+		}
+		for _, event := range update.Events {
+			fmt.Println(event)
+		}
+	}
+	return nil
+}
+
+// ReportLoad is in docs/rebalancing.md.
+func ReportLoad(config *lookupclient.MemberConfig, requestsPerSecond *expvar.Float) {
+	config.Load = func() float64 { return requestsPerSecond.Value() }
+}
+
+// ServeTLS is in docs/security.md.
+func ServeTLS(files lookupclient.TLSFiles, listener net.Listener, identityOf httproute.IdentityFunc, serveCart httproute.HandlerFunc) error {
+	trust, err := peertls.Open(peertls.Config{TLS: files, CRLFile: "ca.crl", RequireRoles: true})
+	if err != nil {
+		return err
+	}
+	router := httproute.Router{Client: client, Member: member, Scheme: "https", Transport: trust.Transport()}
+	carts := router.Handler(identityOf, serveCart)
+	return http.Serve(trust.Listener(listener), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if trust.Admit(w, r, "cart") {
+			carts.ServeHTTP(w, r)
+		}
+	}))
+}
+
+// JoinWithRunDir is in docs/takeover.md.
+func JoinWithRunDir(kinds map[string]lookupclient.Kind) (*lookupclient.Member, error) {
+	member, err := client.Join(ctx, lookupclient.MemberConfig{
+		Name: "shop-1", Address: "10.0.0.7:9000", Kinds: kinds,
+		RunDir: "/run/berth-members/shop",
+	})
+	return member, err
+}
