@@ -318,10 +318,10 @@ churn: ## Benchmarks: measure memory use over 100 million updates of a million i
 overlap: ## Faults: stop and kill members 1,000 times, and check that no identity has two owners: about 10 minutes
 	TEST_LONG=1 $(GO) test -count=1 ./lookupclient -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000
 
-peers: build ## Benchmarks: benchmark berth, etcd, ZooKeeper and Redis: about eight minutes; root on Debian the first time
+peers: build ## Benchmarks: benchmark berth, etcd, ZooKeeper and Redis: about 25 minutes; root on Debian the first time; ARGS passes flags
 	@$(call install,command -v redis-server && command -v java && ls /usr/share/java/zookeeper.jar,redis-server libzookeeper-java default-jre-headless)
 	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
-	$(GO) -C cmd/peers run . -built $(CURDIR)/bin
+	$(GO) -C cmd/peers run . -built $(CURDIR)/bin $(ARGS)
 
 bench-incidents: build ## Benchmarks: measure an application's requests during deployments, crashes and outages: about five minutes, 6 GiB, Linux
 	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
