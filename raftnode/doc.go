@@ -29,6 +29,20 @@
 // v2.3.1 imports github.com/hashicorp/go-metrics/compat, which does not exist in the go-metrics
 // v0.7.0 that hashicorp/raft requires.
 //
+// # Reused addresses
+//
+// A server with an empty data directory joins a cluster only through an address in --join. If
+// another cluster contacts it, because one of its servers had the address before, it warns, and
+// forms no cluster until the other has found or removed its own server. With --name, it exits if
+// the other cluster has a server of that name. As an exception, a slot whose --join names no other
+// server rejoins the cluster that it formed alone, at the same address.
+//
+// # Ownership
+//
+// With TLS, sessions and incarnations have an owner. So that all have one, a new cluster with TLS
+// answers joins and new sessions with NO_LEADER until each of its first servers has registered or
+// been removed.
+//
 // # Packages
 //
 // This package wires the following ones together and shuts them down in order. docs/architecture.md
@@ -54,6 +68,7 @@
 //	internal/forward        running a call on the leader
 //	internal/admission      fair shares of the leader, the placement quota
 //	internal/memberstream   a member's stream, its reports and its relay
+//	internal/pipeline       many calls on one stream
 //	internal/watch          event streams
 //	internal/httpapi        the JSON API
 //	internal/gateway        generated from berth.proto

@@ -66,7 +66,7 @@ var reasons = []ReasonInfo{
 	{ReasonNoLeader, codes.Unavailable, true,
 		"The cluster has no leader, or this server does not know it. An election is in progress. Nothing was changed.",
 		"berth status shows which servers are reachable and the state of each. /v1/server on a server's HTTP port shows the same.",
-		"Retry: an election takes about a second. A new cluster elects a leader once --expect servers are running. If the error persists, see NO_QUORUM."},
+		"Retry: an election usually takes under a second. A new cluster elects a leader once --expect servers are running. If the error persists, see NO_QUORUM."},
 	{ReasonNoQuorum, codes.Unavailable, true,
 		"A majority of the voting servers is unreachable, so nothing can be committed. Nothing was changed.",
 		"berth status shows which servers are reachable, even without a leader. Also check the network between the servers' Raft ports.",

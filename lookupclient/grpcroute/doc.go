@@ -15,4 +15,8 @@
 //	reply, err := pb.NewCartClient(router.Conn(id)).Add(ctx, request)
 //
 // Set Config.Cache on the client, or each call also costs a call to the cluster.
+//
+// A protobuf reply is copied inside the turn of a serial kind, so it may refer to the state. During
+// a graceful stop, a client stream, or a server stream under 10s old, continues until it waits
+// 500ms to 1s for a message.
 package grpcroute

@@ -20,4 +20,31 @@
 // OPTIONS, TRACE, or one with an Idempotency-Key or X-Idempotency-Key header) if a reused
 // connection breaks. Such a request may be handled twice by one owner. The router never takes it to
 // a second owner, and never reports it as not handled.
+//
+// # Serial kinds
+//
+// The router reads a body of up to 1 MiB before the turn, if the body has a Content-Length, is
+// application/json, or is a form. It sends a response of up to 16 MiB after the turn, unless the
+// handler flushes.
+//
+// Any other HTTP body is transferred during the turn. If requests wait for that turn, the client
+// must transfer 128 KiB in each half of QueueTimeout, which is 5s by default. Otherwise the
+// handler's read or write fails with os.ErrDeadlineExceeded. Like a stop, this needs Unwrap on any
+// wrapper of the ResponseWriter.
+//
+// A handler that reads after a flush, or a transfer that keeps this pace, holds the turn for as
+// long as it lasts.
+//
+// # Forwarding
+//
+// A WebSocket that ends in the middle of a frame gets no close code. Callers stop waiting for a
+// frozen owner about a second after its placement has ended.
+//
+// Middleware also runs for attempts that are rejected or forwarded. A wrapped Transport must pass
+// on the request's context, which tells the router whether the request was sent. It should use
+// HTTP/1.1 for requests with trailers or Upgrade, which cannot share an HTTP/2 connection.
+//
+// A process buffers 64 MiB for retries and turns. Past that limit, it retains only 1 MiB of each
+// body, bodies are transferred during the turn, and an HTTP/2 upload that waits for a turn can
+// block others on its connection.
 package httproute

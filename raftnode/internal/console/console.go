@@ -6,6 +6,14 @@
 // The Content-Security-Policy allows only the console's own files, and forbids parsing text as HTML
 // and showing the console in a frame. /console/loads serves only these pages, and is not part of the
 // API. make lint checks the JSDoc types, and make test-console runs the pages in headless Chromium.
+//
+// The verdict is Needs attention if there are warnings. It is Degraded or Unhealthy if berth status
+// finds a problem, a removal has waited for 10s, or this server is shedding calls. Plots of calls
+// cover only this server, for up to five minutes since you opened the page. If requests fail, the
+// console dims its last data and links to the other servers.
+//
+// The console reads the first 10,000 members, and the page of events skips some above 5,000 a
+// second.
 package console
 
 import (

@@ -28,4 +28,17 @@
 // The driver's mutex may be held while acquiring that of a session, of [Watches], of the offers
 // or of the lock timer. None of those is held while acquiring another. The mutex of the alarms is
 // taken without the driver's, and before that of a session.
+//
+// # Loads that hang
+//
+// If the loads of some identities hang, for example those of one tenant, the other identities of
+// the kind still start:
+//
+//   - Placements that have timed out on one member get at most a quarter of another member's
+//     MaxActivating slots. The rest wait as in the member's queue.
+//   - The leader starts always-on identities in random order, and paces those that have failed or
+//     timed out separately.
+//
+// If about half or more of the always-on identities that wait for their start hang, the others wait
+// for several timeouts.
 package leader

@@ -9,4 +9,7 @@
 // The watchers of a [Service] share three caches, so that the cost of an event grows little with
 // their number: recent events in wire format, the placements of recently ended members, and the
 // views pinned for snapshots.
+//
+// A server sends up to 16 different snapshots at a time. A reader that pauses within one for a
+// minute, or for a second if another needs its place, also gets BEHIND.
 package watch
