@@ -16,7 +16,10 @@ import (
 type lookupCache struct {
 	client  *Client
 	entries *cache.Cache
-	watcher *cacheWatcher
+	// unwatched has the results that entries has rejected, because the watch may have missed their end.
+	// They serve only as last known owners.
+	unwatched *cache.Cache
+	watcher   *cacheWatcher
 	// Lookup and Reach do not share their calls, because they fail in different ways.
 	lookups, resolves cache.FlightGroup[Placement]
 
@@ -34,7 +37,9 @@ func newLookupCache(c *Client, limit int, onDrop func(Placement, Invalidation)) 
 	if onDrop != nil {
 		r.entries.OnDrop = func(e cache.Entry, why cache.Cause) { onDrop(cachedPlacement(e), Invalidation(why)) }
 	}
-	r.watcher = &cacheWatcher{client: c, cache: r.entries, start: time.Now(), bootStart: BootClock()}
+	r.unwatched = cache.New(min(limit, unwatchedMax))
+	r.unwatched.Reset(0)
+	r.watcher = &cacheWatcher{client: c, cache: r.entries, unwatched: r.unwatched, start: time.Now(), bootStart: BootClock()}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -123,11 +128,15 @@ func (r *lookupCache) put(p Placement) {
 	if p.Phase != placement.Settled || p.Level == Stale {
 		return
 	}
-	r.entries.Put(cache.Entry{Identity: p.Identity, Member: p.Member, Address: p.Address, Epoch: p.Epoch, Draining: p.Draining, Index: p.Index})
+	e := cache.Entry{Identity: p.Identity, Member: p.Member, Address: p.Address, Epoch: p.Epoch, Draining: p.Draining, Index: p.Index}
+	if mayHaveEnded := r.entries.Put(e); mayHaveEnded {
+		r.unwatched.Put(e)
+	}
 }
 
 func (r *lookupCache) forget(id placement.Identity, epoch placement.Epoch) {
 	r.entries.Remove(id, epoch)
+	r.unwatched.Remove(id, epoch)
 	r.lookups.Forget(id)
 	r.resolves.Forget(id)
 }

@@ -28,6 +28,7 @@ var invalidatingEvents = []apiv1.Event_Type{apiv1.Event_UNSETTLED, apiv1.Event_S
 type cacheWatcher struct {
 	client    *Client
 	cache     *cache.Cache
+	unwatched *cache.Cache
 	ends      cache.Subscribers // notified when a placement may have ended
 	start     time.Time
 	bootStart time.Duration // BootClock at start
@@ -77,6 +78,7 @@ func (w *cacheWatcher) reset() {
 	w.position = nil
 	w.syncedAt.Store(0)
 	w.cache.Reset(^uint64(0))
+	w.unwatched.Reset(0)
 }
 
 func isCompacted(err error) bool {
@@ -127,9 +129,11 @@ func (w *cacheWatcher) invalidate(e *apiv1.Event) {
 	case apiv1.Event_UNSETTLED, apiv1.Event_STOPPING:
 		id := placement.Identity{Kind: e.Kind, Key: e.Key}
 		w.cache.Invalidate(id, e.Index)
+		w.unwatched.Remove(id, 0)
 		w.ends.Notify(id)
 	case apiv1.Event_MEMBER_LEFT, apiv1.Event_MEMBER_EXPIRED:
 		w.cache.InvalidateMember(placement.MemberID(e.Member), e.Index)
+		w.unwatched.InvalidateMember(placement.MemberID(e.Member), e.Index)
 		w.ends.NotifyAll()
 	}
 }
@@ -137,7 +141,11 @@ func (w *cacheWatcher) invalidate(e *apiv1.Event) {
 // advance records the position of u. newest is the server's last applied index when it sent u.
 func (w *cacheWatcher) advance(u Update, newest uint64) {
 	index, now := u.Position.Index, max(1, w.now())
-	if w.position == nil || w.position.Generation != u.Position.Generation {
+	restored := w.position != nil && w.position.Generation != u.Position.Generation
+	if restored {
+		w.unwatched.Reset(0)
+	}
+	if w.position == nil || restored {
 		w.cache.Reset(index)
 		newest = index // the cache is empty, so older events do not matter
 	}

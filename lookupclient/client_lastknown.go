@@ -24,6 +24,8 @@ const (
 	lastKnownAfter = 500 * time.Millisecond
 	// lastKnownAgeMax is how long a cache entry is tried after the watch was last in sync.
 	lastKnownAgeMax = 10 * time.Minute
+	// unwatchedMax limits lookupCache.unwatched.
+	unwatchedMax = 1000
 )
 
 // fallback is whether and when a resolution returns the last known owner.
@@ -97,6 +99,7 @@ func (r *lookupCache) awaitLastKnown(ctx context.Context, id placement.Identity)
 }
 
 // lastKnown returns the cache's entry for id, or else the settled placement in any server's state.
+// If no server responds, it settles for a result that the cache has rejected.
 func (r *lookupCache) lastKnown(ctx context.Context, id placement.Identity) (p Placement, err error) {
 	if r.client.conn.closed.Load() {
 		return Placement{}, errClientClosed
@@ -105,8 +108,14 @@ func (r *lookupCache) lastKnown(ctx context.Context, id placement.Identity) (p P
 		return Placement{}, ctx.Err()
 	}
 	p, cached := r.get(id)
-	if !cached || !r.watcher.syncedWithin(lastKnownAgeMax) {
+	recent := r.watcher.syncedWithin(lastKnownAgeMax)
+	if !cached || !recent {
 		p, err = r.lookUpStale(ctx, id)
+	}
+	if recent && errors.Is(err, ErrUnavailable) {
+		if e, ok := r.unwatched.Get(id); ok {
+			p, err = cachedPlacement(e), nil
+		}
 	}
 	p.LastKnown = true
 	return p, err

@@ -219,6 +219,23 @@ func reachAttempts(c *lookupclient.Client, gone int) (tried []lookupclient.Place
 	return tried, err
 }
 
+// The cache rejects a result that is older than the start of its watch.
+func TestOutage_OwnerOfFirstRequest(t *testing.T) {
+	bubbleWith(t, 1, withLongLease, func(t *testing.T, w *world) {
+		w.member("a", nil)
+		c := w.clientWith("client", func(c *lookupclient.Config) { c.Cache = 100 })
+		if _, _, err := c.Place(t.Context(), cart(1)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		w.failServers("killed", 0)
+		time.Sleep(10 * time.Second)
+		if tried, err := reachAttempts(c, 0); err != nil || !tried[0].LastKnown {
+			t.Errorf("got %+v, %v; want the last known owner", tried, err)
+		}
+	})
+}
+
 func TestOutage_LastKnownOwner(t *testing.T) {
 	bubbleWith(t, 1, withLongLease, func(t *testing.T, w *world) {
 		m := w.member("a", nil)

@@ -125,27 +125,28 @@ func (c *Cache) Get(id placement.Identity) (Entry, bool) {
 }
 
 // Put caches a placement. It does nothing if the placement may already have ended, or if the cache
-// has one with a larger epoch or a later index.
-func (c *Cache) Put(p Entry) {
+// has one with a larger epoch or a later index. It reports the first case.
+func (c *Cache) Put(p Entry) (mayHaveEnded bool) {
 	s, h := c.locate(p.Identity)
 	s.mu.Lock()
+	if p.Index < s.floor {
+		s.mu.Unlock()
+		return true
+	}
 	old := s.put(h, p)
 	s.mu.Unlock()
-	if c.OnDrop == nil || !old.occupied() {
-		return
-	}
-	if !old.is(p.Identity) {
+	switch {
+	case c.OnDrop == nil || !old.occupied():
+	case !old.is(p.Identity):
 		c.report(Evicted, old)
-	} else if old.epoch != p.Epoch {
+	case old.epoch != p.Epoch:
 		c.report(Ended, old)
 	}
+	return false
 }
 
 // put implements Put. It returns what it overwrote, which may be a free slot.
 func (s *shard) put(h uint64, p Entry) (old slot) {
-	if p.Index < s.floor {
-		return slot{}
-	}
 	n, ok := s.byHash[h]
 	if ok {
 		x := &s.slots[n]

@@ -9,7 +9,7 @@ import (
 
 // putGetter is the part of a cache that checkEviction uses.
 type putGetter interface {
-	Put(Entry)
+	Put(Entry) bool
 	Get(placement.Identity) (Entry, bool)
 }
 
@@ -50,7 +50,7 @@ type fifoCache struct {
 	all            map[placement.Identity]Entry
 }
 
-func (f *fifoCache) Put(p Entry) {
+func (f *fifoCache) Put(p Entry) bool {
 	_, exists := f.all[p.Identity]
 	if len(f.all) == f.limit && (!exists || f.evictOnReplace) {
 		delete(f.all, f.order[0])
@@ -60,6 +60,7 @@ func (f *fifoCache) Put(p Entry) {
 		f.order = append(f.order, p.Identity)
 	}
 	f.all[p.Identity] = p
+	return false
 }
 
 func (f *fifoCache) Get(id placement.Identity) (Entry, bool) {
