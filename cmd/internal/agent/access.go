@@ -22,6 +22,7 @@ type access struct {
 	target    target
 	fromAgent bool          // another agent has forwarded the request, and measures it
 	tunnel    *relay.Tunnel // nil unless the request is for a WebSocket with a key
+	poll      *poll         // nil unless the request may be a long poll
 
 	begin    time.Time
 	wait     time.Duration // until the response's headers

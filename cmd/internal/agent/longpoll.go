@@ -32,7 +32,7 @@ type pollMover struct {
 	grace      time.Duration // zero turns it off
 	repeats    bool
 	peers      *peerList
-	unanswered sync.Map // the set of each *poll that waits for the service
+	unanswered sync.Map // the set of each *poll that is in the service
 
 	mu       sync.Mutex
 	blocked  map[placement.Identity]*blockedKey
@@ -85,13 +85,13 @@ func (m *pollMover) recordRequest(id placement.Identity) {
 // currentPolls returns a function that reports whether the GETs that a stop could fail now have
 // responses. A slow GET looks like a long poll, so a shutdown serves its keys until then.
 func (m *pollMover) currentPolls() (answered func() bool) {
-	var polls []any
+	var polls []*poll
 	for p := range m.unanswered.Range {
-		polls = append(polls, p)
+		polls = append(polls, p.(*poll))
 	}
 	return func() bool {
 		for ; len(polls) > 0; polls = polls[1:] {
-			if _, ok := m.unanswered.Load(polls[0]); ok {
+			if _, ok := m.unanswered.Load(polls[0]); ok && !polls[0].decided.Load() {
 				return false
 			}
 		}
@@ -106,12 +106,12 @@ type poll struct {
 	moved   bool        // nothing was written to the client, and the request must be routed again
 }
 
-type pollKey struct{}
-
 // pollOf returns nil unless the request may be a long poll.
 func pollOf(req *http.Request) *poll {
-	p, _ := req.Context().Value(pollKey{}).(*poll)
-	return p
+	if x := accessOf(req); x != nil {
+		return x.poll
+	}
+	return nil
 }
 
 // wrap wraps the handler of a member's keys.
@@ -128,7 +128,8 @@ func (m *pollMover) wrap(keyed http.Handler) http.Handler {
 		route := req.Header[headerRoute] // the handler removes it
 		for {
 			p := &poll{mover: m}
-			keyed.ServeHTTP(w, req.WithContext(context.WithValue(req.Context(), pollKey{}, p)))
+			accessOf(req).poll = p
+			keyed.ServeHTTP(w, req)
 			if !p.moved {
 				return
 			}
@@ -144,11 +145,10 @@ func (m *pollMover) wrap(keyed http.Handler) http.Handler {
 
 // serve passes the request to the service through proxy, unless it holds up the stop of a.
 func (p *poll) serve(proxy relay.Proxy, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
-	ctx, cancel := context.WithCancelCause(req.Context())
-	defer cancel(nil)
+	ctx := req.Context()
 	watch := time.AfterFunc(pollWatchDelay, func() {
 		if p.awaitLockout(ctx, a) && !p.decided.Swap(true) {
-			cancel(errPollMoved)
+			cancelHandler(req, errPollMoved)
 		}
 	})
 	defer watch.Stop()
@@ -159,7 +159,6 @@ func (p *poll) serve(proxy relay.Proxy, w http.ResponseWriter, req *http.Request
 	inspect, fail := proxy.Inspect, proxy.Fail
 	proxy.Inspect = func(resp *http.Response) error {
 		watch.Stop()
-		p.mover.unanswered.Delete(p)
 		if p.decided.Swap(true) {
 			return errPollMoved
 		}
@@ -177,7 +176,7 @@ func (p *poll) serve(proxy relay.Proxy, w http.ResponseWriter, req *http.Request
 			fail(w, req, err)
 		}
 	}
-	proxy.ServeHTTP(w, req.WithContext(ctx))
+	proxy.ServeHTTP(w, req)
 }
 
 // awaitLockout returns true once a has been stopping for the grace period, another request is waiting

@@ -139,7 +139,7 @@ func (r *reporter) serviceError(w http.ResponseWriter, req *http.Request, err er
 		r.respond(w, http.StatusBadGateway, errNotPlaced.Error())
 		return
 	}
-	if req.Context().Err() == nil {
+	if req.Context().Err() == nil || errors.Is(err, errPollMoved) {
 		r.warn("the service did not respond to a request", "error", err)
 	}
 	status := http.StatusBadGateway
