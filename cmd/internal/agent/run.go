@@ -393,6 +393,7 @@ func (r *run) at(t time.Time, f func()) {
 func (r *run) detach() {
 	r.front.attach(nil, nil)
 	r.proxy.transport.CloseIdleConnections()
+	r.proxy.gets.closeIdle()
 	r.stopTasks()
 	r.tasks.Wait()
 }

@@ -29,7 +29,7 @@ const (
 	dialTimeout = 2 * time.Second
 	// upstreamIdleTimeout is below any practical keep-alive timeout. A request fails if the service
 	// closes the connection just as it is sent, and a retry could run it twice. Connections are still
-	// reused under load, and a new local one is cheap.
+	// reused under load, and a new local one is cheap. GETs can be retried, and have getIdleTimeout.
 	upstreamIdleTimeout = 20 * time.Millisecond
 )
 
@@ -68,20 +68,22 @@ func (u upstreamAddress) claim(ctx context.Context) error {
 type serviceProxy struct {
 	address   upstreamAddress
 	transport *http.Transport
+	gets      *getPool
 	report    *reporter
 	requests  *requestSet
 	keyless   atomic.Int64 // running requests without a key; the member counts the others
 }
 
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
-	return &serviceProxy{address: address, report: report, requests: &requestSet{}, transport: &http.Transport{
+	transport := &http.Transport{
 		DialContext:           address.dial,
 		ResponseHeaderTimeout: responseTimeout,
 		ExpectContinueTimeout: time.Second,
 		IdleConnTimeout:       upstreamIdleTimeout,
 		MaxIdleConnsPerHost:   1024,
 		DisableCompression:    true,
-	}}
+	}
+	return &serviceProxy{address: address, report: report, requests: &requestSet{}, transport: transport, gets: &getPool{settings: transport}}
 }
 
 // serve proxies a request. a is nil if the request needs no key.
@@ -110,6 +112,9 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 		},
 		Fail:    p.report.serviceError,
 		Inspect: inspect,
+	}
+	if isPlainGet(req) {
+		proxy.Transport = p.gets
 	}
 	if poll := pollOf(req); poll != nil {
 		poll.serve(proxy, w, req, a)
