@@ -143,12 +143,12 @@ func (m *pollMover) wrap(keyed http.Handler) http.Handler {
 	})
 }
 
-// serve passes the request to the service through proxy, unless it holds up the stop of a.
-func (p *poll) serve(proxy relay.Proxy, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
-	ctx := req.Context()
+// serve passes the request to the service through proxy, unless it holds up its key's stop.
+func (p *poll) serve(proxy relay.Proxy, r *runningRequest) {
+	ctx := r.req.Context()
 	watch := time.AfterFunc(pollWatchDelay, func() {
-		if p.awaitLockout(ctx, a) && !p.decided.Swap(true) {
-			cancelHandler(req, errPollMoved)
+		if p.awaitLockout(ctx, r.activation) && !p.decided.Swap(true) {
+			r.cancel(errPollMoved)
 		}
 	})
 	defer watch.Stop()
@@ -173,10 +173,10 @@ func (p *poll) serve(proxy relay.Proxy, w http.ResponseWriter, req *http.Request
 		}
 		p.moved = p.mover.repeats && errors.Is(err, errPollMoved)
 		if !p.moved {
-			fail(w, req, err)
+			fail(w, r.req, err)
 		}
 	}
-	proxy.ServeHTTP(w, req)
+	proxy.ServeHTTP(r.w, r.req)
 }
 
 // awaitLockout returns true once a has been stopping for the grace period, another request is waiting

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -64,7 +65,7 @@ func (s *requestSet) cancelStopping(begunBy time.Time) {
 		}
 		select {
 		case <-r.activation.Stopping():
-			cancelHandler(r.req, errSaveIsDue)
+			r.cancel(errSaveIsDue)
 			// The handler may also be waiting for its client.
 			_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(requestMargin))
 			if r.req.ContentLength != 0 {
@@ -73,11 +74,6 @@ func (s *requestSet) cancelStopping(begunBy time.Time) {
 		default:
 		}
 	}
-}
-
-// cancelHandler cancels the context that the member has made for a request with a key.
-func cancelHandler(req *http.Request, cause error) {
-	req.Context().(interface{ Cancel(error) }).Cancel(cause)
 }
 
 // lastUpload returns when the service was last sent a part of the body of a request that had begun
@@ -96,8 +92,21 @@ type runningRequest struct {
 	w          http.ResponseWriter
 	req        *http.Request
 	activation *lookupclient.Activation // nil if the request has no key
+	cancel     context.CancelCauseFunc  // of req
 	begin      time.Time
 	lastRead   atomic.Int64 // of the body, as a duration since begin
+}
+
+// newRunningRequest derives a context only if that of req cannot be canceled, as a member's can.
+func newRunningRequest(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) *runningRequest {
+	r := &runningRequest{w: w, req: req, activation: a, begin: time.Now()}
+	if ctx, ok := req.Context().(interface{ Cancel(error) }); ok {
+		r.cancel = ctx.Cancel
+		return r
+	}
+	ctx, cancel := context.WithCancelCause(req.Context()) // ends with the request
+	r.req, r.cancel = req.WithContext(ctx), cancel
+	return r
 }
 
 // watchBody makes each read of the body of out update lastRead.

@@ -130,6 +130,13 @@ func TestStop_LeaveTimeoutBoundsAllSteps(t *testing.T) {
 				hang("POST /docs/1?")
 				hang("POST /docs/forwarded?")
 				hang("POST /lobby?")
+				hang("GET /docs/1?")
+				upload, err := l.dialFrom("user")(l.Context(), "", "a1:8080")
+				if err != nil {
+					l.Fatal(err)
+				}
+				defer func() { _ = upload.Close() }()
+				_, _ = io.WriteString(upload, "PUT /docs/1?wait=2m HTTP/1.1\r\nHost: a1\r\nContent-Length: 9\r\n\r\nab")
 				time.Sleep(13 * time.Second)
 				l.wantCount("a1 SIGTERM", 1)
 				_ = a.wait() // it kills the service

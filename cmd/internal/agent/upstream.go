@@ -99,7 +99,7 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 		p.keyless.Add(1)
 		defer p.keyless.Add(-1)
 	}
-	running := &runningRequest{w: w, req: req, activation: a, begin: time.Now()}
+	running := newRunningRequest(w, req, a)
 	if req.Header["Upgrade"] == nil { // an open WebSocket is not work
 		p.requests.add(running)
 		defer p.requests.remove(running)
@@ -117,10 +117,10 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 		proxy.Transport = p.gets
 	}
 	if poll := pollOf(req); poll != nil {
-		poll.serve(proxy, w, req, a)
+		poll.serve(proxy, running)
 		return
 	}
-	proxy.ServeHTTP(w, req)
+	proxy.ServeHTTP(w, running.req)
 }
 
 // delimiterEscaper encodes the characters at which some URL parsers end a segment. The service would
