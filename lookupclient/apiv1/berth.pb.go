@@ -9711,8 +9711,8 @@ type AlarmReport struct {
 	// For SET and END: a time in Unix milliseconds, from the year 2000 to 100 years ahead. An END with
 	// an invalid time counts as a FAIL.
 	AtMs int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	// For END: the version of the order. If SETs succeeded during the callback, send the highest
-	// version, and the earliest of their times and the callback's result.
+	// For END: the highest version of the order, and of the SETs that succeeded during the callback.
+	// at_ms must be the earliest of its result, those SETs, and all SETs that have no outcome yet.
 	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	// For FAIL: the error text. The leader keeps 255 bytes.
 	Failure       string `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`

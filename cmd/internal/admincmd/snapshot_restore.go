@@ -52,8 +52,8 @@ its placements when its lease expires. Sessions and locks are cleared unless --k
 which case they get a full TTL once the new cluster has a leader.
 
 A holder may still rely on a lock from the old cluster, even one granted after the file was saved.
-So the new cluster grants no locks for 6m15s plus the longest lock-delay in the file. Placements are
-not delayed. If all old holders have stopped, --holders-ended skips this wait. To end the wait
+So the new cluster grants no locks for 6m15s plus the longest lock-delay in the file. Placements wait
+for one member lease. If all old holders have stopped, --holders-ended skips the wait for locks. To end it
 later, find the placeholder lock with berth lock list and its session with berth lock get, and
 release it with berth lock release.
 
