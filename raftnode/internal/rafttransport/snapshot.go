@@ -273,7 +273,7 @@ func (t *Transport) sendSnapshot(id raft.ServerID, to raft.ServerAddress, req *r
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
 	t.tasks.Go(func() { done <- t.NetworkTransport.InstallSnapshot(id, to, &reqCopy, &respCopy, source) })
-	failing, grace := t.failingCh(id), (<-chan time.Time)(nil)
+	failing, grace := t.peers.failingCh(id), (<-chan time.Time)(nil)
 	var recovered <-chan struct{}
 	for {
 		select {
@@ -281,7 +281,7 @@ func (t *Transport) sendSnapshot(id raft.ServerID, to raft.ServerAddress, req *r
 			*resp = respCopy
 			return err
 		case <-failing:
-			failing, recovered = nil, t.recoveredCh(id)
+			failing, recovered = nil, t.peers.recoveredCh(id)
 		case <-recovered:
 			// The response may still be in flight: it was sent before the heartbeat's, but on
 			// another connection. The grace period is short because a healed peer is detected

@@ -23,9 +23,7 @@ func (t *Transport) LastCommit() (c Commit, pending bool) {
 // HeartbeatsFail reports whether the last heartbeat to a server did not reach its Raft. That
 // includes a server that is receiving a snapshot.
 func (t *Transport) HeartbeatsFail(server string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.gates[raft.ServerID(server)] != nil
+	return t.peers.gate(raft.ServerID(server)) != nil
 }
 
 // stepDown records a call of [Transport.StepDown].

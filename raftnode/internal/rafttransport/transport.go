@@ -91,13 +91,9 @@ type Transport struct {
 	senders      *worker.Pool                    // runs the AppendEntries RPCs, including abandoned ones
 	tasks        sync.WaitGroup                  // all other goroutines
 
-	mu sync.Mutex
-	// present while the peer's heartbeats fail; closed by the next success
-	gates map[raft.ServerID]chan struct{}
-	// for RPCs in flight to the peer; closed by the first failed heartbeat
-	failures map[raft.ServerID]chan struct{}
-	quit     chan struct{}
-	once     sync.Once
+	peers *reachability
+	quit  chan struct{}
+	once  sync.Once
 }
 
 // connPoolSize is how many idle connections to a peer are kept.
@@ -132,8 +128,7 @@ func New(c Config) *Transport {
 		raft:             r,
 		logs:             logStore{c.Log, c.Snapshots, r, retention},
 		retention:        retention,
-		gates:            map[raft.ServerID]chan struct{}{},
-		failures:         map[raft.ServerID]chan struct{}{},
+		peers:            newReachability(),
 		quit:             make(chan struct{}),
 	}
 	t.senders = worker.NewPool(t.quit)
@@ -229,7 +224,7 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *
 		return errSteppedDown
 	}
 	err := t.call(id, Heartbeat, func() error { return t.heartbeats.AppendEntries(id, to, req, resp) })
-	t.recordHeartbeat(id, err == nil)
+	t.peers.recordHeartbeat(id, err == nil)
 	if err != nil && err.Error() == errReceiving.Error() && resp.Term == req.Term {
 		return nil
 	}
@@ -240,7 +235,7 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *
 // Abandoned entries may still arrive. That is safe, because Raft tolerates delayed and duplicated
 // messages.
 func (t *Transport) sendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	lost, err := t.watchFailure(id)
+	lost, err := t.peers.watchFailure(id)
 	if err != nil {
 		return err
 	}
@@ -253,61 +248,6 @@ func (t *Transport) sendEntries(id raft.ServerID, to raft.ServerAddress, req *ra
 		return err
 	case <-lost:
 		return errAbandoned
-	}
-}
-
-var errAbandoned = errors.New("request abandoned: heartbeats to the peer are failing")
-
-// watchFailure returns a channel that is closed when a heartbeat to the peer fails. It returns
-// errAbandoned if heartbeats are already failing.
-func (t *Transport) watchFailure(id raft.ServerID) (<-chan struct{}, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.gates[id] != nil {
-		return nil, errAbandoned
-	}
-	if t.failures[id] == nil {
-		t.failures[id] = make(chan struct{})
-	}
-	return t.failures[id], nil
-}
-
-// failingCh returns a channel that is closed once heartbeats to the peer are failing.
-func (t *Transport) failingCh(id raft.ServerID) <-chan struct{} {
-	lost, err := t.watchFailure(id)
-	if err != nil {
-		return closedCh
-	}
-	return lost
-}
-
-// recoveredCh returns a channel that is closed once heartbeats to the peer succeed.
-func (t *Transport) recoveredCh(id raft.ServerID) <-chan struct{} {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if gate := t.gates[id]; gate != nil {
-		return gate
-	}
-	return closedCh
-}
-
-var closedCh = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
-
-// recordHeartbeat records whether a heartbeat to the peer succeeded.
-func (t *Transport) recordHeartbeat(id raft.ServerID, ok bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	gate := t.gates[id]
-	switch {
-	case ok && gate != nil:
-		close(gate)
-		delete(t.gates, id)
-	case !ok && gate == nil:
-		t.gates[id] = make(chan struct{})
-	}
-	if lost := t.failures[id]; !ok && lost != nil {
-		close(lost)
-		delete(t.failures, id)
 	}
 }
 
@@ -339,9 +279,7 @@ func (t *Transport) deposed(id raft.ServerID, term uint64) bool {
 // awaitReachable blocks while the peer's heartbeats fail.
 func (t *Transport) awaitReachable(id raft.ServerID, term uint64) error {
 	for {
-		t.mu.Lock()
-		gate := t.gates[id]
-		t.mu.Unlock()
+		gate := t.peers.gate(id)
 		if gate == nil {
 			return nil
 		}
