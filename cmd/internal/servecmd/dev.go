@@ -138,6 +138,10 @@ func (d *devCmd) printReady(s localcluster.State) error {
 	if d.dir != "" {
 		d.Logf("\n  export BERTH_SERVER=%s", safetext.Shell(strings.Join(s.Addresses(), ",")))
 	}
+	if len(s.Hosts) == 0 { // nothing could be placed
+		d.Logf("\nTry:  berth status")
+		return nil
+	}
 	id := s.Kinds
 	if len(id) == 0 {
 		id = devKinds
