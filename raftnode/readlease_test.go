@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -446,13 +447,27 @@ type slowPeerNetwork struct {
 
 func (n slowPeerNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
 	c, err := n.Network.Dial(ctx, address)
-	return &slowPeerConn{Conn: c, delay: n.delay}, err
+	if err != nil {
+		return nil, err
+	}
+	slow := &slowPeerConn{Conn: c, delay: n.delay}
+	slow.open, slow.cancel = context.WithCancel(context.Background())
+	return slow, nil
 }
 
 type slowPeerConn struct {
 	net.Conn
 	delay time.Duration
 	kind  atomic.Uint32 // of the connection, known after its handshake
+
+	open   context.Context
+	cancel context.CancelFunc
+}
+
+// Close also ends a delayed Read, which would otherwise outlast the test's virtual time.
+func (c *slowPeerConn) Close() error {
+	c.cancel()
+	return c.Conn.Close()
 }
 
 func (c *slowPeerConn) Write(b []byte) (int, error) {
@@ -465,7 +480,7 @@ func (c *slowPeerConn) Write(b []byte) (int, error) {
 func (c *slowPeerConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if port.Kind(c.kind.Load()) == port.KindPeer {
-		time.Sleep(c.delay)
+		ctxtime.Wait(c.open, c.delay)
 	}
 	return n, err
 }
