@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -55,6 +56,9 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 }
 
 func (x *exchange) inspect(resp *http.Response) error {
+	if resp.StatusCode < http.StatusContinue { // net/http reads such a status, but panics on writing it
+		return fmt.Errorf("the server sent the invalid status %d", resp.StatusCode)
+	}
 	if x.proxy.Inspect != nil {
 		if err := x.proxy.Inspect(resp); err != nil {
 			return err
