@@ -75,7 +75,7 @@ func (c *getConn) roundTrip(req *http.Request) (*http.Response, error) {
 	c.limit.N = math.MaxInt64
 	_ = c.conn.SetDeadline(time.Time{})
 	body.source = resp.Body
-	body.keepAlive = !resp.Close && resp.StatusCode >= http.StatusOK
+	body.keepAlive = !resp.Close && resp.StatusCode >= http.StatusOK && !declaresStrayBody(resp)
 	if resp.Body == http.NoBody {
 		body.finish(true)
 	} else {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
@@ -27,6 +29,8 @@ const (
 
 const (
 	dialTimeout = 2 * time.Second
+	// backlogDelay is the mean time between attempts to connect to a Unix socket with a full backlog.
+	backlogDelay = 25 * time.Millisecond
 	// upstreamIdleTimeout is below any practical keep-alive timeout. A request fails if the service
 	// closes the connection just as it is sent, and a retry could run it twice. Connections are still
 	// reused under load, and a new local one is cheap. GETs can be retried, and have getIdleTimeout.
@@ -36,8 +40,17 @@ const (
 // upstreamAddress is where the service listens.
 type upstreamAddress struct{ network, address string }
 
+// dial connects to the service. If the listen backlog is full, Linux retries a TCP connection, but
+// fails one to a Unix socket with EAGAIN. dial retries those, so that both wait for dialTimeout.
 func (u upstreamAddress) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, u.network, u.address)
+	deadline := time.Now().Add(dialTimeout)
+	for {
+		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, u.network, u.address)
+		retry := errors.Is(err, syscall.EAGAIN) && time.Now().Before(deadline)
+		if !retry || !ctxtime.Wait(ctx, rand.N(2*backlogDelay)) {
+			return conn, err
+		}
+	}
 }
 
 // host returns the host for the agent's own requests.
@@ -54,6 +67,8 @@ func (u upstreamAddress) claim(ctx context.Context) error {
 	conn, err := u.dial(ctx, "", "")
 	if err == nil {
 		_ = conn.Close()
+	}
+	if err == nil || errors.Is(err, syscall.EAGAIN) {
 		return fmt.Errorf("another process already listens at --upstream %s; stop it, because the agent must start the service itself", u.address)
 	}
 	if u.network == "unix" && errors.Is(err, syscall.ECONNREFUSED) {
@@ -69,6 +84,7 @@ type serviceProxy struct {
 	address   upstreamAddress
 	transport *http.Transport
 	gets      *getPool
+	others    *strayBodyGuard // for the requests that are not plain GETs
 	report    *reporter
 	requests  *requestSet
 	keyless   atomic.Int64 // running requests without a key; the member counts the others
@@ -83,7 +99,21 @@ func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, rep
 		MaxIdleConnsPerHost:   1024,
 		DisableCompression:    true,
 	}
-	return &serviceProxy{address: address, report: report, requests: &requestSet{}, transport: transport, gets: &getPool{settings: transport}}
+	return &serviceProxy{
+		address: address, report: report, requests: &requestSet{}, transport: transport,
+		gets: &getPool{settings: transport}, others: newStrayBodyGuard(transport),
+	}
+}
+
+// setDialer makes p connect with dial. Each new connection replaces an idle one of the GETs, which
+// would block a service that serves one connection at a time.
+func (p *serviceProxy) setDialer(dial func(context.Context, string, string) (net.Conn, error)) {
+	p.transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if idle := p.gets.pop(); idle != nil {
+			idle.close()
+		}
+		return dial(ctx, network, address)
+	}
 }
 
 // serve proxies a request. a is nil if the request needs no key.
@@ -105,7 +135,7 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 		defer p.requests.remove(running)
 	}
 	proxy := relay.Proxy{
-		Transport: uploadTransport{p.transport},
+		Transport: p.others,
 		Rewrite: func(out *http.Request) {
 			p.rewrite(out, a)
 			running.watchBody(out)

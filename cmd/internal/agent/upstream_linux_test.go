@@ -1,0 +1,40 @@
+package agent
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestUpstream_FullBacklog(t *testing.T) {
+	u := upstreamAddress{"unix", t.TempDir() + "/s"}
+	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = syscall.Close(fd) }()
+	if err := errors.Join(syscall.Bind(fd, &syscall.SockaddrUnix{Name: u.address}), syscall.Listen(fd, 0)); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		dial := func() error {
+			conn, err := u.dial(t.Context(), "", "")
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		}
+		if first, second := dial(), dial(); first != nil || !isTimeout(second) {
+			t.Fatalf("got %v and %v, want a connection and a timeout", first, second)
+		}
+		if u.claim(t.Context()) == nil {
+			t.Error("claimed the socket of another listener, want an error")
+		}
+		time.AfterFunc(dialTimeout/2, func() { _ = syscall.Listen(fd, 1) })
+		if err := dial(); err != nil {
+			t.Errorf("got %v, want a connection once the backlog has room", err)
+		}
+	})
+}
