@@ -8,9 +8,6 @@ import (
 	"time"
 )
 
-// getIdleTimeout is how long a connection of a getPool stays open without a request, at most.
-const getIdleTimeout = 500 * time.Millisecond
-
 // getPool is the transport for plain GETs. It writes and reads on the caller's goroutine, where an
 // [http.Transport] passes each request through two more. It is safe for concurrent use.
 type getPool struct {
@@ -81,7 +78,7 @@ func (p *getPool) put(c *getConn) {
 	p.idle = append(p.idle, c)
 	if !p.sweeping {
 		p.sweeping = true
-		time.AfterFunc(getIdleTimeout/2, p.sweep)
+		time.AfterFunc(upstreamIdleTimeout/2, p.sweep)
 	}
 }
 
@@ -96,7 +93,7 @@ func (p *getPool) sweep() {
 	p.unused = len(p.idle)
 	p.sweeping = len(p.idle) > 0
 	if p.sweeping {
-		time.AfterFunc(getIdleTimeout/2, p.sweep)
+		time.AfterFunc(upstreamIdleTimeout/2, p.sweep)
 	}
 }
 

@@ -104,9 +104,9 @@ func TestGetPool(t *testing.T) {
 					if got := p.get(); got != want {
 						t.Errorf("request %d: got %q, want %q", i, got, want)
 					}
-					time.Sleep(getIdleTimeout / 3)
+					time.Sleep(upstreamIdleTimeout / 3)
 				}
-				time.Sleep(getIdleTimeout)
+				time.Sleep(upstreamIdleTimeout)
 				if dials, open := p.dials.Load(), p.open.Load(); dials != test.dials || open != 0 {
 					t.Errorf("got %d connections and %d still open, want %d and 0", dials, open, test.dials)
 				}

@@ -16,12 +16,12 @@ import (
 // newPipeProxy returns a proxy that passes the other end of each connection to serve.
 func newPipeProxy(t *testing.T, serve func(net.Conn)) *serviceProxy {
 	p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
-	p.setDialer(func(context.Context, string, string) (net.Conn, error) {
+	p.transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		t.Cleanup(func() { _ = far.Close() })
 		go serve(far)
 		return near, nil
-	})
+	}
 	return p
 }
 
@@ -86,6 +86,13 @@ func TestServiceProxy_ServiceWithOneConnection(t *testing.T) {
 			if took := time.Since(begin); status != http.StatusOK || took > upstreamIdleTimeout {
 				t.Errorf("%s: got %d after %v, want 200 within %v", method, status, took, upstreamIdleTimeout)
 			}
+		}
+		// A hook or a health check has a connection of its own, which the proxy does not know.
+		proxyRequest(p, "GET", "/")
+		begin := time.Now()
+		turn <- struct{}{}
+		if took := time.Since(begin); took > upstreamIdleTimeout {
+			t.Errorf("another connection waited for %v, want at most %v", took, upstreamIdleTimeout)
 		}
 	})
 }

@@ -92,7 +92,7 @@ func newRun(shutdown context.Context, s *supervisor, svc *service) *run {
 	r.hold = &keyHold{service: svc, polls: s.front.polls, began: newEvent(), ended: newEvent()}
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.ctx)
 	r.proxy = newServiceProxy(s.upstream, s.config.ResponseTimeout, s.report)
-	r.proxy.setDialer(svc.activity.dial)
+	r.proxy.transport.DialContext = svc.activity.dial
 	r.proxy.requests = &svc.activity.requests
 	return r
 }

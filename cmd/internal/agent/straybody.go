@@ -31,7 +31,7 @@ func newStrayBodyGuard(pooled *http.Transport) *strayBodyGuard {
 	unpooled := pooled.Clone()
 	unpooled.MaxIdleConnsPerHost = -1 // DisableKeepAlives would add a header to each request
 	unpooled.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-		return pooled.DialContext(ctx, network, address) // which setDialer replaces
+		return pooled.DialContext(ctx, network, address) // which newRun replaces
 	}
 	return &strayBodyGuard{pooled: uploadTransport{pooled}, unpooled: uploadTransport{unpooled}}
 }

@@ -33,7 +33,8 @@ const (
 	backlogDelay = 25 * time.Millisecond
 	// upstreamIdleTimeout is below any practical keep-alive timeout. A request fails if the service
 	// closes the connection just as it is sent, and a retry could run it twice. Connections are still
-	// reused under load, and a new local one is cheap. GETs can be retried, and have getIdleTimeout.
+	// reused under load, and a new local one is cheap. An idle connection also blocks a service
+	// that serves one connection at a time, so GETs have this timeout too.
 	upstreamIdleTimeout = 20 * time.Millisecond
 )
 
@@ -102,17 +103,6 @@ func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, rep
 	return &serviceProxy{
 		address: address, report: report, requests: &requestSet{}, transport: transport,
 		gets: &getPool{settings: transport}, others: newStrayBodyGuard(transport),
-	}
-}
-
-// setDialer makes p connect with dial. Each new connection replaces an idle one of the GETs, which
-// would block a service that serves one connection at a time.
-func (p *serviceProxy) setDialer(dial func(context.Context, string, string) (net.Conn, error)) {
-	p.transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-		if idle := p.gets.pop(); idle != nil {
-			idle.close()
-		}
-		return dial(ctx, network, address)
 	}
 }
 
