@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -173,6 +174,7 @@ func (g *agentCmd) run(ctx context.Context, flags *pflag.FlagSet) error {
 	defer t.Close()
 	t.Measure(a.Metrics())
 	g.Tracer = t.TracerProvider()
+	defer runtime.KeepAlive(reserveHeapFloor(agentHeapFloor))
 	running, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watchHangups(running, cancel, func() { reloadLogLevel(flags, log) })

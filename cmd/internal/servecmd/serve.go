@@ -190,7 +190,7 @@ func (s *serveCmd) run(ctx context.Context, flags *pflag.FlagSet) error {
 	if s.pprof {
 		s.config.Pprof = pprofHandler()
 	}
-	floor := reserveHeapFloor()
+	floor := reserveHeapFloor(serverHeapFloor)
 	defer runtime.KeepAlive(floor)
 	go followCgroup(ctx, memlimit.FromCgroup, len(floor), s.config.Logger)
 	for {
