@@ -14,20 +14,33 @@ import (
 // activity tells a slow service from one that hangs. It watches the connections that carry requests
 // and hooks: whatever the service sends on them is progress. It is safe for concurrent use.
 type activity struct {
-	host     host
+	host           host
+	backlogTimeout time.Duration
+
 	begin    time.Time
 	lastRead atomic.Int64 // a duration since begin
 	waiting  atomic.Int64 // connections on which the agent was the last to send
 	requests requestSet
 }
 
-// dial returns a watched connection to the service.
+// dial returns a watched connection to the service. A timeout means that its listen backlog is full,
+// so dial retries for backlogTimeout, unless the request has ended.
 func (a *activity) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := a.host.dialService(ctx, network, address)
-	if err != nil {
-		return nil, err
+	deadline := time.Now().Add(a.backlogTimeout)
+	wanted := ctx
+	if x, ok := ctx.Value(accessKey{}).(*access); ok {
+		wanted = x.req.Context() // http.Transport does not cancel a dial with its request
 	}
-	return &watchedConn{Conn: conn, activity: a}, nil
+	for {
+		conn, err := a.host.dialService(ctx, network, address)
+		if err == nil {
+			return &watchedConn{Conn: conn, activity: a}, nil
+		}
+		ended := ctx.Err() != nil || wanted.Err() != nil || !time.Now().Before(deadline)
+		if ended || !os.IsTimeout(err) {
+			return nil, err
+		}
+	}
 }
 
 func (a *activity) lastSent() time.Time { return a.begin.Add(time.Duration(a.lastRead.Load())) }

@@ -59,7 +59,7 @@ func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, trus
 	f := &frontend{table: table, trust: trust, report: report, accessLog: c.AccessLog}
 	f.peers = newPeerList(c, client, report)
 	f.polls = &pollMover{grace: cmp.Or(c.EndGetAfter, c.RepeatGetAfter), repeats: c.EndGetAfter == 0, peers: f.peers, blocked: map[placement.Identity]*blockedKey{}}
-	f.usage = &usageTable{report: report, keys: map[placement.Identity]*keyUsage{}}
+	f.usage = &usageTable{client: client, report: report, keys: map[placement.Identity]*keyUsage{}}
 	f.creator = &creator{config: c, client: client, peers: f.peers, usage: f.usage, report: report, stopped: make(chan struct{})}
 	f.creator.reserve = table.renewalReserve(c.Member.Capacity)
 	f.creator.delaysCordon = table.hasRenewals() && table.createsAllKinds()

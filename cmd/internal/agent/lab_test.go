@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -138,6 +139,7 @@ type labAgent struct {
 	// hook, if not nil, handles the hooks instead.
 	hook         func(w http.ResponseWriter, name string, body hookRequest)
 	failsToStart atomic.Bool
+	backlogFull  atomic.Bool // connections to the service time out
 
 	process  atomic.Pointer[fakeProcess] // the latest
 	shutDown context.CancelFunc
@@ -233,6 +235,10 @@ func (a *labAgent) listen(address string) (net.Listener, error) {
 }
 
 func (a *labAgent) dialService(ctx context.Context, _, _ string) (net.Conn, error) {
+	if a.backlogFull.Load() {
+		ctxtime.Wait(ctx, dialTimeout)
+		return nil, os.ErrDeadlineExceeded
+	}
 	return a.lab.network.Host(a.name).Dial(ctx, a.name+":3000")
 }
 

@@ -200,3 +200,40 @@ func TestRun_ExpiredDuringStop(t *testing.T) {
 		})
 	}
 }
+
+// A Socket.IO client first sends its old session to the new owner, which rejects it.
+func TestRun_RejectionDoesNotUndoMove(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a1 := l.newScriptedAgent("a1").start()
+		a1.want(200, "GET", "/docs/moved")
+		l.move("moved", l.newScriptedAgent("a2").start())
+		a1.want(400, "GET", "/docs/moved?status=400")
+		a1.want(400, "GET", "/docs/new?status=400")
+		l.wantOwner("moved", "a2")
+		l.wantOwner("new", "")
+	})
+}
+
+func TestRun_FullListenBacklog(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.HealthInterval = time.Hour
+		a.start().want(200, "GET", "/docs/1")
+		fillBacklog := func(d time.Duration) {
+			time.Sleep(time.Second) // idle connections close
+			a.backlogFull.Store(true)
+			time.AfterFunc(d, func() { a.backlogFull.Store(false) })
+		}
+		for _, method := range []string{"GET", "POST"} {
+			fillBacklog(a.config.ResponseTimeout / 2)
+			a.want(200, method, "/docs/1")
+		}
+		fillBacklog(2 * a.config.ResponseTimeout)
+		a.want(504, "POST", "/docs/1")
+		l.wantCount("a1 POST", 1)
+
+		fillBacklog(a.config.HookTimeout / 2)
+		a.stop()
+		l.wantCount("a1 deactivate 1", 1)
+	})
+}

@@ -51,7 +51,7 @@ type service struct {
 
 func startService(ctx context.Context, c *Config, h host, address upstreamAddress, report *reporter) (*service, error) {
 	s := &service{config: c, address: address, report: report}
-	s.activity = &activity{host: h, begin: time.Now()}
+	s.activity = &activity{host: h, backlogTimeout: c.ResponseTimeout, begin: time.Now()}
 	s.hookTransport = &http.Transport{DialContext: s.activity.dial, DisableKeepAlives: true}
 	s.healthTransport = &http.Transport{DialContext: h.dialService, DisableKeepAlives: true}
 	s.ctx, s.kill = context.WithCancelCause(context.Background())

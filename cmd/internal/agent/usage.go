@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
@@ -19,6 +20,7 @@ const (
 // usageTable releases the keys for which the service has rejected every request. A request enters
 // the table before the member admits it, so none can be accepted while its key is being released.
 type usageTable struct {
+	client *lookupclient.Client
 	report *reporter
 
 	mu   sync.Mutex
@@ -30,6 +32,7 @@ type keyUsage struct {
 	lastUsed   time.Time
 	activation *lookupclient.Activation // nil until the service has had a request
 	hasState   bool                     // the service may have state for activation
+	checked    bool                     // keepIfMoved has started for activation
 	expiry     keyExpiry
 }
 
@@ -56,9 +59,29 @@ func (t *usageTable) leave(id placement.Identity) {
 	case u.expiry.hasPassed() && !u.activation.Kept():
 		t.release(u.activation, releaseService)
 		delete(t.keys, id)
-	case !u.hasState && !u.activation.Kept():
+	case u.hasState || u.activation.Kept():
+	case !u.checked:
+		u.checked = true
+		u.requests++
+		go t.keepIfMoved(u, u.activation)
+	default:
 		t.release(u.activation, releaseRejected)
 		delete(t.keys, id)
+	}
+}
+
+// keepIfMoved exempts a key whose release would undo a move: its next request would place it on
+// its previous owner. It also exempts the key if the servers do not respond, because they could not
+// place it again. The call counts as one of u's requests.
+func (t *usageTable) keepIfMoved(u *keyUsage, a *lookupclient.Activation) {
+	defer t.leave(a.Identity)
+	req := &apiv1.LookupRequest{Kind: a.Identity.Kind, Key: a.Identity.Key}
+	resp, err := apiv1.NewPlacementsClient(t.client.Conn()).Lookup(a.Context(), req)
+	keep := err != nil || resp.GetPlacement().GetReason() == placement.ReasonMoved.String()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if keep && u.activation == a {
+		u.hasState = true
 	}
 }
 
@@ -68,7 +91,7 @@ func (t *usageTable) record(a *lookupclient.Activation, leftState bool) {
 	defer t.mu.Unlock()
 	u := t.keys[a.Identity]
 	if u.activation == nil || u.activation.Epoch < a.Epoch {
-		u.activation, u.hasState = a, false
+		u.activation, u.hasState, u.checked = a, false, false
 		context.AfterFunc(a.Context(), func() { t.discard(a) })
 	}
 	u.hasState = u.hasState || leftState
