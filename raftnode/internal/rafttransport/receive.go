@@ -2,39 +2,58 @@ package rafttransport
 
 import "github.com/hashicorp/raft"
 
-// consume filters incoming requests and delivers them to Raft.
+// consume handles incoming requests. Raft takes none while it receives a snapshot, so consume holds
+// them back, and stays free to respond to heartbeats.
 func (t *Transport) consume() {
+	var held []raft.RPC          // at most one for each connection
+	var finished <-chan struct{} // of the snapshot that they wait for
+	handle := func(rpc raft.RPC) {
+		switch s := t.inbound.Load(); {
+		case t.denyPreVote(rpc):
+		case s == nil:
+			t.filterAndDeliver(rpc)
+		case !s.respond(rpc):
+			held, finished = append(held, rpc), s.done
+		}
+	}
 	for {
-		var rpc raft.RPC
 		select {
-		case rpc = <-t.NetworkTransport.Consumer():
+		case rpc := <-t.NetworkTransport.Consumer():
+			t.contacts.record(rpc.Command)
+			handle(rpc)
+		case <-finished:
+			due := held
+			held, finished = nil, nil
+			for _, rpc := range due {
+				handle(rpc)
+			}
 		case f := <-t.exclusive:
 			f()
-			continue
 		case <-t.quit:
 			return
 		}
-		t.contacts.record(rpc.Command)
-		if t.denyPreVote(rpc) || t.respondDuringSnapshot(rpc) {
-			continue
-		}
-		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && !isHeartbeat(req) && t.config.OnAppend != nil {
+	}
+}
+
+// filterAndDeliver passes a request to Raft, unless the transport must reject it.
+func (t *Transport) filterAndDeliver(rpc raft.RPC) {
+	switch req := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		if !isHeartbeat(req) && t.config.OnAppend != nil {
 			t.config.OnAppend(req)
 		}
-		if req, ok := rpc.Command.(*raft.TimeoutNowRequest); ok && t.isStaleTimeoutNow(req) {
+	case *raft.TimeoutNowRequest:
+		if t.isStaleTimeoutNow(req) {
 			rpc.Respond(&raft.TimeoutNowResponse{}, errAbandoned)
-			continue
-		}
-		if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
-			if !t.deliver(heartbeatBefore(req)) {
-				return
-			}
-			rpc = t.watchSnapshot(rpc, req)
-		}
-		if !t.deliver(t.withholdAck(t.watchPreVote(rpc))) {
 			return
 		}
+	case *raft.InstallSnapshotRequest:
+		if !t.deliver(heartbeatBefore(req)) {
+			return
+		}
+		rpc = t.watchSnapshot(rpc, req)
 	}
+	t.deliver(t.withholdAck(t.watchPreVote(rpc)))
 }
 
 // deliver passes a request to Raft. It returns false if the transport has stopped.

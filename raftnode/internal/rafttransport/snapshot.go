@@ -109,7 +109,8 @@ type inboundSnapshot struct {
 	io.Reader
 	term      uint64 // the sender's
 	begin     time.Time
-	redundant func() bool // reports whether this server has all of it; nil after the first Read
+	redundant func() bool   // reports whether this server has all of it; nil after the first Read
+	done      chan struct{} // closed when Raft has finished with it
 
 	readingSince atomic.Pointer[time.Time] // nil between two calls of Read
 	blocksOthers atomic.Bool               // an election or another request waits for Raft's main goroutine
@@ -159,13 +160,9 @@ func (t *Transport) AbandonStalledSnapshot() {
 // its text. To a sender of version 0.3.0 or older it is a failed heartbeat, which that expects.
 var errReceiving = errors.New("this server is receiving a snapshot")
 
-// respondDuringSnapshot responds to a heartbeat while Raft is receiving a snapshot, and reports
-// whether it did. Any other request, and a later leader's heartbeat, must wait for Raft.
-func (t *Transport) respondDuringSnapshot(rpc raft.RPC) bool {
-	s := t.inbound.Load()
-	if s == nil {
-		return false
-	}
+// respond responds to a heartbeat while Raft is receiving s, and reports whether it did. Any other
+// request, and a later leader's heartbeat, must wait for Raft.
+func (s *inboundSnapshot) respond(rpc raft.RPC) bool {
 	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || !isHeartbeat(req) || req.Term > s.term {
 		s.blocksOthers.Store(true)
 		return false
@@ -205,7 +202,7 @@ func heartbeatBefore(req *raft.InstallSnapshotRequest) raft.RPC {
 // snapshot is reported as installed, so a leader that still waits for it continues with the entries
 // after it.
 func (t *Transport) watchSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) raft.RPC {
-	s := &inboundSnapshot{Reader: rpc.Reader, term: req.Term, begin: time.Now()}
+	s := &inboundSnapshot{Reader: rpc.Reader, term: req.Term, begin: time.Now(), done: make(chan struct{})}
 	s.redundant = func() bool { return t.hasEntry(req.LastLogIndex, req.LastLogTerm) }
 	// Raft reads a redundant snapshot only to discard it, and the leader's entries wait for that.
 	s.blocksOthers.Store(s.redundant())
@@ -214,6 +211,7 @@ func (t *Transport) watchSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest
 	t.tasks.Go(func() { t.closeIfLost(s) })
 	return t.interceptResponse(rpc, func(a *raft.RPCResponse) {
 		t.inbound.CompareAndSwap(s, nil)
+		close(s.done)
 		if resp, ok := a.Response.(*raft.InstallSnapshotResponse); ok && errors.Is(a.Error, errRedundant) {
 			resp.Success, a.Error = true, nil
 		}

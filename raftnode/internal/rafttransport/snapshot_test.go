@@ -353,8 +353,18 @@ func TestSnapshot_ReceiverCompletesMajority(t *testing.T) {
 		c.Leader(nil).Fill(40_000)
 		l, victim := startSnapshotTransfer(t, c)
 		c.Others(l, victim)[0].Kill()
+		// TCP may deliver a request from before the partition now. It must not hold up the heartbeats.
+		late := make(chan error, 1)
+		go func() {
+			req := &raft.AppendEntriesRequest{RPCHeader: l.Header(), Term: 1, PrevLogEntry: 1, PrevLogTerm: 1}
+			id, address := raft.ServerID(victim.Name), raft.ServerAddress(victim.Name)
+			late <- l.Group.Transport().NetworkTransport.AppendEntries(id, address, req, &raft.AppendEntriesResponse{})
+		}()
 		if _, err := l.Propose(grouptest.Join("m")); err != nil {
 			t.Errorf("Propose: %v", err)
+		}
+		if err := <-late; err != nil {
+			t.Errorf("the late request got %v, want a response after the transfer", err)
 		}
 	}, shortLogs)
 }
