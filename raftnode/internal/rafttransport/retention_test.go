@@ -84,6 +84,7 @@ func TestSnapshot_LogRetentionExpires(t *testing.T) {
 		}
 		c.Isolate(victim, true)
 		begins(5)
+		time.Sleep(2 * time.Second) // for the last snapshot, so that the newest is the one that is sent
 		c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []group.Message{rafttransport.Snapshot}})
 		c.Isolate(victim, false)
 		for c.Rules.Snapshots.Load() == 0 {
