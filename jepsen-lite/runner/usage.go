@@ -74,7 +74,9 @@ const (
 	// baseline, which is the leader's usage before clients started. Members are connected at both
 	// times, and clients at neither. The slack allows for a snapshot or a call in progress, and for
 	// the idle connections that servers keep to each other after faults.
-	goroutineSlack, descriptorSlack = 20, 20
+	goroutineSlack, descriptorSlack = 20 + idleWorkers, 20
+	// idleWorkers is how many goroutines a server's two worker pools keep after load.
+	idleWorkers = 2 * 8
 	// usageTimeout is how long a server may take to release the resources of clients and faults. It
 	// takes seconds to notice that a peer has vanished.
 	usageTimeout = 20 * time.Second
