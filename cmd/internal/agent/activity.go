@@ -2,10 +2,12 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
@@ -27,16 +29,12 @@ type activity struct {
 // so dial retries for backlogTimeout, unless the request has ended.
 func (a *activity) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	deadline := time.Now().Add(a.backlogTimeout)
-	wanted := ctx
-	if x, ok := ctx.Value(accessKey{}).(*access); ok {
-		wanted = x.req.Context() // http.Transport does not cancel a dial with its request
-	}
 	for {
 		conn, err := a.host.dialService(ctx, network, address)
 		if err == nil {
 			return &watchedConn{Conn: conn, activity: a}, nil
 		}
-		ended := ctx.Err() != nil || wanted.Err() != nil || !time.Now().Before(deadline)
+		ended := ctx.Err() != nil || !time.Now().Before(deadline)
 		if ended || !os.IsTimeout(err) {
 			return nil, err
 		}
@@ -112,3 +110,11 @@ func (c *watchedConn) Close() error {
 
 // CloseWrite lets a proxy pass on a half-close.
 func (c *watchedConn) CloseWrite() error { return closeWrite(c.Conn) }
+
+// SyscallConn lets the pool check an idle connection.
+func (c *watchedConn) SyscallConn() (syscall.RawConn, error) {
+	if socket, ok := c.Conn.(syscall.Conn); ok {
+		return socket.SyscallConn()
+	}
+	return nil, errors.ErrUnsupported
+}

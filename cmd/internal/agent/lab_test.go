@@ -20,6 +20,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/net/netutil"
+
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
@@ -133,6 +135,7 @@ type labAgent struct {
 	// the name of a hook, or the method of any other request. ctx ends with the process.
 	handle             func(ctx context.Context, what, key string) int
 	exitTime, killTime time.Duration // how long the service survives SIGTERM and SIGKILL
+	threads            int           // if not zero, how many connections the service accepts at a time
 	searchTime         time.Duration // how long the search for workers takes
 	// serve, if not nil, handles the requests of clients instead.
 	serve http.HandlerFunc
@@ -246,6 +249,9 @@ func (a *labAgent) startService(_ context.Context, env []string, onExit func(int
 	listener, err := a.listen(a.name + ":3000")
 	if err != nil {
 		return nil, err
+	}
+	if a.threads > 0 {
+		listener = netutil.LimitListener(listener, a.threads)
 	}
 	p := &fakeProcess{agent: a, env: env, onExit: onExit, listener: listener}
 	p.ctx, p.cancel = context.WithCancel(context.Background())

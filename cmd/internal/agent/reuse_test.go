@@ -5,18 +5,23 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
+const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+
 // newPipeProxy returns a proxy that passes the other end of each connection to serve.
 func newPipeProxy(t *testing.T, serve func(net.Conn)) *serviceProxy {
 	p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
-	p.transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+	p.pool.Dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		t.Cleanup(func() { _ = far.Close() })
 		go serve(far)
@@ -50,6 +55,8 @@ func TestServiceProxy_StrayBodyReachesNoClient(t *testing.T) {
 		{"GET", "204 No Content\r\nContent-Length: 43"},
 		{"GET", "304 Not Modified\r\nTransfer-Encoding: chunked"},
 		{"DELETE", "204 No Content\r\nContent-Length: 43"},
+		{"GET", "304 Not Modified\r\nContent-Type: text/html"},
+		{"POST", "204 No Content\r\nContent-Type: text/html"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPipeProxy(t, func(conn net.Conn) {
@@ -72,29 +79,132 @@ func TestServiceProxy_StrayBodyReachesNoClient(t *testing.T) {
 	}
 }
 
-func TestServiceProxy_ServiceWithOneConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		turn := make(chan struct{}, 1)
-		p := newPipeProxy(t, func(conn net.Conn) {
-			turn <- struct{}{}
-			respondToEach(conn, func(*http.Request) string { return okResponse })
-			<-turn
-		})
-		for _, method := range []string{"GET", "POST", "GET", "POST"} {
-			begin := time.Now()
-			status := proxyRequest(p, method, "/").Code
-			if took := time.Since(begin); status != http.StatusOK || took > upstreamIdleTimeout {
-				t.Errorf("%s: got %d after %v, want 200 within %v", method, status, took, upstreamIdleTimeout)
+// Each thread of the service stays with one connection until that closes.
+func TestServiceProxy_ServiceWithFewThreads(t *testing.T) {
+	for _, test := range []struct {
+		threads         int
+		work, gap, want time.Duration // gap is the mean time between bursts
+		burst           int
+	}{
+		{1, time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond, 1},
+		{1, time.Millisecond, 2 * time.Millisecond, 50 * time.Millisecond, 1},
+		{1, time.Millisecond, time.Minute, 150 * time.Millisecond, 100},
+		{4, 10 * time.Millisecond, 3 * time.Millisecond, 100 * time.Millisecond, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			threads := make(chan struct{}, test.threads)
+			p := newPipeProxy(t, func(conn net.Conn) {
+				threads <- struct{}{}
+				respondToEach(conn, func(*http.Request) string { time.Sleep(test.work); return okResponse })
+				<-threads
+			})
+			var clients sync.WaitGroup
+			var late atomic.Int64
+			random := rand.New(rand.NewPCG(1, 2))
+			for i := range 1000 {
+				if i%test.burst == 0 {
+					time.Sleep(time.Duration(random.Int64N(int64(2 * test.gap))))
+				}
+				clients.Go(func() {
+					begin := time.Now()
+					if proxyRequest(p, []string{"GET", "GET", "POST"}[i%3], "/").Code != http.StatusOK || time.Since(begin) > test.want {
+						late.Add(1)
+					}
+				})
 			}
-		}
-		// A hook or a health check has a connection of its own, which the proxy does not know.
-		proxyRequest(p, "GET", "/")
+			clients.Wait()
+			if late.Load() > 0 {
+				t.Errorf("%+v: %d of 1000 requests failed or were late, want none", test, late.Load())
+			}
+		})
+	}
+}
+
+func TestBusyConnectionDelaysNoHook(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.threads = 1
+		a.start().want(http.StatusOK, "GET", "/docs/busy")
+		var client sync.WaitGroup
+		defer client.Wait()
+		client.Go(func() {
+			for range 200 {
+				a.want(http.StatusOK, "GET", "/docs/busy")
+				time.Sleep(5 * time.Millisecond)
+			}
+		})
 		begin := time.Now()
-		turn <- struct{}{}
-		if took := time.Since(begin); took > upstreamIdleTimeout {
-			t.Errorf("another connection waited for %v, want at most %v", took, upstreamIdleTimeout)
+		a.want(http.StatusOK, "GET", "/docs/new")
+		if took := time.Since(begin); took > 200*time.Millisecond {
+			l.Errorf("a new key took %v, want at most 200ms", took)
 		}
 	})
+}
+
+// Slow responses must not be mistaken for a lack of threads.
+func TestServiceProxy_SlowServiceKeepsConnections(t *testing.T) {
+	for _, test := range []struct {
+		least, spread time.Duration
+		polls         int
+	}{
+		{50 * time.Millisecond, 1, 0},
+		{0, 100 * time.Millisecond, 0},
+		{time.Millisecond, time.Millisecond, 100},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var dials atomic.Int64
+			p := newPipeProxy(t, func(conn net.Conn) {
+				dials.Add(1)
+				respondToEach(conn, func(req *http.Request) string {
+					work, _ := time.ParseDuration(req.URL.RawQuery)
+					time.Sleep(work)
+					return okResponse
+				})
+			})
+			var clients sync.WaitGroup
+			for range test.polls {
+				clients.Go(func() { proxyRequest(p, "GET", "/?25s") })
+			}
+			for i := range uint64(50) {
+				clients.Go(func() {
+					random := rand.New(rand.NewPCG(1, i))
+					for range 100 {
+						proxyRequest(p, "GET", "/?"+(test.least+time.Duration(random.Int64N(int64(test.spread)))).String())
+					}
+				})
+			}
+			clients.Wait()
+			if got, want := int(dials.Load()), 2*(50+test.polls); got > want {
+				t.Errorf("%+v: got %d connections for 5000 requests, want at most %d", test, got, want)
+			}
+		})
+	}
+}
+
+// Once the service has misused a connection, no more requests are at risk.
+func TestServiceProxy_UnreliableKeepAlive(t *testing.T) {
+	for name, misuse := range map[string]func(net.Conn){
+		"closes as a request arrives": func(conn net.Conn) { _ = conn.Close() },
+		"sends late bytes":            func(conn net.Conn) { _, _ = io.WriteString(conn, "the rest of the body\n") },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPipeProxy(t, func(conn net.Conn) {
+				reused := false
+				respondToEach(conn, func(*http.Request) string {
+					if reused {
+						misuse(conn)
+					}
+					reused = true
+					return okResponse
+				})
+			})
+			for i := range 6 {
+				if got := proxyRequest(p, "POST", "/").Code; (got == http.StatusOK) == (i == 1) {
+					t.Errorf("the service %s: request %d got %d, want only request 1 to fail", name, i, got)
+				}
+			}
+		})
+	}
 }
 
 func TestServiceProxy_InvalidStatus(t *testing.T) {

@@ -92,7 +92,7 @@ func newRun(shutdown context.Context, s *supervisor, svc *service) *run {
 	r.hold = &keyHold{service: svc, polls: s.front.polls, began: newEvent(), ended: newEvent()}
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.ctx)
 	r.proxy = newServiceProxy(s.upstream, s.config.ResponseTimeout, s.report)
-	r.proxy.transport.DialContext = svc.activity.dial
+	r.proxy.pool.Dial, r.proxy.pool.Backlog = svc.activity.dial, &svc.backlog
 	r.proxy.requests = &svc.activity.requests
 	return r
 }
@@ -392,8 +392,7 @@ func (r *run) at(t time.Time, f func()) {
 // detach stops all traffic to the service.
 func (r *run) detach() {
 	r.front.attach(nil, nil)
-	r.proxy.transport.CloseIdleConnections()
-	r.proxy.gets.closeIdle()
+	r.proxy.pool.CloseIdleConnections()
 	r.stopTasks()
 	r.tasks.Wait()
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/connpool"
 	"github.com/berth/berth/lookupclient"
 )
 
@@ -35,6 +36,7 @@ type service struct {
 	process  process
 	report   *reporter
 	activity *activity
+	backlog  connpool.Backlog
 	alarms   *alarmEndpoint // nil without --alarms
 	// Each hook and health check has a new connection, which cannot be one that the service is closing,
 	// and which shows that the service still accepts connections.
@@ -121,7 +123,9 @@ func (s *service) call(ctx context.Context, transport *http.Transport, method, p
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
+	leave := s.backlog.Enter()
 	resp, err := transport.RoundTrip(req)
+	leave(err == nil)
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", method, path, err)
 	}

@@ -81,8 +81,8 @@ func TestShortKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const keepAlive = 50 * time.Millisecond
 		p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
-		defer p.transport.CloseIdleConnections()
-		p.transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+		defer p.pool.CloseIdleConnections()
+		p.pool.Dial = func(context.Context, string, string) (net.Conn, error) {
 			near, far := net.Pipe()
 			go func() {
 				defer func() { _ = far.Close() }()

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/connpool"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient"
@@ -31,11 +32,6 @@ const (
 	dialTimeout = 2 * time.Second
 	// backlogDelay is the mean time between attempts to connect to a Unix socket with a full backlog.
 	backlogDelay = 25 * time.Millisecond
-	// upstreamIdleTimeout is below any practical keep-alive timeout. A request fails if the service
-	// closes the connection just as it is sent, and a retry could run it twice. Connections are still
-	// reused under load, and a new local one is cheap. An idle connection also blocks a service
-	// that serves one connection at a time, so GETs have this timeout too.
-	upstreamIdleTimeout = 20 * time.Millisecond
 )
 
 // upstreamAddress is where the service listens.
@@ -82,28 +78,19 @@ func (u upstreamAddress) claim(ctx context.Context) error {
 
 // serviceProxy passes requests to one run of the service.
 type serviceProxy struct {
-	address   upstreamAddress
-	transport *http.Transport
-	gets      *getPool
-	others    *strayBodyGuard // for the requests that are not plain GETs
-	report    *reporter
-	requests  *requestSet
-	keyless   atomic.Int64 // running requests without a key; the member counts the others
+	address  upstreamAddress
+	pool     *connpool.Pool
+	report   *reporter
+	requests *requestSet
+	keyless  atomic.Int64 // running requests without a key; the member counts the others
 }
 
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
-	transport := &http.Transport{
-		DialContext:           address.dial,
-		ResponseHeaderTimeout: responseTimeout,
-		ExpectContinueTimeout: time.Second,
-		IdleConnTimeout:       upstreamIdleTimeout,
-		MaxIdleConnsPerHost:   1024,
-		DisableCompression:    true,
+	pool := &connpool.Pool{Dial: address.dial, Timeout: responseTimeout, Backlog: &connpool.Backlog{}}
+	pool.OnPause = func(cause error) {
+		report.warn("opening a new connection to the service for each request", "for", connpool.ReusePause, "error", cause)
 	}
-	return &serviceProxy{
-		address: address, report: report, requests: &requestSet{}, transport: transport,
-		gets: &getPool{settings: transport}, others: newStrayBodyGuard(transport),
-	}
+	return &serviceProxy{address: address, pool: pool, report: report, requests: &requestSet{}}
 }
 
 // serve proxies a request. a is nil if the request needs no key.
@@ -125,16 +112,13 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 		defer p.requests.remove(running)
 	}
 	proxy := relay.Proxy{
-		Transport: p.others,
+		Transport: p.pool,
 		Rewrite: func(out *http.Request) {
 			p.rewrite(out, a)
 			running.watchBody(out)
 		},
 		Fail:    p.report.serviceError,
 		Inspect: inspect,
-	}
-	if isPlainGet(req) {
-		proxy.Transport = p.gets
 	}
 	if poll := pollOf(req); poll != nil {
 		poll.serve(proxy, running)

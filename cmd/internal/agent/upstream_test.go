@@ -73,7 +73,7 @@ func TestServiceProxy_UploadTimeout(t *testing.T) {
 				near, far := net.Pipe()
 				_ = http.Serve(&pipeListener{conn: far}, test.service) // the connection outlives it
 				p := newServiceProxy(upstreamAddress{"unix", "service"}, timeout, newReporter(slog.New(slog.DiscardHandler)))
-				p.transport.DialContext = func(context.Context, string, string) (net.Conn, error) { return near, nil }
+				p.pool.Dial = func(context.Context, string, string) (net.Conn, error) { return near, nil }
 				w, body := httptest.NewRecorder(), strings.NewReader(strings.Repeat("x", 256<<10))
 				p.serve(w, httptest.NewRequestWithContext(t.Context(), "POST", "/", slowReader{body, test.clientDelay}), nil)
 				if w.Code != test.status || !strings.HasPrefix(w.Body.String(), test.body) {

@@ -1,4 +1,4 @@
-package agent
+package connpool
 
 import (
 	"bufio"
@@ -16,16 +16,17 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 )
 
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-// scriptedPool is a getPool whose service sends fixed responses, and then okResponse. After a
+// scriptedPool is a Pool whose service sends fixed responses, and then okResponse. After a
 // response that ends with "EOF", the service closes the connection.
 type scriptedPool struct {
-	getPool
+	Pool
 	dials, open, requests atomic.Int64
 }
 
@@ -45,8 +46,8 @@ func newScriptedPool(responses ...string) *scriptedPool {
 			_, _ = io.WriteString(conn, text)
 		}
 	}
-	p.settings = &http.Transport{ResponseHeaderTimeout: time.Second, MaxIdleConnsPerHost: 2}
-	p.settings.DialContext = func(context.Context, string, string) (net.Conn, error) {
+	p.Timeout, p.Backlog, p.OnPause = time.Second, &Backlog{}, func(error) {}
+	p.Dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		p.dials.Add(1)
 		p.open.Add(1)
@@ -76,7 +77,7 @@ func (p *scriptedPool) get() (outcome string) {
 }
 
 // Each response arrives on a reused connection, and must not affect the next request.
-func TestGetPool(t *testing.T) {
+func TestPool(t *testing.T) {
 	const status, partial = "HTTP/1.1 200 OK\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nab"
 	for name, test := range map[string]struct {
 		response, want string
@@ -84,13 +85,14 @@ func TestGetPool(t *testing.T) {
 	}{
 		"keep-alive":       {okResponse, "200 ok <nil>", 1},
 		"no body":          {"HTTP/1.1 204 No Content\r\n\r\n", "204  <nil>", 1},
+		"empty body":       {status + "Content-Length: 0\r\n\r\n", "200  <nil>", 1},
 		"early hints":      {"HTTP/1.1 103 Early Hints\r\n\r\n" + okResponse, "103 200 ok <nil>", 1},
 		"trailer":          {status + "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\nT: b\r\n\r\n", "200 ab <nil>", 1},
 		"close":            {status + "Connection: close\r\nContent-Length: 0\r\n\r\n", "200  <nil>", 2},
 		"no length":        {status + "\r\nabEOF", "200 ab <nil>", 2},
 		"surplus response": {okResponse + "HTTP/1.1 204 No Content\r\n\r\n", "200 ok <nil>", 2},
 		"unwanted upgrade": {"HTTP/1.1 101 Switching Protocols\r\n\r\n", "101  <nil>", 2},
-		"closed silently":  {"EOF", "200 ok <nil>", 2},
+		"closed silently":  {"EOF", "200 ok <nil>", 3},
 		"cut headers":      {status + "EOF", "error", 2},
 		"cut body":         {partial + "EOF", "200 ab unexpected EOF", 2},
 		"no response":      {"", "timeout", 2},
@@ -104,9 +106,9 @@ func TestGetPool(t *testing.T) {
 					if got := p.get(); got != want {
 						t.Errorf("request %d: got %q, want %q", i, got, want)
 					}
-					time.Sleep(upstreamIdleTimeout / 3)
+					time.Sleep(idleTimeout / 3)
 				}
-				time.Sleep(upstreamIdleTimeout)
+				time.Sleep(idleTimeout)
 				if dials, open := p.dials.Load(), p.open.Load(); dials != test.dials || open != 0 {
 					t.Errorf("got %d connections and %d still open, want %d and 0", dials, open, test.dials)
 				}
@@ -115,7 +117,7 @@ func TestGetPool(t *testing.T) {
 	}
 }
 
-func TestGetConn_NoticesLateBytes(t *testing.T) {
+func TestConn_NoticesLateBytes(t *testing.T) {
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -126,11 +128,49 @@ func TestGetConn_NoticesLateBytes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newGetConn(nil, &watchedConn{Conn: conn})
+	c := newConn(nil, conn)
 	defer c.close()
-	before := c.isQuiet()
+	before := c.checkIdle()
 	_, _ = far.WriteString(okResponse)
-	if after := c.isQuiet(); !before || after {
-		t.Errorf("got quiet %v before the bytes and %v after them, want true and false", before, after)
+	if after := c.checkIdle(); before != nil || after != errStrayBytes {
+		t.Errorf("got %v before the bytes and %v after them, want nil and errStrayBytes", before, after)
 	}
+}
+
+func TestPool_PauseEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newScriptedPool(okResponse + "surplus")
+		p.get()
+		time.Sleep(2 * idleTimeout) // only the sweep sees the surplus
+		for _, want := range []int64{3, 1} {
+			p.dials.Store(0)
+			for range 3 {
+				p.get()
+			}
+			if got := p.dials.Load(); got != want {
+				t.Errorf("got %d connections for 3 requests, want %d", got, want)
+			}
+			time.Sleep(ReusePause)
+		}
+	})
+}
+
+func TestPool_Upgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPipePool(t, func(conn net.Conn, _ *http.Request) {
+			_, _ = io.WriteString(conn, "HTTP/1.1 101 X\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\nearly")
+			time.Sleep(time.Hour)
+			_, _ = io.WriteString(conn, " late")
+			_ = conn.Close()
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		resp, err := p.RoundTrip(httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+		cancel() // a tunnel outlives its request
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(iotest.OneByteReader(resp.Body)); string(got) != "early late" {
+			t.Errorf("got %q, %v; want early late", got, err)
+		}
+	})
 }

@@ -1,0 +1,123 @@
+package connpool
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/berth/berth/internal/relay"
+)
+
+var (
+	errBadRequest = errors.New("cannot send the request")
+	errStrayBytes = errors.New("the service sent bytes after the end of a response; check its Content-Length")
+	errClosedIdle = errors.New("the service closed a connection without the header Connection: close")
+)
+
+// conn is a connection of a [Pool].
+type conn struct {
+	pool   *Pool
+	socket net.Conn
+	raw    syscall.RawConn  // nil if socket has no file descriptor
+	limit  io.LimitedReader // between socket and in
+	in     *bufio.Reader
+	writer socketWriter // between out and socket
+	out    *bufio.Writer
+	sent   time.Time // when the latest request began
+	reads  int       // from the socket, since then
+}
+
+func newConn(pool *Pool, socket net.Conn) *conn {
+	c := &conn{pool: pool, socket: socket, writer: socketWriter{socket: socket}}
+	c.limit.R = c
+	c.in, c.out = bufio.NewReader(&c.limit), bufio.NewWriter(&c.writer)
+	if s, ok := socket.(syscall.Conn); ok {
+		c.raw, _ = s.SyscallConn()
+	}
+	return c
+}
+
+func (c *conn) close() { _ = c.socket.Close() }
+
+// Read reads from the socket. If a response is incomplete, the service may be holding the rest until
+// its first part is acknowledged (Nagle's algorithm). Linux delays that by 40 ms on a reused connection.
+func (c *conn) Read(p []byte) (int, error) {
+	c.reads++
+	if c.reads > 1 && c.raw != nil {
+		_ = c.raw.Control(acknowledge)
+	}
+	return c.socket.Read(p)
+}
+
+// checkIdle returns an error if the service has closed c, or sent anything since its last response.
+func (c *conn) checkIdle() (err error) {
+	if c.in.Buffered() > 0 {
+		return errStrayBytes
+	}
+	if c.raw != nil {
+		_ = c.raw.Control(func(fd uintptr) {
+			n, readErr := syscall.Read(int(fd), make([]byte, 1)) // Go's sockets do not block
+			if n > 0 {
+				err = errStrayBytes
+			} else if readErr != syscall.EAGAIN {
+				err = errClosedIdle
+			}
+		})
+	}
+	return err
+}
+
+// write sends req. It does not report that the connection has failed, because the service may have
+// responded first, as to an oversized request.
+func (c *conn) write(req *http.Request) error {
+	if err := req.Write(c.out); err != nil && !c.writer.failed {
+		return fmt.Errorf("%w: %w", errBadRequest, err)
+	}
+	_ = c.out.Flush()
+	return nil
+}
+
+type socketWriter struct {
+	socket net.Conn
+	failed bool
+}
+
+func (w *socketWriter) Write(p []byte) (int, error) {
+	n, err := w.socket.Write(p)
+	w.failed = w.failed || err != nil
+	return n, err
+}
+
+// ReadFrom lets a body bypass the [bufio.Writer], so that the service gets each part as it arrives.
+func (w *socketWriter) ReadFrom(r io.Reader) (int64, error) {
+	return io.Copy(struct{ io.Writer }{w}, r)
+}
+
+// upgradedConn is the body of a response with status 101. It keeps none of the buffers of a conn.
+type upgradedConn struct {
+	net.Conn
+	early []byte // what has arrived with the response
+}
+
+func (c *conn) upgrade() *upgradedConn {
+	early, _ := c.in.Peek(c.in.Buffered())
+	return &upgradedConn{c.socket, slices.Concat(early)}
+}
+
+func (c *upgradedConn) Read(p []byte) (int, error) {
+	if len(c.early) == 0 {
+		c.early = nil
+		return c.Conn.Read(p)
+	}
+	n := copy(p, c.early)
+	c.early = c.early[n:]
+	return n, nil
+}
+
+func (c *upgradedConn) CloseWrite() error { return relay.CloseWrite(c.Conn) }

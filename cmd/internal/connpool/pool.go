@@ -1,0 +1,159 @@
+// Package connpool is the agent's HTTP/1.1 transport to its service.
+//
+// net/http writes and parses the messages, but the pool decides which connections to reuse. An
+// [http.Transport] pools a connection before its caller has seen the response, and passes each
+// request through two more goroutines.
+package connpool
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// idleTimeout is below the usual keep-alive timeouts. A request fails if the service closes the
+	// connection just as it is sent, and a retry could run it twice. Connections are still reused
+	// under load, and a new local one is cheap.
+	idleTimeout = 20 * time.Millisecond
+	idleMax     = 1024
+	// ReusePause is how long each request gets a new connection after the service has closed one
+	// without notice, or has sent bytes that are not a response.
+	ReusePause = time.Minute
+)
+
+// Pool is an [http.RoundTripper] for one service. All its fields are required. It is safe for
+// concurrent use.
+type Pool struct {
+	// Dial connects to the service. The network and the address are empty.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Timeout limits each wait for the service, until the response's headers have arrived.
+	Timeout time.Duration
+	// OnPause is called when a [ReusePause] begins.
+	OnPause func(cause error)
+	// Backlog is shared with whatever else connects to the service.
+	Backlog *Backlog
+
+	mu          sync.Mutex
+	idle        []*conn // the most recently used is last
+	unused      int     // how many of the first ones were already idle at the previous sweep
+	sweeping    bool    // a sweep is scheduled
+	pausedUntil time.Time
+}
+
+// RoundTrip implements [http.RoundTripper], but may leave the request's body open. Like net/http, it
+// repeats a safe request if the service closes a reused connection without a response.
+func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
+	ctx := req.Context()
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	if c := p.take(); c != nil {
+		resp, err := c.roundTrip(req, func(bool) {})
+		if err == nil || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, errBadRequest) {
+			return resp, err
+		}
+		p.pause(err)
+		if c.hasReceived() || !isRepeatable(req) {
+			return nil, err
+		}
+	}
+	leave := p.Backlog.Enter()
+	socket, err := p.Dial(ctx, "", "")
+	leave(false) // enter again, because a turn during the dial was of no use
+	if err != nil {
+		return nil, err
+	}
+	return newConn(p, socket).roundTrip(req, p.Backlog.Enter())
+}
+
+func hasBody(req *http.Request) bool { return req.Body != nil && req.Body != http.NoBody }
+
+func isRepeatable(req *http.Request) bool {
+	safe := []string{http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace}
+	return !hasBody(req) && slices.Contains(safe, req.Method)
+}
+
+// take returns a usable idle connection, or nil.
+func (p *Pool) take() *conn {
+	c := p.pop()
+	if c == nil {
+		return nil
+	}
+	if err := c.checkIdle(); err != nil {
+		c.close()
+		p.pause(err)
+		return nil
+	}
+	return c
+}
+
+func (p *Pool) pop() *conn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	last := len(p.idle) - 1
+	if last < 0 {
+		return nil
+	}
+	c := p.idle[last]
+	p.idle = slices.Delete(p.idle, last, last+1)
+	p.unused = min(p.unused, last)
+	return c
+}
+
+// put adds c to the idle connections, or returns false.
+func (p *Pool) put(c *conn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.idle) >= idleMax || c.sent.Before(p.pausedUntil) || p.Backlog.claimTurn(c.sent) {
+		return false
+	}
+	p.idle = append(p.idle, c)
+	if !p.sweeping {
+		p.sweeping = true
+		time.AfterFunc(idleTimeout/2, p.sweep)
+	}
+	return true
+}
+
+// sweep closes the connections that were idle since the previous sweep, so requests need no timer.
+func (p *Pool) sweep() {
+	p.mu.Lock()
+	expired := slices.Clone(p.idle[:p.unused])
+	p.idle = slices.Delete(p.idle, 0, p.unused)
+	p.unused = len(p.idle)
+	p.sweeping = len(p.idle) > 0
+	if p.sweeping {
+		time.AfterFunc(idleTimeout/2, p.sweep)
+	}
+	p.mu.Unlock()
+	for _, c := range expired {
+		if err := c.checkIdle(); err != nil {
+			p.pause(err)
+		}
+		p.Backlog.claimTurn(time.Now())
+		c.close()
+	}
+}
+
+// pause stops reuse. The next time, the service's mistake could coincide with a request, which
+// would fail or get another client's bytes.
+func (p *Pool) pause(cause error) {
+	p.mu.Lock()
+	p.pausedUntil = time.Now().Add(ReusePause)
+	p.mu.Unlock()
+	p.CloseIdleConnections()
+	p.OnPause(cause)
+}
+
+// CloseIdleConnections closes the connections that carry no request.
+func (p *Pool) CloseIdleConnections() {
+	for c := p.pop(); c != nil; c = p.pop() {
+		c.close()
+	}
+}

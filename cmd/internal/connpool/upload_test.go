@@ -1,0 +1,84 @@
+package connpool
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+)
+
+// newPipePool returns a pool that calls serve for the first request of each connection.
+func newPipePool(t *testing.T, serve func(net.Conn, *http.Request)) *Pool {
+	return &Pool{Timeout: time.Minute, Backlog: &Backlog{}, Dial: func(context.Context, string, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		go func() {
+			if req, err := http.ReadRequest(bufio.NewReader(far)); err != nil {
+				t.Error(err)
+			} else {
+				serve(far, req)
+			}
+		}()
+		return near, nil
+	}}
+}
+
+func TestUpload_ExpectContinue(t *testing.T) {
+	for name, test := range map[string]struct {
+		before, after, want string // what the service sends before and after it reads the body
+		delay               time.Duration
+	}{
+		"accepted":       {"HTTP/1.1 100 Continue\r\n\r\n", okResponse, "body", 0},
+		"ignored":        {"", okResponse, "body", continueTimeout},
+		"early response": {okResponse, "", "body", 0},
+		"declined":       {"HTTP/1.1 413 X\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok", "", "", 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			received := make(chan string, 1)
+			p := newPipePool(t, func(conn net.Conn, req *http.Request) {
+				_, _ = io.WriteString(conn, test.before)
+				body, _ := io.ReadAll(req.Body)
+				received <- string(body)
+				_, _ = io.WriteString(conn, test.after)
+			})
+			defer p.CloseIdleConnections()
+			req, begin := httptest.NewRequest("POST", "/", strings.NewReader("body")), time.Now()
+			req.Header.Set("Expect", "100-Continue")
+			resp, err := p.RoundTrip(req)
+			if err != nil {
+				t.Fatal(name, err)
+			}
+			if body, err := io.ReadAll(resp.Body); string(body) != "ok" {
+				t.Errorf("%s: got the response %q, %v; want ok", name, body, err)
+			}
+			if got, took := <-received, time.Since(begin); got != test.want || took != test.delay {
+				t.Errorf("%s: the service got %q after %v, want %q after %v", name, got, took, test.want, test.delay)
+			}
+		})
+	}
+}
+
+func TestUpload_ClientFails(t *testing.T) {
+	for _, length := range []int64{-1, 9} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPipePool(t, func(_ net.Conn, req *http.Request) {
+				if body, err := io.ReadAll(req.Body); string(body) != "part" || err == nil {
+					t.Errorf("length %d: the service got %q, %v; want part and an error", length, body, err)
+				}
+			})
+			req := httptest.NewRequest("POST", "/", io.MultiReader(strings.NewReader("part"), iotest.ErrReader(io.ErrUnexpectedEOF)))
+			req.ContentLength = length
+			if _, err := p.RoundTrip(req); !errors.Is(err, errBadRequest) {
+				t.Errorf("length %d: got %v, want errBadRequest", length, err)
+			}
+			synctest.Wait()
+		})
+	}
+}
