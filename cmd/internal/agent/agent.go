@@ -7,6 +7,8 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"path"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,6 +56,9 @@ func New(config Config, log *slog.Logger) (*Agent, error) {
 	}
 	a := &Agent{config: config, table: table, runDir: runDir, report: newReporter(log), linger: newLinger(config.Member.Linger)}
 	a.upstream, _ = parseUpstream(config.Upstream) // validate has checked it
+	if socket := a.upstream.address; strings.HasPrefix(socket, "//") && !strings.HasPrefix(socket, "///") {
+		log.Warn("--upstream is an absolute path; for a socket in the working directory, remove the two slashes", "path", path.Clean(socket))
+	}
 	a.host = osHost{&a.config, a.upstream}
 	return a, nil
 }

@@ -44,3 +44,15 @@ func TestConfig(t *testing.T) {
 		}
 	}
 }
+
+func TestConfig_SocketPathLooksRelative(t *testing.T) {
+	for upstream, want := range map[string]bool{"unix://a.sock": true, "unix://./a.sock": true, "unix:///a.sock": false, "unix:a.sock": false} {
+		config := validConfig()
+		config.Upstream = upstream
+		var log strings.Builder
+		_, err := New(config, slog.New(slog.NewTextHandler(&log, nil)))
+		if err != nil || strings.Contains(log.String(), "path=/a.sock") != want {
+			t.Errorf("%s: got %v and the log %q; want a warning: %v", upstream, err, &log, want)
+		}
+	}
+}
