@@ -59,7 +59,7 @@ func New(config Config, log *slog.Logger) (*Agent, error) {
 	if socket := a.upstream.address; strings.HasPrefix(socket, "//") && !strings.HasPrefix(socket, "///") {
 		log.Warn("--upstream is an absolute path; for a socket in the working directory, remove the two slashes", "path", path.Clean(socket))
 	}
-	a.host = osHost{&a.config, a.upstream}
+	a.host = newOSHost(&a.config, a.upstream)
 	return a, nil
 }
 

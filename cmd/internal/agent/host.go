@@ -6,9 +6,12 @@ import (
 	"net"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/connpool"
 	"github.com/berth/berth/cmd/internal/proctree"
 	"github.com/berth/berth/internal/ctxtime"
 )
+
+const dialTimeout = 2 * time.Second
 
 // host is the machine on which an agent runs. Tests replace it, to run agents in virtual time.
 type host interface {
@@ -37,6 +40,11 @@ type process interface {
 type osHost struct {
 	config   *Config
 	upstream upstreamAddress
+	dialer   *connpool.Dialer
+}
+
+func newOSHost(config *Config, upstream upstreamAddress) osHost {
+	return osHost{config, upstream, connpool.NewDialer(upstream.network, upstream.address)}
 }
 
 func (osHost) listen(address string) (net.Listener, error) { return net.Listen("tcp", address) }
@@ -55,8 +63,10 @@ func (h osHost) startService(ctx context.Context, env []string, onExit func(int)
 	return p, nil
 }
 
-func (h osHost) dialService(ctx context.Context, network, address string) (net.Conn, error) {
-	return h.upstream.dial(ctx, network, address)
+func (h osHost) dialService(ctx context.Context, _, _ string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	return h.dialer.Dial(ctx)
 }
 
 // workers opens some connections first, because the workers of Node.js hold no socket until their

@@ -136,6 +136,7 @@ type labAgent struct {
 	handle             func(ctx context.Context, what, key string) int
 	exitTime, killTime time.Duration // how long the service survives SIGTERM and SIGKILL
 	threads            int           // if not zero, how many connections the service accepts at a time
+	server             string        // the value of the header Server
 	searchTime         time.Duration // how long the search for workers takes
 	// serve, if not nil, handles the requests of clients instead.
 	serve http.HandlerFunc
@@ -308,6 +309,7 @@ func (p *fakeProcess) wait() error {
 }
 
 func (p *fakeProcess) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	w.Header().Set("Server", p.agent.server)
 	what, key := req.Method, path.Base(req.URL.Path)
 	if strings.HasPrefix(req.URL.Path, "/berth/") {
 		var hook hookRequest

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -139,6 +140,27 @@ func TestBusyConnectionDelaysNoHook(t *testing.T) {
 			l.Errorf("a new key took %v, want at most 200ms", took)
 		}
 	})
+}
+
+func TestUnreadBodyIsNoRequest(t *testing.T) {
+	for server, want := range map[string]bool{"BaseHTTP/0.6 Python/3.11.2": true, "Python/3.11 aiohttp/3.8.4": false} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.server = server
+			a.serve = func(_ http.ResponseWriter, req *http.Request) {
+				if req.Close != (want && req.Method == http.MethodPost) {
+					l.Errorf("%s to %s: got Connection %q", req.Method, server, req.Header["Connection"])
+				}
+			}
+			a.start().want(http.StatusOK, "GET", "/docs/1")
+			client := http.Client{Transport: &http.Transport{DialContext: l.dialFrom("user"), DisableKeepAlives: true}}
+			resp, err := client.Post("http://a1:8080/docs/1", "", strings.NewReader("body"))
+			if err != nil || resp.StatusCode != http.StatusOK {
+				l.Fatal(resp, err)
+			}
+			_ = resp.Body.Close()
+		})
+	}
 }
 
 // Slow responses must not be mistaken for a lack of threads.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/cmd/internal/connpool"
@@ -41,6 +42,7 @@ type service struct {
 	// Each hook and health check has a new connection, which cannot be one that the service is closing,
 	// and which shows that the service still accepts connections.
 	hookTransport, healthTransport *http.Transport
+	leavesBodies                   atomic.Bool // known from the first health check
 
 	// ctx is canceled by kill, with the reason. That kills all processes of the service.
 	ctx  context.Context
@@ -130,6 +132,9 @@ func (s *service) call(ctx context.Context, transport *http.Transport, method, p
 		return nil, fmt.Errorf("%s %s: %w", method, path, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if leavesBodies(resp) {
+		s.leavesBodies.Store(true)
+	}
 	if resp.StatusCode/100 != 2 {
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 200)) // it only explains the status
 		return nil, fmt.Errorf("%s %s: %w", method, path, &statusError{resp.StatusCode, strings.TrimSpace(string(text))})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/connpool"
-	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
@@ -28,27 +26,8 @@ const (
 	headerEpoch    = "Berth-Epoch"
 )
 
-const (
-	dialTimeout = 2 * time.Second
-	// backlogDelay is the mean time between attempts to connect to a Unix socket with a full backlog.
-	backlogDelay = 25 * time.Millisecond
-)
-
 // upstreamAddress is where the service listens.
 type upstreamAddress struct{ network, address string }
-
-// dial connects to the service. If the listen backlog is full, Linux retries a TCP connection, but
-// fails one to a Unix socket with EAGAIN. dial retries those, so that both wait for dialTimeout.
-func (u upstreamAddress) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	deadline := time.Now().Add(dialTimeout)
-	for {
-		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, u.network, u.address)
-		retry := errors.Is(err, syscall.EAGAIN) && time.Now().Before(deadline)
-		if !retry || !ctxtime.Wait(ctx, rand.N(2*backlogDelay)) {
-			return conn, err
-		}
-	}
-}
 
 // host returns the host for the agent's own requests.
 func (u upstreamAddress) host() string {
@@ -61,7 +40,7 @@ func (u upstreamAddress) host() string {
 // claim returns an error if a process already listens at u. The agent could not kill that process.
 // It removes a socket file that a killed service has left.
 func (u upstreamAddress) claim(ctx context.Context) error {
-	conn, err := u.dial(ctx, "", "")
+	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, u.network, u.address)
 	if err == nil {
 		_ = conn.Close()
 	}
@@ -78,19 +57,21 @@ func (u upstreamAddress) claim(ctx context.Context) error {
 
 // serviceProxy passes requests to one run of the service.
 type serviceProxy struct {
-	address  upstreamAddress
-	pool     *connpool.Pool
-	report   *reporter
-	requests *requestSet
-	keyless  atomic.Int64 // running requests without a key; the member counts the others
+	address      upstreamAddress
+	pool         *connpool.Pool
+	report       *reporter
+	requests     *requestSet
+	leavesBodies *atomic.Bool // see [leavesBodies]
+	keyless      atomic.Int64 // running requests without a key; the member counts the others
 }
 
+// newServiceProxy returns a proxy whose pool has no Dial yet.
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
-	pool := &connpool.Pool{Dial: address.dial, Timeout: responseTimeout, Backlog: &connpool.Backlog{}}
+	pool := &connpool.Pool{Timeout: responseTimeout, Backlog: &connpool.Backlog{}}
 	pool.OnPause = func(cause error) {
 		report.warn("opening a new connection to the service for each request", "for", connpool.ReusePause, "error", cause)
 	}
-	return &serviceProxy{address: address, pool: pool, report: report, requests: &requestSet{}}
+	return &serviceProxy{address: address, pool: pool, report: report, requests: &requestSet{}, leavesBodies: &atomic.Bool{}}
 }
 
 // serve proxies a request. a is nil if the request needs no key.
@@ -136,6 +117,7 @@ var delimiterEscaper = strings.NewReplacer(`\`, "%5C", "#", "%23")
 func (p *serviceProxy) rewrite(out *http.Request, a *lookupclient.Activation) {
 	out.URL.Scheme, out.URL.Host = "http", p.address.host()
 	out.URL.RawPath = delimiterEscaper.Replace(out.URL.RawPath)
+	out.Close = out.ContentLength != 0 && p.leavesBodies.Load()
 	header := out.Header
 	for name := range header {
 		if sameHeader(name, headerIdentity) || sameHeader(name, headerEpoch) {
@@ -146,4 +128,10 @@ func (p *serviceProxy) rewrite(out *http.Request, a *lookupclient.Activation) {
 		header[headerIdentity] = []string{a.Identity.Kind + "/" + httproute.EscapeKey(a.Identity.Key)}
 		header[headerEpoch] = []string{strconv.FormatUint(uint64(a.Epoch), 10)}
 	}
+}
+
+// leavesBodies reports whether resp is from Python's http.server. Unless told to close, that server
+// takes a body that its handler has not read for the next request, which could even be a hook.
+func leavesBodies(resp *http.Response) bool {
+	return strings.Contains(resp.Header.Get("Server"), " Python/")
 }

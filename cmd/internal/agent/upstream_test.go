@@ -96,6 +96,7 @@ func TestServiceProxy_UploadArrivesWhole(t *testing.T) {
 	}))
 	defer service.Close()
 	p := newServiceProxy(upstreamAddress{"tcp", service.Listener.Addr().String()}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
+	p.pool.Dial = newOSHost(nil, p.address).dialService
 	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.serve(w, r, nil) }))
 	defer agent.Close()
 	for size, declared := range map[int]int64{1 << 20: -1, 128 << 10: 128 << 10} {

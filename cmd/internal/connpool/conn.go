@@ -2,6 +2,7 @@ package connpool
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -76,7 +77,7 @@ func (c *conn) checkIdle() (err error) {
 // write sends req. It does not report that the connection has failed, because the service may have
 // responded first, as to an oversized request.
 func (c *conn) write(req *http.Request) error {
-	if err := req.Write(c.out); err != nil && !c.writer.failed {
+	if err := req.Write(c.out); err != nil && c.writer.err == nil {
 		return fmt.Errorf("%w: %w", errBadRequest, err)
 	}
 	_ = c.out.Flush()
@@ -85,12 +86,12 @@ func (c *conn) write(req *http.Request) error {
 
 type socketWriter struct {
 	socket net.Conn
-	failed bool
+	err    error // of the first write that failed
 }
 
 func (w *socketWriter) Write(p []byte) (int, error) {
 	n, err := w.socket.Write(p)
-	w.failed = w.failed || err != nil
+	w.err = cmp.Or(w.err, err)
 	return n, err
 }
 

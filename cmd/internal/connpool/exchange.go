@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
+	"os"
 	"time"
 
 	"golang.org/x/net/http/httpguts"
@@ -40,11 +41,15 @@ func (c *conn) roundTrip(req *http.Request, leave func(responded bool)) (*http.R
 	}
 	c.limit.N = math.MaxInt64
 	x.upload.recordResponse(resp)
-	_ = c.socket.SetDeadline(time.Time{})
+	_ = c.socket.SetReadDeadline(time.Time{})
 	x.body, x.keepAlive = resp.Body, allowsReuse(resp)
 	switch {
 	case resp.StatusCode == http.StatusSwitchingProtocols && isUpgrade(resp.Header):
+		if !x.upload.await(ctx, c.pool.Timeout) { // the new protocol begins after the body
+			return nil, x.fail(os.ErrDeadlineExceeded)
+		}
 		x.stopWatch()
+		_ = c.socket.SetDeadline(time.Time{})
 		resp.Body = c.upgrade()
 	case resp.Body == http.NoBody:
 		x.finish(true)
@@ -66,7 +71,9 @@ func isUpgrade(h http.Header) bool {
 // halve the rate of a correct service, so the headers must show some sign of content.
 func allowsReuse(resp *http.Response) bool {
 	status := resp.StatusCode
-	if resp.Close || status < http.StatusOK || resp.Request.Method == http.MethodHead {
+	// After an exception, uvicorn sends status 500 and closes without notice.
+	closes := resp.Close || resp.Request.Close || status == http.StatusInternalServerError
+	if closes || status < http.StatusOK || resp.Request.Method == http.MethodHead {
 		return false
 	}
 	if status != http.StatusNoContent && status != http.StatusNotModified {
@@ -105,6 +112,8 @@ func (x *exchange) Read(p []byte) (int, error) {
 		x.finish(true)
 	} else if err != nil {
 		err = x.fail(err)
+	} else {
+		x.upload.recordProgress()
 	}
 	return n, err
 }
@@ -117,7 +126,7 @@ func (x *exchange) Close() error {
 
 // fail closes the connection, and returns the cause of err.
 func (x *exchange) fail(err error) error {
-	err = cmp.Or(context.Cause(x.ctx), x.upload.failure(), err)
+	err = cmp.Or(context.Cause(x.ctx), x.upload.explain(err))
 	x.upload.permit(false)
 	x.finish(false)
 	return err
@@ -129,7 +138,7 @@ func (x *exchange) finish(complete bool) {
 		return
 	}
 	x.conn = nil
-	reusable := complete && x.upload.await() && x.keepAlive && !c.writer.failed
+	reusable := complete && x.upload.await(x.ctx, uploadGrace) && x.keepAlive && c.writer.err == nil
 	if !x.stopWatch() || !reusable || !c.pool.put(c) {
 		c.close()
 	}

@@ -53,7 +53,11 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	if c := p.take(); c != nil {
+	if c := p.take(); c != nil && req.Close {
+		// A service that closes with unread data loses what it has not sent. A new connection has no
+		// delayed acknowledgments that hold a response back.
+		c.close()
+	} else if c != nil {
 		resp, err := c.roundTrip(req, func(bool) {})
 		if err == nil || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, errBadRequest) {
 			return resp, err

@@ -1,9 +1,13 @@
 package connpool
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
+	"math"
 	"net/http"
+	"os"
 	"sync"
 	"time"
 
@@ -18,7 +22,14 @@ const (
 	uploadGrace = 50 * time.Millisecond
 )
 
-var errDeclined = errors.New("the service does not want the body")
+// streamTimeouts is for how many timeouts a service may neither read nor send, once it has begun its
+// response. While an upload is blocked, nobody would notice that its client has left.
+const streamTimeouts = 5
+
+var (
+	errDeclined = errors.New("the service does not want the body")
+	errStalled  = fmt.Errorf("the service does not read the request's body: %w", os.ErrDeadlineExceeded)
+)
 
 // upload writes a request with a body in the background, because the service may respond before it
 // has read all of it. A nil upload stands for a request without a body.
@@ -32,7 +43,7 @@ type upload struct {
 	err        error // set before done is closed
 
 	mu        sync.Mutex
-	responded bool // the service may read the rest at its own pace
+	responded bool
 }
 
 func startUpload(c *conn, req *http.Request) *upload {
@@ -44,6 +55,9 @@ func startUpload(c *conn, req *http.Request) *upload {
 	out.Body = u
 	go func() {
 		u.err = c.write(&out)
+		if os.IsTimeout(c.writer.err) {
+			u.err = errStalled
+		}
 		close(u.done)
 		if u.err != nil && !u.declined {
 			c.close() // or the service would wait for the rest
@@ -54,8 +68,8 @@ func startUpload(c *conn, req *http.Request) *upload {
 
 // Read suspends the timeout, because it waits for the client and not for the service.
 func (u *upload) Read(p []byte) (int, error) {
-	u.setDeadline(time.Time{})
-	defer func() { u.setDeadline(time.Now().Add(u.conn.pool.Timeout)) }()
+	_ = u.conn.socket.SetReadDeadline(time.Time{})
+	defer u.recordProgress()
 	if u.permission != nil && !u.began {
 		u.began = true
 		select {
@@ -70,11 +84,17 @@ func (u *upload) Read(p []byte) (int, error) {
 	return u.ReadCloser.Read(p)
 }
 
-func (u *upload) setDeadline(t time.Time) {
+// recordProgress restarts the timeout.
+func (u *upload) recordProgress() {
+	if u == nil || u.hasEnded() {
+		return
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if !u.responded {
-		_ = u.conn.socket.SetDeadline(t)
+	if timeout := u.conn.pool.Timeout; u.responded {
+		_ = u.conn.socket.SetWriteDeadline(time.Now().Add(min(timeout, math.MaxInt64/streamTimeouts) * streamTimeouts))
+	} else {
+		_ = u.conn.socket.SetDeadline(time.Now().Add(timeout))
 	}
 }
 
@@ -88,13 +108,15 @@ func (u *upload) permit(send bool) {
 	}
 }
 
-// recordResponse takes the final response. A service that keeps the connection still expects the body.
+// recordResponse takes the final response. A service that keeps the connection, or accepts the
+// request, still expects the body.
 func (u *upload) recordResponse(resp *http.Response) {
 	if u != nil {
 		u.mu.Lock()
-		defer u.mu.Unlock()
 		u.responded = true
-		u.permit(!resp.Close)
+		u.mu.Unlock()
+		u.recordProgress()
+		u.permit(!resp.Close || resp.StatusCode/100 == 2)
 	}
 }
 
@@ -107,23 +129,31 @@ func (u *upload) hasEnded() bool {
 	}
 }
 
-// failure returns the error with which the upload has closed the connection, or nil.
-func (u *upload) failure() error {
-	if u == nil || !u.hasEnded() || u.declined {
-		return nil
+// explain returns the cause of an error that has ended a read of the response.
+func (u *upload) explain(err error) error {
+	if u == nil {
+		return err
 	}
-	return u.err
+	ended := u.hasEnded()
+	switch {
+	case ended && u.err != nil && !u.declined:
+		return u.err
+	case !ended && os.IsTimeout(err):
+		return errStalled
+	}
+	return err
 }
 
-// await reports whether the upload ends within uploadGrace, without an error.
-func (u *upload) await() bool {
+// await reports whether the upload ends in time, without an error.
+func (u *upload) await(ctx context.Context, timeout time.Duration) bool {
 	if u == nil {
 		return true
 	}
 	select {
 	case <-u.done:
 		return u.err == nil
-	case <-time.After(uploadGrace):
-		return false
+	case <-ctx.Done():
+	case <-time.After(timeout):
 	}
+	return false
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -35,10 +36,11 @@ func TestUpload_ExpectContinue(t *testing.T) {
 		before, after, want string // what the service sends before and after it reads the body
 		delay               time.Duration
 	}{
-		"accepted":       {"HTTP/1.1 100 Continue\r\n\r\n", okResponse, "body", 0},
-		"ignored":        {"", okResponse, "body", continueTimeout},
-		"early response": {okResponse, "", "body", 0},
-		"declined":       {"HTTP/1.1 413 X\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok", "", "", 0},
+		"accepted":            {"HTTP/1.1 100 Continue\r\n\r\n", okResponse, "body", 0},
+		"ignored":             {"", okResponse, "body", continueTimeout},
+		"early response":      {okResponse, "", "body", 0},
+		"early last response": {"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok", "", "body", 0},
+		"declined":            {"HTTP/1.1 413 X\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok", "", "", 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			received := make(chan string, 1)
@@ -81,4 +83,49 @@ func TestUpload_ClientFails(t *testing.T) {
 			synctest.Wait()
 		})
 	}
+}
+
+// After its headers, the service reads nothing. The agent cannot see whether the client has left.
+func TestUpload_StallsAfterResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPipePool(t, func(conn net.Conn, _ *http.Request) {
+			_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\n\r\n")
+			for range 10 {
+				time.Sleep(time.Minute)
+				_, _ = io.WriteString(conn, ".")
+			}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		resp, err := p.RoundTrip(httptest.NewRequestWithContext(ctx, "POST", "/", strings.NewReader("body")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if body, err := io.ReadAll(resp.Body); len(body) != 10 || !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("got %q, %v; want 10 bytes and a timeout", body, err)
+		}
+	})
+}
+
+// The rest of the body and the new protocol must not share the connection.
+func TestUpload_EndsBeforeUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPipePool(t, func(conn net.Conn, _ *http.Request) {
+			_, _ = io.WriteString(conn, "HTTP/1.1 101 X\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n")
+			if got, _ := io.ReadAll(conn); string(got) != "body frame" {
+				t.Errorf("the service got %q, want body frame", got)
+			}
+		})
+		body, client := io.Pipe()
+		time.AfterFunc(time.Second, func() { _, _ = io.WriteString(client, "body"); _ = client.Close() })
+		req := httptest.NewRequest("POST", "/", body)
+		req.ContentLength = 4
+		resp, err := p.RoundTrip(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.WriteString(resp.Body.(io.Writer), " frame")
+		_ = resp.Body.Close()
+		time.Sleep(time.Minute)
+	})
 }

@@ -20,7 +20,7 @@ func TestUpstream_FullBacklog(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		dial := func() error {
-			conn, err := u.dial(t.Context(), "", "")
+			conn, err := newOSHost(nil, u).dialService(t.Context(), "", "")
 			if err != nil {
 				return err
 			}
