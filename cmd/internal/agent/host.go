@@ -70,18 +70,21 @@ func (h osHost) dialService(ctx context.Context, _, _ string) (net.Conn, error) 
 }
 
 // workers opens some connections first, because the workers of Node.js hold no socket until their
-// parent passes them one.
+// parent passes them one. It holds them only briefly, because they block a service with one thread.
 func (h osHost) workers(ctx context.Context) []int {
-	const connections, acceptTime = 4, 20 * time.Millisecond
-	var address net.Addr
-	for range connections {
-		conn, err := h.dialService(ctx, "", "")
-		if err != nil {
-			return nil
+	const connections, connectTime, acceptTime = 4, 50 * time.Millisecond, 20 * time.Millisecond
+	first, err := h.dialService(ctx, "", "")
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = first.Close() }()
+	connecting, cancel := context.WithTimeout(ctx, connectTime)
+	defer cancel()
+	for range connections - 1 {
+		if conn, err := h.dialer.Dial(connecting); err == nil {
+			defer func() { _ = conn.Close() }()
 		}
-		defer func() { _ = conn.Close() }()
-		address = conn.RemoteAddr()
 	}
 	ctxtime.Wait(ctx, acceptTime)
-	return proctree.Servers(address)
+	return proctree.Servers(first.RemoteAddr())
 }

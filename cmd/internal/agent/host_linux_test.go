@@ -36,5 +36,10 @@ func TestUpstream_FullBacklog(t *testing.T) {
 		if err := dial(); err != nil {
 			t.Errorf("got %v, want a connection once the backlog has room", err)
 		}
+		_ = syscall.Listen(fd, 2) // room for one connection, which would block a service with one thread
+		begin := time.Now()
+		if pids := newOSHost(nil, u).workers(t.Context()); len(pids) != 1 || time.Since(begin) > 200*time.Millisecond {
+			t.Errorf("got the workers %v after %v, want one within 200ms", pids, time.Since(begin))
+		}
 	})
 }
