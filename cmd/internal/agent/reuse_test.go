@@ -148,6 +148,7 @@ func TestUnreadBodyIsNoRequest(t *testing.T) {
 			a := l.newAgent("a1")
 			a.server = server
 			a.serve = func(_ http.ResponseWriter, req *http.Request) {
+				_, _ = io.Copy(io.Discard, req.Body) // the simulated network drops a response after a close with unread data
 				if req.Close != (want && req.Method == http.MethodPost) {
 					l.Errorf("%s to %s: got Connection %q", req.Method, server, req.Header["Connection"])
 				}
