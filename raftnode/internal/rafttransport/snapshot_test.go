@@ -17,10 +17,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
-// startSnapshotTransfer makes the leader send a follower a snapshot, and returns both servers while
-// the transfer is in progress.
-func startSnapshotTransfer(t *testing.T, c *grouptest.Cluster) (l, victim *grouptest.Node) {
-	t.Helper()
+// isolateUntilCompacted returns the leader, and an isolated follower that needs a snapshot over a slow link.
+func isolateUntilCompacted(c *grouptest.Cluster) (l, victim *grouptest.Node) {
 	l = c.Leader(nil)
 	victim = c.Others(l)[0]
 	c.Isolate(victim, true)
@@ -29,6 +27,14 @@ func startSnapshotTransfer(t *testing.T, c *grouptest.Cluster) (l, victim *group
 	}
 	time.Sleep(2500 * time.Millisecond) // snapshots are written and logs compacted
 	c.Net.Delay(grouptest.HostOf(c.Address[l.Name]), grouptest.HostOf(c.Address[victim.Name]), 100*time.Millisecond)
+	return l, victim
+}
+
+// startSnapshotTransfer makes the leader send a follower a snapshot, and returns both servers while
+// the transfer is in progress.
+func startSnapshotTransfer(t *testing.T, c *grouptest.Cluster) (l, victim *grouptest.Node) {
+	t.Helper()
+	l, victim = isolateUntilCompacted(c)
 	before := c.Rules.Snapshots.Load()
 	c.Isolate(victim, false)
 	for range 5000 {
@@ -329,7 +335,14 @@ func TestSnapshot_ConflictAtNextIndex(t *testing.T) {
 func TestSnapshot_SurvivesStalls(t *testing.T) {
 	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 		c.Leader(nil).Fill(20_000)
-		l, victim := startSnapshotTransfer(t, c)
+		// Hold the transfer until the partition has healed. TCP could deliver an abandoned one next to
+		// it, and a receiver with two transfers tolerates only short stalls.
+		hold := c.Rules.Add(&grouptest.Rule{Kinds: []group.Message{rafttransport.Snapshot}})
+		l, victim := isolateUntilCompacted(c)
+		c.Isolate(victim, false)
+		time.Sleep(5 * time.Second)
+		c.Rules.Remove(hold)
+		time.Sleep(350 * time.Millisecond) // the handshake is done and some data has arrived
 		before := c.Rules.Snapshots.Load()
 		if victim.Group.View().Index == l.Group.View().Index {
 			t.Fatal("setup: the transfer has finished")
