@@ -20,7 +20,7 @@ const (
 //
 // If the backlog is full, Linux refuses a connection to a Unix socket, and repeats a TCP handshake
 // only after a second. Concurrent handshakes can also succeed for the same free slot, and Linux may
-// then reset a request. So callers connect one at a time, in order, and the first in line retries.
+// then reset a request. So callers connect one at a time, in order, and only the oldest retries.
 type Dialer struct {
 	network, address string
 	turn             chan struct{}

@@ -23,7 +23,7 @@ const (
 )
 
 // streamTimeouts is for how many timeouts a service may neither read nor send, once it has begun its
-// response. While an upload is blocked, nobody would notice that its client has left.
+// response. While an upload is blocked, the agent cannot detect that its client has disconnected.
 const streamTimeouts = 5
 
 var (
