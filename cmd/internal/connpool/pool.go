@@ -13,6 +13,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -34,7 +35,8 @@ type Pool struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Timeout limits each wait for the service, until the response's headers have arrived.
 	Timeout time.Duration
-	// OnPause is called when a [ReusePause] begins.
+	// OnPause reports a [ReusePause] once the service responds again. One that has crashed closes its
+	// connections without notice too.
 	OnPause func(cause error)
 	// Backlog is shared with whatever else connects to the service.
 	Backlog *Backlog
@@ -44,6 +46,8 @@ type Pool struct {
 	unused      int     // how many of the first ones were already idle at the previous sweep
 	sweeping    bool    // a sweep is scheduled
 	pausedUntil time.Time
+
+	unreported atomic.Pointer[error] // the cause of the pause
 }
 
 // RoundTrip implements [http.RoundTripper], but may leave the request's body open. Like net/http, it
@@ -67,13 +71,22 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
+	return p.dialAndSend(req)
+}
+
+func (p *Pool) dialAndSend(req *http.Request) (*http.Response, error) {
+	cause := p.unreported.Load()
 	leave := p.Backlog.Enter()
-	socket, err := p.Dial(ctx, "", "")
+	socket, err := p.Dial(req.Context(), "", "")
 	leave(false) // enter again, because a turn during the dial was of no use
 	if err != nil {
 		return nil, err
 	}
-	return newConn(p, socket).roundTrip(req, p.Backlog.Enter())
+	resp, err := newConn(p, socket).roundTrip(req, p.Backlog.Enter())
+	if err == nil && cause != nil && p.unreported.Swap(nil) != nil {
+		p.OnPause(*cause)
+	}
+	return resp, err
 }
 
 func hasBody(req *http.Request) bool { return req.Body != nil && req.Body != http.NoBody }
@@ -152,7 +165,7 @@ func (p *Pool) pause(cause error) {
 	p.pausedUntil = time.Now().Add(ReusePause)
 	p.mu.Unlock()
 	p.CloseIdleConnections()
-	p.OnPause(cause)
+	p.unreported.Store(&cause)
 }
 
 // CloseIdleConnections closes the connections that carry no request.

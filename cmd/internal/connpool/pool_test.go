@@ -156,6 +156,21 @@ func TestPool_PauseEnds(t *testing.T) {
 	})
 }
 
+func TestPool_ReportsPauseOnlyOfLiveService(t *testing.T) {
+	for next, want := range map[string]int{okResponse: 1, "EOF": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			p, got := newScriptedPool(okResponse, "EOF", next, next), 0
+			p.OnPause = func(error) { got++ }
+			for range 3 {
+				p.get()
+			}
+			if got != want {
+				t.Errorf("a close and then %q: got %d reports, want %d", next, got, want)
+			}
+		})
+	}
+}
+
 func TestPool_Upgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPipePool(t, func(conn net.Conn, _ *http.Request) {
