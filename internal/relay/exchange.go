@@ -2,12 +2,10 @@ package relay
 
 import (
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/http/httputil"
 	"slices"
-	"sync/atomic"
 	"time"
 )
 
@@ -43,7 +41,7 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 		}
 	}
 	if out.Body != nil {
-		x.upload = &upload{ReadCloser: out.Body}
+		x.upload = &upload{ReadCloser: out.Body, ctx: x.in.Context()}
 		out.Body = x.upload
 		if len(out.Trailer) > 0 {
 			out.Trailer = x.in.Trailer                 // it gets its values at the end of the body
@@ -130,7 +128,7 @@ func (x *exchange) fail(_ http.ResponseWriter, _ *http.Request, err error) {
 		return
 	}
 	x.keepUpload() // or net/http would wait for the body before it responds
-	x.proxy.Fail(x.client, x.in, err)
+	x.proxy.Fail(x.client, x.in, x.upload.explain(err))
 }
 
 func (x *exchange) finish() {
@@ -213,19 +211,4 @@ func (x *exchange) inform(status int) {
 	w.WriteHeader(status)
 	clear(header)
 	maps.Copy(header, own)
-}
-
-// upload is the body of a request.
-type upload struct {
-	io.ReadCloser
-	complete atomic.Bool
-}
-
-func (u *upload) Read(p []byte) (int, error) {
-	if u.complete.Load() {
-		return 0, io.EOF // a transport reads once more, when net/http may have closed the body
-	}
-	n, err := u.ReadCloser.Read(p)
-	u.complete.Store(err == io.EOF)
-	return n, err
 }

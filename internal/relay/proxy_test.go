@@ -1,10 +1,14 @@
 package relay
 
 import (
+	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"testing"
+	"testing/iotest"
 )
 
 // An HTTP/2 server adds Content-Length to a short response, even if the response has trailers.
@@ -33,6 +37,35 @@ func TestProxy_TrailerFromHTTP2(t *testing.T) {
 		_ = resp.Body.Close()
 		if string(body) != want || resp.Trailer.Get("Checksum") != "abc" {
 			t.Errorf("got %q with the trailer %v, %v; want %q with a checksum", body, resp.Trailer, err, want)
+		}
+	}
+}
+
+func TestUpload_BlamesClientOnlyForItsOwnErrors(t *testing.T) {
+	other := errors.New("other")
+	for _, test := range []struct {
+		err                    error
+		closed, canceled, want bool
+	}{
+		{err: other, want: true},
+		{err: io.ErrUnexpectedEOF, canceled: true, want: true},
+		{err: io.EOF},
+		{err: os.ErrDeadlineExceeded},
+		{err: other, closed: true},
+		{err: other, canceled: true},
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		u := &upload{ReadCloser: io.NopCloser(iotest.ErrReader(test.err)), ctx: ctx}
+		if test.closed {
+			_ = u.Close()
+		}
+		if test.canceled {
+			cancel()
+		}
+		_, _ = io.ReadAll(u)
+		cancel()
+		if got := u.explain(other); errors.Is(got, ErrBadBody) != test.want {
+			t.Errorf("%+v: got %v", test, got)
 		}
 	}
 }

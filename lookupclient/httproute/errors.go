@@ -63,11 +63,14 @@ func logError(req *http.Request, err error) {
 // Status returns the HTTP status for a routing error: 502 for [ErrOutcomeUnknown], 404 for
 // [lookupclient.ErrNoSuchIdentity], 400 for [ErrInvalid], 508 for [ErrLoop], 429 for
 // [lookupclient.ErrBusy], and otherwise 503. If the body exceeded the limit of an
-// [http.MaxBytesReader], it is 413, and the handler may have read its start.
+// [http.MaxBytesReader], it is 413. If a forwarded body is malformed or incomplete, it is 400. In both
+// cases, the handler may have read its start.
 func Status(err error) int {
 	switch {
 	case errors.As(err, new(*http.MaxBytesError)):
 		return http.StatusRequestEntityTooLarge
+	case errors.Is(err, relay.ErrBadBody):
+		return http.StatusBadRequest
 	case errors.Is(err, ErrOutcomeUnknown):
 		return http.StatusBadGateway
 	case errors.Is(err, lookupclient.ErrNoSuchIdentity):

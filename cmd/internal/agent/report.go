@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/internal/throttle"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
@@ -102,9 +103,23 @@ func (r *reporter) respond(w http.ResponseWriter, status int, text string) {
 	http.Error(w, "berth agent: "+text, status)
 }
 
+// rejectBadBody responds and returns true if the request's body has caused err.
+func (r *reporter) rejectBadBody(w http.ResponseWriter, req *http.Request, err error) bool {
+	bad := errors.Is(err, relay.ErrBadBody)
+	if bad && clientIsGone(req) {
+		w.WriteHeader(http.StatusBadRequest) // a canceled upload does not count as an error
+	} else if bad {
+		r.respond(w, http.StatusBadRequest, relay.ErrBadBody.Error())
+	}
+	return bad
+}
+
 // routingError responds to a request that got no response from an owner. Only the log has the
 // details, because they name members and their addresses.
 func (r *reporter) routingError(w http.ResponseWriter, req *http.Request, err error) {
+	if r.rejectBadBody(w, req, err) {
+		return
+	}
 	if clientIsGone(req) {
 		w.WriteHeader(httproute.Status(err)) // it may have closed only its sending half
 		return
@@ -130,6 +145,9 @@ func (r *reporter) routingError(w http.ResponseWriter, req *http.Request, err er
 
 // serviceError responds to a request that got no response from this agent's service.
 func (r *reporter) serviceError(w http.ResponseWriter, req *http.Request, err error) {
+	if r.rejectBadBody(w, req, err) {
+		return
+	}
 	if clientIsGone(req) {
 		w.WriteHeader(http.StatusBadGateway)
 		return

@@ -1,0 +1,50 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync/atomic"
+)
+
+// ErrBadBody marks an error for [Proxy.Fail] as the client's fault. The server may have read the
+// start of the body.
+var ErrBadBody = errors.New("the request's body is malformed or incomplete")
+
+// upload is the body of a request.
+type upload struct {
+	io.ReadCloser
+	ctx                   context.Context
+	complete, closed, bad atomic.Bool
+}
+
+func (u *upload) Read(p []byte) (int, error) {
+	if u.complete.Load() {
+		return 0, io.EOF // a transport reads once more, when net/http may have closed the body
+	}
+	n, err := u.ReadCloser.Read(p)
+	u.complete.Store(err == io.EOF)
+	if err != nil && err != io.EOF {
+		// net/http has no type for a syntax error, so this excludes what the proxy's own side causes.
+		interrupted := u.closed.Load() || u.ctx.Err() != nil || os.IsTimeout(err)
+		if !interrupted || err == io.ErrUnexpectedEOF {
+			u.bad.Store(true)
+		}
+	}
+	return n, err
+}
+
+func (u *upload) Close() error {
+	u.closed.Store(true)
+	return u.ReadCloser.Close()
+}
+
+// explain adds [ErrBadBody] to a transport's error if it applies. u may be nil.
+func (u *upload) explain(err error) error {
+	if u != nil && u.bad.Load() {
+		return fmt.Errorf("%w: %w", ErrBadBody, err)
+	}
+	return err
+}
