@@ -16,6 +16,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
@@ -35,7 +36,7 @@ type attempt struct {
 	wait     route.Wait
 	response responseBody
 
-	// stock indicates that the transport is net/http's, without a wrapper.
+	// stock indicates that the transport is net/http's, without a user's wrapper.
 	stock bool
 	// cancel cancels the request. It is nil if the request has a connection to itself and the
 	// transport is stock. Closing that connection then aborts it, which saves a context.
@@ -63,11 +64,12 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	ctx := req.Context()
 	a.header[0], a.id = a.buffer.Encode(p.Identity, p.Epoch, hops, route.Chain(ctx)...)
 
-	t, stock := a.transport.(*http.Transport)
-	a.stock = stock
-	if !stock || a.url.Scheme != "http" || t.Protocols != nil && t.Protocols.UnencryptedHTTP2() {
+	t, plain := a.transport.(*http.Transport)
+	_, ofAgent := a.transport.(*relay.Transport)
+	a.stock = plain || ofAgent
+	if !a.stock || a.url.Scheme != "http" || plain && t.Protocols != nil && t.Protocols.UnencryptedHTTP2() {
 		ctx, a.cancel = context.WithCancelCause(ctx)
-		if stock {
+		if plain {
 			a.transport = transportFor(req, t)
 		}
 	}

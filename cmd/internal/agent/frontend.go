@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/busiest"
+	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/peertls"
@@ -54,8 +55,8 @@ type backend struct {
 }
 
 func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, trust *peertls.Trust, report *reporter) *frontend {
-	transport := trust.Transport()
-	transport.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
+	transport := &relay.Transport{Base: trust.Transport()}
+	transport.Base.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
 	f := &frontend{table: table, trust: trust, report: report, accessLog: c.AccessLog}
 	f.peers = newPeerList(c, client, report)
 	f.polls = &pollMover{grace: cmp.Or(c.EndGetAfter, c.RepeatGetAfter), repeats: c.EndGetAfter == 0, peers: f.peers, blocked: map[placement.Identity]*blockedKey{}}

@@ -22,6 +22,8 @@ type host interface {
 	startService(ctx context.Context, env []string, onExit func(status int)) (process, error)
 	// dialService connects to the service. It ignores the network and the address.
 	dialService(ctx context.Context, network, address string) (net.Conn, error)
+	// unreadBytes measures what the service has yet to read from such a connection.
+	unreadBytes(net.Conn) int
 	// workers returns the pids of the processes that serve the service's address.
 	workers(ctx context.Context) []int
 }
@@ -62,6 +64,8 @@ func (h osHost) startService(ctx context.Context, env []string, onExit func(int)
 	}
 	return p, nil
 }
+
+func (osHost) unreadBytes(conn net.Conn) int { return connpool.Unread(conn) }
 
 func (h osHost) dialService(ctx context.Context, _, _ string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)

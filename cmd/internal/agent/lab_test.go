@@ -23,6 +23,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/raftnodetest"
@@ -143,7 +144,8 @@ type labAgent struct {
 	// hook, if not nil, handles the hooks instead.
 	hook         func(w http.ResponseWriter, name string, body hookRequest)
 	failsToStart atomic.Bool
-	backlogFull  atomic.Bool // connections to the service time out
+	backlogFull  atomic.Bool  // connections to the service time out
+	unread       atomic.Int64 // what the kernel reports for each connection to the service
 
 	process  atomic.Pointer[fakeProcess] // the latest
 	shutDown context.CancelFunc
@@ -173,7 +175,7 @@ func (a *labAgent) launch() {
 	client := l.cluster.NewClient(a.name)
 	agent.host = a
 	agent.front = newFrontend(&agent.config, agent.table, client, nil, agent.report)
-	agent.front.router.Transport.(*http.Transport).DialContext = l.dialFrom(a.name)
+	agent.front.router.Transport.(*relay.Transport).Base.DialContext = l.dialFrom(a.name)
 	ctx, cancel := context.WithCancel(l.Context())
 	var running sync.WaitGroup
 	running.Go(func() { err = agent.serve(ctx, client, nil) })
@@ -237,6 +239,8 @@ func (a *labAgent) listen(address string) (net.Listener, error) {
 	}
 	return a.lab.network.Host(a.name).Listen(address)
 }
+
+func (a *labAgent) unreadBytes(net.Conn) int { return int(a.unread.Load()) }
 
 func (a *labAgent) dialService(ctx context.Context, _, _ string) (net.Conn, error) {
 	if a.backlogFull.Load() {

@@ -76,7 +76,7 @@ func (s *requestSet) cancelStopping(begunBy time.Time) {
 	}
 }
 
-// lastUpload returns when the service was last sent a part of the body of a request that had begun
+// lastUpload returns when the service last got or read a part of the body of a request that had begun
 // by the given time. It returns the zero time if there is no such request.
 func (s *requestSet) lastUpload(begunBy time.Time) (last time.Time) {
 	for r := range s.all {
@@ -123,6 +123,9 @@ type watchedBody struct {
 
 func (b watchedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	b.request.lastRead.Store(int64(time.Since(b.request.begin)))
+	b.RecordProgress()
 	return n, err
 }
+
+// RecordProgress implements connpool.ProgressRecorder.
+func (b watchedBody) RecordProgress() { b.request.lastRead.Store(int64(time.Since(b.request.begin))) }

@@ -93,6 +93,7 @@ func newRun(shutdown context.Context, s *supervisor, svc *service) *run {
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.ctx)
 	r.proxy = newServiceProxy(s.upstream, s.config.ResponseTimeout, s.report)
 	r.proxy.pool.Dial, r.proxy.pool.Backlog = svc.activity.dial, &svc.backlog
+	r.proxy.pool.Unread = svc.activity.host.unreadBytes
 	r.proxy.requests, r.proxy.leavesBodies = &svc.activity.requests, &svc.leavesBodies
 	return r
 }

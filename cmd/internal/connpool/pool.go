@@ -33,6 +33,8 @@ const (
 type Pool struct {
 	// Dial connects to the service. The network and the address are empty.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Unread is usually [Unread].
+	Unread func(net.Conn) int
 	// Timeout limits each wait for the service, until the response's headers have arrived.
 	Timeout time.Duration
 	// OnPause reports a [ReusePause] once the service responds again. One that has crashed closes its

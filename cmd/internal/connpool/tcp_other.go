@@ -2,10 +2,16 @@
 
 package connpool
 
-import "syscall"
+import (
+	"net"
+	"syscall"
+)
 
 // These do nothing, because the agent runs a service only on Linux.
 
 func acknowledge(uintptr) {}
 
 func beginHandshake(string, string, syscall.RawConn) error { return nil }
+
+// Unread returns 0.
+func Unread(net.Conn) int { return 0 }

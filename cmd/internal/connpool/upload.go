@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/berth/berth/internal/relay"
 )
 
 // Both are the values of [http.DefaultTransport].
@@ -31,6 +33,12 @@ var (
 	errStalled  = fmt.Errorf("the service does not read the request's body: %w", os.ErrDeadlineExceeded)
 )
 
+// ProgressRecorder is an optional interface of a request's body.
+type ProgressRecorder interface {
+	// RecordProgress is called if the service has read more of the body from socket buffers.
+	RecordProgress()
+}
+
 // upload writes a request with a body in the background, because the service may respond before it
 // has read all of it. A nil upload stands for a request without a body.
 type upload struct {
@@ -39,15 +47,18 @@ type upload struct {
 	permission chan bool // nil unless the request expects status 100
 	began      bool      // to read the body
 	declined   bool
+	bytes      int64           // read from the body
+	finished   <-chan struct{} // the request has ended
 	done       chan struct{}
 	err        error // set before done is closed
 
 	mu        sync.Mutex
 	responded bool
+	reading   bool // from the client
 }
 
 func startUpload(c *conn, req *http.Request) *upload {
-	u := &upload{ReadCloser: req.Body, conn: c, done: make(chan struct{})}
+	u := &upload{ReadCloser: req.Body, conn: c, finished: req.Context().Done(), done: make(chan struct{})}
 	if httpguts.HeaderValuesContainsToken(req.Header["Expect"], "100-continue") {
 		u.permission = make(chan bool, 1)
 	}
@@ -58,7 +69,7 @@ func startUpload(c *conn, req *http.Request) *upload {
 		if os.IsTimeout(c.writer.err) {
 			u.err = errStalled
 		}
-		close(u.done)
+		u.update(func() { close(u.done) })
 		if u.err != nil && !u.declined {
 			c.close() // or the service would wait for the rest
 		}
@@ -68,8 +79,10 @@ func startUpload(c *conn, req *http.Request) *upload {
 
 // Read suspends the timeout, because it waits for the client and not for the service.
 func (u *upload) Read(p []byte) (int, error) {
+	u.update(func() { u.reading = true })
 	_ = u.conn.socket.SetReadDeadline(time.Time{})
 	defer u.recordProgress()
+	defer u.update(func() { u.reading = false })
 	if u.permission != nil && !u.began {
 		u.began = true
 		select {
@@ -81,16 +94,53 @@ func (u *upload) Read(p []byte) (int, error) {
 	if u.declined {
 		return 0, errDeclined
 	}
-	return u.ReadCloser.Read(p)
+	n, err := u.ReadCloser.Read(p)
+	wasShort := u.bytes <= relay.ShortBodyBytes
+	if u.bytes += int64(n); wasShort && u.bytes > relay.ShortBodyBytes {
+		go u.watchBuffers()
+	}
+	return n, err
+}
+
+// watchBuffers detects the progress of a service that reads slowly. Writes do not show it, because
+// socket buffers grow to megabytes.
+func (u *upload) watchBuffers() {
+	pool := u.conn.pool
+	for previous := -1; ; {
+		select {
+		case <-u.finished:
+			return
+		case <-time.After(min(pool.Timeout/4, time.Second)):
+		}
+		ended, unread := u.hasEnded(), pool.Unread(u.conn.socket)
+		if unread < previous {
+			u.recordProgress()
+			if body, ok := u.ReadCloser.(ProgressRecorder); ok {
+				body.RecordProgress()
+			}
+		}
+		if previous = unread; ended && unread == 0 {
+			return
+		}
+	}
+}
+
+func (u *upload) update(change func()) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	change()
 }
 
 // recordProgress restarts the timeout.
 func (u *upload) recordProgress() {
-	if u == nil || u.hasEnded() {
+	if u == nil {
 		return
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if u.reading || u.responded && u.hasEnded() { // the connection may already have another use
+		return
+	}
 	if timeout := u.conn.pool.Timeout; u.responded {
 		_ = u.conn.socket.SetWriteDeadline(time.Now().Add(min(timeout, math.MaxInt64/streamTimeouts) * streamTimeouts))
 	} else {
@@ -112,9 +162,7 @@ func (u *upload) permit(send bool) {
 // request, still expects the body.
 func (u *upload) recordResponse(resp *http.Response) {
 	if u != nil {
-		u.mu.Lock()
-		u.responded = true
-		u.mu.Unlock()
+		u.update(func() { u.responded = true })
 		u.recordProgress()
 		u.permit(!resp.Close || resp.StatusCode/100 == 2)
 	}
