@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"testing"
+	"time"
 )
 
 // post sends a request whose last headers and body are rest, and returns the response's status.
@@ -46,6 +47,18 @@ func TestMalformedBodyIsClientError(t *testing.T) {
 					l.Errorf("%q at %s: got %d, want %d", body, a.name, got, want)
 				}
 			}
+		}
+	})
+}
+
+func TestInterruptedUploadIsNoClientError(t *testing.T) {
+	runLab(t, func(l *lab) {
+		owner := l.newAgent("a1")
+		owner.serve = func(_ http.ResponseWriter, req *http.Request) { _, _ = io.Copy(io.Discard, req.Body) }
+		l.startPair(owner)
+		time.AfterFunc(time.Second, owner.shutDown)
+		if got := owner.post("/docs/1", "Content-Length: 9\r\n\r\npart"); got < http.StatusInternalServerError {
+			l.Errorf("got %d, want a server error", got)
 		}
 	})
 }
