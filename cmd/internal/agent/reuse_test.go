@@ -22,6 +22,7 @@ const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 // newPipeProxy returns a proxy that passes the other end of each connection to serve.
 func newPipeProxy(t *testing.T, serve func(net.Conn)) *serviceProxy {
 	p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
+	p.pool.Probes = 0 // so that a few requests suffice to test reuse
 	p.pool.Dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		t.Cleanup(func() { _ = far.Close() })

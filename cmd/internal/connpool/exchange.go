@@ -24,6 +24,7 @@ type exchange struct {
 	stopWatch func() bool // returns false if ctx has closed the connection
 	upload    *upload     // nil if the request has no body
 	body      io.Reader
+	status    int
 	keepAlive bool
 }
 
@@ -42,7 +43,7 @@ func (c *conn) roundTrip(req *http.Request, leave func(responded bool)) (*http.R
 	c.limit.N = math.MaxInt64
 	x.upload.recordResponse(resp)
 	_ = c.socket.SetReadDeadline(time.Time{})
-	x.body, x.keepAlive = resp.Body, allowsReuse(resp)
+	x.body, x.status, x.keepAlive = resp.Body, resp.StatusCode, allowsReuse(resp)
 	switch {
 	case resp.StatusCode == http.StatusSwitchingProtocols && isUpgrade(resp.Header):
 		if !x.upload.await(ctx, c.pool.Timeout) { // the new protocol begins after the body
@@ -68,7 +69,7 @@ func isUpgrade(h http.Header) bool {
 
 // allowsReuse is false if a body may follow that HTTP forbids. Some servers, such as gunicorn, send
 // it anyway, and another client would get it as its response. Closing after every 204 or 304 would
-// halve the rate of a correct service, so the headers must show some sign of content.
+// halve the rate of a correct service, so the headers must show some sign of content. Probes find the rest.
 func allowsReuse(resp *http.Response) bool {
 	status := resp.StatusCode
 	// After an exception, uvicorn sends status 500 and closes without notice.
@@ -139,7 +140,9 @@ func (x *exchange) finish(complete bool) {
 	}
 	x.conn = nil
 	reusable := complete && x.upload.await(x.ctx, uploadGrace) && x.keepAlive && c.writer.err == nil
-	if !x.stopWatch() || !reusable || !c.pool.put(c) {
+	if x.stopWatch() && reusable {
+		c.pool.put(c, x.status)
+	} else {
 		c.close()
 	}
 }
