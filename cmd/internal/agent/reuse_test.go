@@ -22,7 +22,6 @@ const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 // newPipeProxy returns a proxy that passes the other end of each connection to serve.
 func newPipeProxy(t *testing.T, serve func(net.Conn)) *serviceProxy {
 	p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
-	p.pool.Probes = 0 // so that a few requests suffice to test reuse
 	p.pool.Dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		t.Cleanup(func() { _ = far.Close() })
@@ -240,4 +239,46 @@ func TestServiceProxy_InvalidStatus(t *testing.T) {
 			t.Errorf("%s: got %d, want 502", method, got)
 		}
 	}
+}
+
+// Servers take a closed connection for a client that has left, and cancel the handler.
+func TestServiceProxy_HandlerMayFinishAfterResponse(t *testing.T) {
+	for _, status := range []int{http.StatusOK, http.StatusNoContent} {
+		synctest.Test(t, func(t *testing.T) {
+			result := make(chan error, 1)
+			p := newPipeProxy(t, func(conn net.Conn) {
+				_ = http.Serve(&pipeListener{conn: conn}, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+					w.Header().Set("Content-Length", "0")
+					w.WriteHeader(status)
+					_ = http.NewResponseController(w).Flush()
+					time.Sleep(5 * time.Millisecond)
+					result <- req.Context().Err()
+				}))
+			})
+			proxyRequest(p, "GET", "/")
+			if err := <-result; err != nil {
+				t.Errorf("after status %d: got %v, want a live context", status, err)
+			}
+			time.Sleep(time.Minute)
+		})
+	}
+}
+
+func TestServiceProxy_ProbesDoNotHoldOnlyThread(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		thread := make(chan struct{}, 1)
+		p := newPipeProxy(t, func(conn net.Conn) {
+			thread <- struct{}{}
+			respondToEach(conn, func(*http.Request) string { return "HTTP/1.1 204 X\r\n\r\n" })
+			<-thread
+		})
+		begin := time.Now()
+		for range 100 {
+			proxyRequest(p, "GET", "/")
+		}
+		if took := time.Since(begin); took > 50*time.Millisecond {
+			t.Errorf("100 requests waited for %v, want at most 50ms", took)
+		}
+		time.Sleep(time.Minute)
+	})
 }

@@ -67,7 +67,7 @@ type serviceProxy struct {
 
 // newServiceProxy returns a proxy whose pool has no Dial yet.
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
-	pool := &connpool.Pool{Timeout: responseTimeout, Unread: connpool.Unread, Backlog: &connpool.Backlog{}, Probes: connpool.ProbesDefault}
+	pool := &connpool.Pool{Timeout: responseTimeout, Unread: connpool.Unread, Backlog: &connpool.Backlog{}}
 	pool.OnPause = func(cause error) {
 		report.warn("opening a new connection to the service for each request", "for", connpool.ReusePause, "error", cause)
 	}

@@ -21,6 +21,7 @@ type Backlog struct {
 	waiting int       // new connections without a response
 	recent  int       // those of them that were opened since the last stall
 	stalls  uint64    // how many there have been
+	stalled time.Time // when the last one was
 	turns   int       // connections that the pool has yet to close
 	since   time.Time // of the last response or stall, or when the first connection began to wait
 }
@@ -59,10 +60,17 @@ func (b *Backlog) claimTurn(free time.Time) bool {
 		b.recent = 0
 		b.stalls++
 		b.since = time.Now()
+		b.stalled = b.since
 	}
 	if b.turns == 0 {
 		return false
 	}
 	b.turns--
 	return true
+}
+
+func (b *Backlog) stalledWithin(d time.Duration) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Since(b.stalled) < d
 }

@@ -140,9 +140,7 @@ func (x *exchange) finish(complete bool) {
 	}
 	x.conn = nil
 	reusable := complete && x.upload.await(x.ctx, uploadGrace) && x.keepAlive && c.writer.err == nil
-	if x.stopWatch() && reusable {
-		c.pool.put(c, x.status)
-	} else {
+	if taken := x.stopWatch() && reusable && (c.pool.startProbe(c, x.status) || c.pool.put(c)); !taken {
 		c.close()
 	}
 }

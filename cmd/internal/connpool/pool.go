@@ -42,11 +42,8 @@ type Pool struct {
 	OnPause func(cause error)
 	// Backlog is shared with whatever else connects to the service.
 	Backlog *Backlog
-	// Probes is how many responses a second, of each status, end their connection with a check for
-	// late bytes. As many must have passed that check before any connection is reused after that status.
-	Probes int
 
-	probes probeBudget
+	noContent, notModified probeBudget
 
 	mu          sync.Mutex
 	idle        []*conn // the most recently used is last
@@ -130,15 +127,8 @@ func (p *Pool) pop() *conn {
 	return c
 }
 
-// put takes c back after a complete response with the given status.
-func (p *Pool) put(c *conn, status int) {
-	if p.probes.claim(status, p.Probes, c.sent) || !p.push(c) {
-		go p.probe(c, status) // during a pause, this extends it if the fault persists
-	}
-}
-
-// push adds c to the idle connections, or returns false.
-func (p *Pool) push(c *conn) bool {
+// put adds c to the idle connections, or returns false.
+func (p *Pool) put(c *conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.idle) >= idleMax || c.sent.Before(p.pausedUntil) || p.Backlog.claimTurn(c.sent) {

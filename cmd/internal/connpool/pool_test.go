@@ -84,7 +84,7 @@ func TestPool(t *testing.T) {
 		dials          int64
 	}{
 		"keep-alive":       {okResponse, "200 ok <nil>", 1},
-		"no body":          {"HTTP/1.1 204 No Content\r\n\r\n", "204  <nil>", 1},
+		"no body":          {"HTTP/1.1 204 No Content\r\n\r\n", "204  <nil>", 2},
 		"empty body":       {status + "Content-Length: 0\r\n\r\n", "200  <nil>", 1},
 		"server error":     {"HTTP/1.1 500 X\r\nContent-Length: 0\r\n\r\n", "500  <nil>", 2},
 		"early hints":      {"HTTP/1.1 103 Early Hints\r\n\r\n" + okResponse, "103 200 ok <nil>", 1},

@@ -1,6 +1,7 @@
 package connpool
 
 import (
+	"net/http"
 	"sync"
 	"time"
 
@@ -8,54 +9,63 @@ import (
 )
 
 const (
-	// ProbesDefault is the usual value of [Pool.Probes].
-	ProbesDefault = 50
+	// probesPerSecond is how many responses with status 204 end in a probe, and how many with 304. As
+	// many probes must have passed before any connection is reused after that status.
+	probesPerSecond = 50
 	// probeTimeout is how long a probe waits for the service to close its half.
 	probeTimeout = time.Second
 )
 
-// probeBudget decides which connections end in a probe instead of being reused. It counts for each
-// status, because a service's mistakes are mostly in its rare responses. It is safe for concurrent use.
+// probeBudget counts the probes of one status. It is safe for concurrent use.
 type probeBudget struct {
-	mu       sync.Mutex
-	byStatus map[int]*probeCount // a status has three digits
-}
-
-type probeCount struct {
+	mu     sync.Mutex
 	since  time.Time
 	recent int // responses since then
 	passed int
 }
 
-// claim reports whether a response with this status needs a probe.
-func (b *probeBudget) claim(status, perSecond int, now time.Time) bool {
+// claim reports whether a response needs a probe.
+func (b *probeBudget) claim(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.byStatus == nil {
-		b.byStatus = map[int]*probeCount{}
+	if now.Sub(b.since) >= time.Second {
+		b.since, b.recent = now, 0
 	}
-	count := b.byStatus[status]
-	if count == nil {
-		count = &probeCount{}
-		b.byStatus[status] = count
-	}
-	if now.Sub(count.since) >= time.Second {
-		count.since, count.recent = now, 0
-	}
-	count.recent++
-	return count.recent <= perSecond || count.passed < perSecond
+	b.recent++
+	return b.recent <= probesPerSecond || b.passed < probesPerSecond
 }
 
-func (b *probeBudget) recordPass(status int) {
+func (b *probeBudget) recordPass() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.byStatus[status].passed++
+	b.passed++
 }
 
-// probe closes c, and pauses reuse if the service sends anything more. On a reused connection, such
-// bytes could not be told from the next response.
-func (p *Pool) probe(c *conn, status int) {
+// startProbe takes c after a complete response, or returns false. Other statuses get no probes: a
+// handler is often still running after its last byte, and many servers cancel it on a close.
+func (p *Pool) startProbe(c *conn, status int) bool {
+	var budget *probeBudget
+	switch status {
+	case http.StatusNoContent:
+		budget = &p.noContent
+	case http.StatusNotModified:
+		budget = &p.notModified
+	}
+	if budget == nil || !budget.claim(c.sent) {
+		return false
+	}
+	go p.probe(c, budget)
+	return true
+}
+
+// probe closes c, and pauses reuse if the service sends a body. On a reused connection, that could
+// not be told from the next response.
+func (p *Pool) probe(c *conn, budget *probeBudget) {
 	defer c.close()
+	if !p.Backlog.stalledWithin(time.Minute) {
+		time.Sleep(idleTimeout) // the handler gets as long to finish as on an idle connection
+		p.Backlog.claimTurn(time.Now())
+	}
 	if relay.CloseWrite(c.socket) == nil { // this frees the service's thread
 		_ = c.socket.SetReadDeadline(time.Now().Add(probeTimeout))
 		_, _ = c.in.Peek(1)
@@ -63,6 +73,6 @@ func (p *Pool) probe(c *conn, status int) {
 	if c.in.Buffered() > 0 {
 		p.pause(errStrayBytes)
 	} else {
-		p.probes.recordPass(status)
+		budget.recordPass()
 	}
 }

@@ -24,7 +24,6 @@ func (p duplexPipe) Close() error                { _ = p.out.Close(); return p.C
 // newProbedPool returns a pool that calls respond for each request, with its number.
 func newProbedPool(respond func(w io.Writer, n int64)) *scriptedPool {
 	p := newScriptedPool()
-	p.Probes = ProbesDefault
 	p.Dial = func(context.Context, string, string) (net.Conn, error) {
 		p.dials.Add(1)
 		out, requests := net.Pipe()
@@ -50,9 +49,9 @@ func TestProbe_LateBytesReachNoClient(t *testing.T) {
 		gap, delay     time.Duration // between requests, and before the late bytes
 	}{
 		"each 204":               {"HTTP/1.1 204 X\r\n\r\n", "204  <nil>", 1, time.Millisecond, 500 * time.Millisecond},
-		"each 200, past a pause": {okResponse, "200 ok <nil>", 1, 15 * time.Millisecond, 100 * time.Millisecond},
+		"each 304, past a pause": {"HTTP/1.1 304 X\r\n\r\n", "304  <nil>", 1, 15 * time.Millisecond, 100 * time.Millisecond},
 		"a rare 304 under load":  {"HTTP/1.1 304 X\r\n\r\n", "304  <nil>", 999, time.Millisecond, 10 * time.Millisecond},
-		"a rare status, late":    {"HTTP/1.1 404 X\r\nContent-Length: 0\r\n\r\n", "404  <nil>", 30, time.Millisecond, 2 * time.Second},
+		"a rare 204, very late":  {"HTTP/1.1 204 X\r\nContent-Length: 0\r\n\r\n", "204  <nil>", 30, time.Millisecond, 2 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -91,7 +90,7 @@ func TestProbe_CorrectServiceKeepsConnections(t *testing.T) {
 		for range 3000 {
 			p.get()
 		}
-		if got, want := p.dials.Load(), int64(3*ProbesDefault+5); got > want {
+		if got, want := p.dials.Load(), int64(4*probesPerSecond); got > want {
 			t.Errorf("got %d connections in 3s, want at most %d", got, want)
 		}
 	})
