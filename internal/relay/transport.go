@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
 )
 
 const (
@@ -35,6 +37,11 @@ type Transport struct {
 
 // RoundTrip implements [http.RoundTripper].
 func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
+	return t.RoundTripWhile(req, func() bool { return true })
+}
+
+// RoundTripWhile is like RoundTrip, but grants each extra second only if alive returns true.
+func (t *Transport) RoundTripWhile(req *http.Request, alive func() bool) (*http.Response, error) {
 	if req.Body == nil || req.ContentLength >= 0 && req.ContentLength <= ShortBodyBytes {
 		return t.Base.RoundTrip(req)
 	}
@@ -43,15 +50,15 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		t.untimed.ResponseHeaderTimeout = 0
 	})
 	ctx, cancel := context.WithCancelCause(req.Context())
-	returned := make(chan struct{})
-	defer close(returned)
+	waiting, stopWaiting := context.WithCancel(ctx)
+	defer stopWaiting()
 	var sent atomic.Int64
 	limitWait := func() {
-		readTime := min(time.Duration(sent.Load()/readRateMin)*time.Second, readTimeMax)
-		select {
-		case <-returned:
-		case <-time.After(t.Base.ResponseHeaderTimeout + readTime):
-			cancel(errNoHeaders)
+		extra := min(time.Duration(sent.Load()/readRateMin)*time.Second, readTimeMax)
+		for delay := t.Base.ResponseHeaderTimeout; ctxtime.Wait(waiting, delay); delay = time.Second {
+			if extra -= time.Second; extra < 0 || !alive() {
+				cancel(errNoHeaders)
+			}
 		}
 	}
 	out := req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(info httptrace.WroteRequestInfo) {

@@ -34,6 +34,7 @@ type frontend struct {
 	table     *routeTable
 	report    *reporter
 	router    httproute.Router // without a member
+	transport *relay.Transport // of router
 	peers     *peerList
 	polls     *pollMover
 	usage     *usageTable
@@ -57,7 +58,7 @@ type backend struct {
 func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, trust *peertls.Trust, report *reporter) *frontend {
 	transport := &relay.Transport{Base: trust.Transport()}
 	transport.Base.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
-	f := &frontend{table: table, trust: trust, report: report, accessLog: c.AccessLog}
+	f := &frontend{table: table, transport: transport, trust: trust, report: report, accessLog: c.AccessLog}
 	f.peers = newPeerList(c, client, report)
 	f.polls = &pollMover{grace: cmp.Or(c.EndGetAfter, c.RepeatGetAfter), repeats: c.EndGetAfter == 0, peers: f.peers, blocked: map[placement.Identity]*blockedKey{}}
 	f.usage = &usageTable{client: client, report: report, keys: map[placement.Identity]*keyUsage{}}

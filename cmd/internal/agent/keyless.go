@@ -8,11 +8,14 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/placement"
 )
 
 // This file serves requests without a key. If its own service cannot take one, an agent offers it to
@@ -39,7 +42,7 @@ func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to tar
 		w.WriteHeader(http.StatusMisdirectedRequest)
 	default:
 		proxy := relay.Proxy{
-			Transport: anyCopyTransport{f.router.Transport, f.peers, to.id.Kind},
+			Transport: anyCopyTransport{f.transport, f.peers, to.id.Kind},
 			Rewrite:   func(out *http.Request) { out.URL.Scheme = f.router.Scheme },
 			Fail:      f.report.routingError,
 		}
@@ -66,7 +69,7 @@ func (f *frontend) tryLocally(w http.ResponseWriter, req *http.Request, to targe
 
 // anyCopyTransport sends a request to the first of the other agents that takes it.
 type anyCopyTransport struct {
-	transport http.RoundTripper
+	transport *relay.Transport
 	peers     *peerList
 	kind      string
 }
@@ -85,7 +88,7 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		out.URL.Host, out.Body = peer.Address, body()
 		out.Header.Set(headerRoute, anyCopyPrefix+attempt)
 
-		resp, err := t.transport.RoundTrip(out)
+		resp, err := t.offer(out, peer.Incarnation)
 		switch {
 		case err != nil && connected.Load():
 			return nil, fmt.Errorf("%w: %w", httproute.ErrOutcomeUnknown, err)
@@ -100,6 +103,13 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		}
 	}
 	return nil, errNoCopy
+}
+
+// offer sends req to a member. The extra time for a long body lasts only while that member is live.
+func (t anyCopyTransport) offer(req *http.Request, to placement.Incarnation) (*http.Response, error) {
+	return t.transport.RoundTripWhile(req, func() bool {
+		return slices.ContainsFunc(t.peers.others(req.Context(), t.kind), func(m lookupclient.MemberInfo) bool { return m.Incarnation == to })
+	})
 }
 
 // retainBody returns a function that returns the body for one attempt. A body that is long, or of

@@ -23,7 +23,6 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/relay"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/raftnodetest"
@@ -175,7 +174,7 @@ func (a *labAgent) launch() {
 	client := l.cluster.NewClient(a.name)
 	agent.host = a
 	agent.front = newFrontend(&agent.config, agent.table, client, nil, agent.report)
-	agent.front.router.Transport.(*relay.Transport).Base.DialContext = l.dialFrom(a.name)
+	agent.front.transport.Base.DialContext = l.dialFrom(a.name)
 	ctx, cancel := context.WithCancel(l.Context())
 	var running sync.WaitGroup
 	running.Go(func() { err = agent.serve(ctx, client, nil) })
