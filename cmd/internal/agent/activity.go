@@ -21,6 +21,7 @@ type activity struct {
 
 	begin    time.Time
 	lastRead atomic.Int64 // a duration since begin
+	blocked  atomic.Int64 // likewise; see recordBlockingUpload
 	waiting  atomic.Int64 // connections on which the agent was the last to send
 	requests requestSet
 }
@@ -48,18 +49,29 @@ func (a *activity) hasSentSince(t time.Time) bool { return !a.lastSent().Before(
 // hasWork reports whether the service may be working on a request.
 func (a *activity) hasWork() bool { return a.waiting.Load() > 0 || !a.requests.isEmpty() }
 
+// recordBlockingUpload records that the service was reading an upload at t, and had no thread left
+// for a health check. A hook then cannot get its turn either.
+func (a *activity) recordBlockingUpload(t time.Time) { a.blocked.Store(int64(t.Sub(a.begin))) }
+
 // withSilenceLimit returns a context that is canceled once the service has sent nothing for limit.
-// If other requests than the caller's are waiting, a long one may be ahead, so it adds extra.
-// The caller must cancel parent.
-func (a *activity) withSilenceLimit(parent context.Context, limit, extra time.Duration) context.Context {
+// If other requests than the caller's are waiting, a long one may be ahead, so it adds extra. The
+// context ends after total in any case. All three count from the end of a blocking upload, if that
+// is within uploadProgressMax. The caller must cancel parent.
+func (a *activity) withSilenceLimit(parent context.Context, limit, extra, total time.Duration) context.Context {
 	ctx, cancel := context.WithCancelCause(parent)
-	begin := time.Now()
+	begin := time.Since(a.begin)
 	go func() {
 		for left := limit; left > 0 && ctxtime.Wait(ctx, left); {
-			left = limit - time.Since(a.lastSent())
-			if left <= 0 && a.waiting.Load() > 1 {
-				left = limit + extra - min(time.Since(a.lastSent()), time.Since(begin))
+			turn := min(max(begin, time.Duration(a.blocked.Load())), begin+uploadProgressMax)
+			waited := time.Since(a.begin) - turn
+			if waited >= total {
+				cancel(noResponse(total))
 			}
+			left = limit - min(time.Since(a.lastSent()), waited)
+			if left <= 0 && a.waiting.Load() > 1 {
+				left += extra
+			}
+			left = min(left, total-waited)
 		}
 		cancel(noResponse(limit))
 	}()

@@ -24,6 +24,8 @@
 //     request or hook. If other requests are waiting too, the agent adds --response-timeout.
 //   - In all, a key gets six stop timeouts or --leave-timeout, whichever is longer, and at most 30
 //     minutes.
+//   - If the service reads an upload and responds to no health check, these times start after that
+//     upload, at most 10 minutes later.
 //
 // start gets more time in a busy service in the same way, based on --hook-timeout.
 //

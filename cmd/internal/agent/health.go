@@ -83,6 +83,9 @@ func (s *service) watchHealth(ctx context.Context) {
 		// A service with one thread responds to nothing else while it works on a long request.
 		// Only an upload that preceded the failed checks can have caused them.
 		lastUpload := s.activity.requests.lastUpload(firstFailure)
+		if !lastUpload.IsZero() {
+			s.activity.recordBlockingUpload(lastUpload)
+		}
 		silence := min(time.Since(lastAlive), time.Since(lastUpload))
 		mayBeWorking := hadWork && silence < s.config.ResponseTimeout+s.config.HealthInterval
 		if timeouts >= healthFailuresMax && !mayBeWorking {

@@ -23,7 +23,7 @@ const (
 	// The delay before another attempt of the deactivate hook doubles up to retryDelayMax.
 	retryDelayMin, retryDelayMax = 100 * time.Millisecond, time.Second
 	// However busy the service is, a hook ends after slowHookFactor times its timeout or the leave
-	// timeout, whichever is longer, and at the latest after slowHookMax.
+	// timeout, whichever is longer, and at the latest after slowHookMax. A blocking upload delays both.
 	slowHookFactor = 6
 	slowHookMax    = 30 * time.Minute
 	// memberSaveTimeout is when the member would release a key although deactivate has not returned.
@@ -86,8 +86,8 @@ func (h *hooks) post(ctx context.Context, name string, key *loadedKey, save *boo
 func (h *hooks) whileProgressing(timeout time.Duration) (context.Context, context.CancelFunc) {
 	limit := min(max(slowHookFactor*timeout, h.config.LeaveTimeout), slowHookMax)
 	limit = max(limit, timeout)
-	ctx, cancel := context.WithTimeoutCause(h.service.ctx, limit, noResponse(limit))
-	return h.service.activity.withSilenceLimit(ctx, timeout, h.config.ResponseTimeout), cancel
+	ctx, cancel := context.WithCancel(h.service.ctx)
+	return h.service.activity.withSilenceLimit(ctx, timeout, h.config.ResponseTimeout, limit), cancel
 }
 
 func (h *hooks) reportFailure(name string, key *loadedKey, err error) {

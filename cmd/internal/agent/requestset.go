@@ -12,8 +12,8 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// uploadProgressMax is how long an upload counts as progress. The kernel accepts data for a service
-// that hangs, so a slow client could otherwise delay the restart without limit.
+// uploadProgressMax is how long an upload counts as progress. A slow client could otherwise occupy
+// a service's only thread without limit.
 const uploadProgressMax = 10 * time.Minute
 
 var errSaveIsDue = errors.New("the rest of --leave-timeout is needed to save the key")
@@ -76,7 +76,7 @@ func (s *requestSet) cancelStopping(begunBy time.Time) {
 	}
 }
 
-// lastUpload returns when the service last got or read a part of the body of a request that had begun
+// lastUpload returns when the service last read a part of the body of a request that had begun
 // by the given time. It returns the zero time if there is no such request.
 func (s *requestSet) lastUpload(begunBy time.Time) (last time.Time) {
 	for r := range s.all {
@@ -109,7 +109,7 @@ func newRunningRequest(w http.ResponseWriter, req *http.Request, a *lookupclient
 	return r
 }
 
-// watchBody makes each read of the body of out update lastRead.
+// watchBody makes the pool update lastRead as the service reads the body of out.
 func (r *runningRequest) watchBody(out *http.Request) {
 	if out.Body != nil && out.Body != http.NoBody {
 		out.Body = watchedBody{out.Body, r}
@@ -119,12 +119,6 @@ func (r *runningRequest) watchBody(out *http.Request) {
 type watchedBody struct {
 	io.ReadCloser
 	request *runningRequest
-}
-
-func (b watchedBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	b.RecordProgress()
-	return n, err
 }
 
 // RecordProgress implements connpool.ProgressRecorder.

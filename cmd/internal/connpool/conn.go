@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -86,11 +87,13 @@ func (c *conn) write(req *http.Request) error {
 
 type socketWriter struct {
 	socket net.Conn
-	err    error // of the first write that failed
+	err    error        // of the first write that failed
+	bytes  atomic.Int64 // since the latest upload began
 }
 
 func (w *socketWriter) Write(p []byte) (int, error) {
 	n, err := w.socket.Write(p)
+	w.bytes.Add(int64(n))
 	w.err = cmp.Or(w.err, err)
 	return n, err
 }

@@ -8,9 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Unread measures what was written to conn, and a process on this machine has yet to read. The
-// result falls as that process reads, but may include the kernel's overhead. It omits what the
-// kernel does not report, and is 0 if conn is closed.
+// Unread returns how many bytes were written to conn, and a process on this machine has yet to read.
+// It is exact only if the kernel has sock_diag(7), which needs no privilege. It is 0 if conn is closed.
 func Unread(conn net.Conn) (bytes int) {
 	socket, ok := conn.(syscall.Conn)
 	if !ok {
@@ -18,43 +17,35 @@ func Unread(conn net.Conn) (bytes int) {
 	}
 	if raw, err := socket.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
-			bytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) // a Unix socket has no other queue
 			if peer, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
+				bytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQNSD)
 				bytes += receiveQueue(peer, conn.LocalAddr().(*net.TCPAddr))
+			} else if bytes, ok = unixPeerQueue(int(fd)); !ok {
+				bytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) // whole buffers, with their overhead
 			}
 		})
 	}
 	return bytes
 }
 
-// socketID, diagRequest and diagResponse follow inet_diag_sockid, inet_diag_req_v2 and
-// inet_diag_msg in sock_diag(7).
+// socketID is inet_diag_sockid.
 type socketID struct {
 	LocalPort, RemotePort [2]byte
 	LocalIP, RemoteIP     [16]byte
 	Interface             uint32
-	Cookie                int64 // -1 matches any
+	Cookie                int64
 }
 
-type diagRequest struct {
-	unix.NlMsghdr
-	Family, Protocol, _, _ uint8
-	States                 uint32
-	socketID
-}
+const anyCookie = -1
 
-type diagResponse struct {
-	unix.NlMsghdr
-	_ [4]byte
-	socketID
-	_, ReceiveQueue uint32
-}
-
-// receiveQueue returns the unread bytes of any process's TCP socket, or 0. It needs no privilege.
-// /proc/net/tcp has the same number, but would list every socket of the machine.
+// receiveQueue returns the unread bytes of any process's TCP socket, or 0. /proc/net/tcp has the
+// same number, but would list every socket of the machine.
 func receiveQueue(local, remote *net.TCPAddr) int {
-	req := diagRequest{Family: unix.AF_INET6, Protocol: unix.IPPROTO_TCP}
-	req.Len, req.Type, req.Flags, req.Cookie = uint32(binary.Size(req)), unix.SOCK_DIAG_BY_FAMILY, unix.NLM_F_REQUEST, -1
+	req := struct { // inet_diag_req_v2
+		Family, Protocol uint8
+		_                [6]byte
+		socketID
+	}{Family: unix.AF_INET6, Protocol: unix.IPPROTO_TCP, socketID: socketID{Cookie: anyCookie}}
 	localIP, remoteIP := local.IP, remote.IP
 	if localIP.To4() != nil {
 		req.Family, localIP, remoteIP = unix.AF_INET, localIP.To4(), remoteIP.To4()
@@ -63,20 +54,60 @@ func receiveQueue(local, remote *net.TCPAddr) int {
 	copy(req.RemoteIP[:], remoteIP)
 	binary.BigEndian.PutUint16(req.LocalPort[:], uint16(local.Port))
 	binary.BigEndian.PutUint16(req.RemotePort[:], uint16(remote.Port))
-
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_SOCK_DIAG)
-	if err != nil {
-		return 0
+	var resp struct { // inet_diag_msg
+		_ [4]byte
+		socketID
+		_, ReceiveQueue uint32
 	}
-	defer func() { _ = unix.Close(fd) }()
-	message, _ := binary.Append(nil, binary.NativeEndian, req)
-	_, _ = unix.Write(fd, message) // the kernel responds during the call
-	var resp diagResponse
-	message = make([]byte, binary.Size(resp))
-	_, _ = unix.Read(fd, message)
-	_, _ = binary.Decode(message, binary.NativeEndian, &resp)
-	if resp.Type != req.Type || resp.RemotePort != req.RemotePort { // an error, or the listener
+	if !querySocket(req, &resp) || resp.RemotePort != req.RemotePort { // or it is the listener
 		return 0
 	}
 	return int(resp.ReceiveQueue)
+}
+
+// unixPeerQueue returns the unread bytes at the other end of a Unix socket, once that is accepted.
+func unixPeerQueue(fd int) (bytes int, ok bool) {
+	const peer, queueLengths = 2, 4 // UNIX_DIAG_PEER and UNIX_DIAG_RQLEN
+	var stat unix.Stat_t
+	_ = unix.Fstat(fd, &stat)
+	inode, ok := unixAttribute(uint32(stat.Ino), peer)
+	if !ok {
+		return 0, false
+	}
+	n, ok := unixAttribute(inode, queueLengths)
+	return int(n), ok
+}
+
+func unixAttribute(inode uint32, attribute uint16) (value uint32, ok bool) {
+	req := struct { // unix_diag_req
+		Family      uint8
+		_           [7]byte
+		Inode, Show uint32
+		Cookie      int64
+	}{Family: unix.AF_UNIX, Inode: inode, Show: 1 << attribute, Cookie: anyCookie}
+	var resp struct {
+		_ [16]byte // unix_diag_msg
+		unix.NlAttr
+		Value uint32
+	}
+	ok = querySocket(req, &resp) && resp.Type == attribute
+	return resp.Value, ok
+}
+
+// querySocket sends one request to sock_diag, and decodes the start of its response.
+func querySocket(req, resp any) bool {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_SOCK_DIAG)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = unix.Close(fd) }()
+	header := unix.NlMsghdr{Len: uint32(unix.SizeofNlMsghdr + binary.Size(req)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST}
+	message, _ := binary.Append(nil, binary.NativeEndian, header)
+	message, _ = binary.Append(message, binary.NativeEndian, req)
+	_, _ = unix.Write(fd, message) // the kernel responds during the call
+	message = make([]byte, unix.SizeofNlMsghdr+binary.Size(resp))
+	n, _ := unix.Read(fd, message)
+	_, _ = binary.Decode(message, binary.NativeEndian, &header)
+	_, _ = binary.Decode(message[unix.SizeofNlMsghdr:], binary.NativeEndian, resp)
+	return n == len(message) && header.Type == unix.SOCK_DIAG_BY_FAMILY
 }

@@ -5,11 +5,10 @@ import (
 	"net"
 	"path/filepath"
 	"testing"
-	"time"
 )
 
 func TestUnread(t *testing.T) {
-	const part = 8 << 10
+	const part = 100
 	for network, address := range map[string]string{"tcp4": "127.0.0.1:0", "tcp6": "[::1]:0", "unix": filepath.Join(t.TempDir(), "s")} {
 		t.Run(network, func(t *testing.T) {
 			listener, err := net.Listen(network, address)
@@ -29,16 +28,11 @@ func TestUnread(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer func() { _ = service.Close() }()
-			for range 3 {
-				_, _ = agent.Write(make([]byte, part))
-			}
-			for want := 2; want >= 0; want-- {
+			_, _ = agent.Write(make([]byte, 3*part))
+			for want := 2 * part; want >= 0; want -= part {
 				_, _ = io.ReadFull(service, make([]byte, part))
-				// Bytes count twice until they are acknowledged.
-				for begin := time.Now(); Unread(agent)/part != want; time.Sleep(time.Millisecond) {
-					if time.Since(begin) > 10*time.Second {
-						t.Fatalf("got %d unread bytes, want about %d", Unread(agent), want*part)
-					}
+				if got := Unread(agent); got != want {
+					t.Errorf("got %d unread bytes, want %d", got, want)
 				}
 			}
 		})

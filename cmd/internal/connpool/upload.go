@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/relay"
 )
 
@@ -28,6 +29,8 @@ const (
 // response. While an upload is blocked, the agent cannot detect that its client has disconnected.
 const streamTimeouts = 5
 
+const watchInterval = time.Second
+
 var (
 	errDeclined = errors.New("the service does not want the body")
 	errStalled  = fmt.Errorf("the service does not read the request's body: %w", os.ErrDeadlineExceeded)
@@ -35,7 +38,7 @@ var (
 
 // ProgressRecorder is an optional interface of a request's body.
 type ProgressRecorder interface {
-	// RecordProgress is called if the service has read more of the body from socket buffers.
+	// RecordProgress is called about once a second while the service reads a long or slow body.
 	RecordProgress()
 }
 
@@ -47,8 +50,8 @@ type upload struct {
 	permission chan bool // nil unless the request expects status 100
 	began      bool      // to read the body
 	declined   bool
-	bytes      int64           // read from the body
-	finished   <-chan struct{} // the request has ended
+	watched    bool // by watchBuffers
+	ctx        context.Context
 	done       chan struct{}
 	err        error // set before done is closed
 
@@ -58,10 +61,11 @@ type upload struct {
 }
 
 func startUpload(c *conn, req *http.Request) *upload {
-	u := &upload{ReadCloser: req.Body, conn: c, finished: req.Context().Done(), done: make(chan struct{})}
+	u := &upload{ReadCloser: req.Body, conn: c, ctx: req.Context(), done: make(chan struct{})}
 	if httpguts.HeaderValuesContainsToken(req.Header["Expect"], "100-continue") {
 		u.permission = make(chan bool, 1)
 	}
+	c.writer.bytes.Store(0)
 	out := *req
 	out.Body = u
 	go func() {
@@ -95,33 +99,30 @@ func (u *upload) Read(p []byte) (int, error) {
 		return 0, errDeclined
 	}
 	n, err := u.ReadCloser.Read(p)
-	wasShort := u.bytes <= relay.ShortBodyBytes
-	if u.bytes += int64(n); wasShort && u.bytes > relay.ShortBodyBytes {
+	isLong := u.conn.writer.bytes.Load()+int64(n) > relay.ShortBodyBytes
+	if !u.watched && (isLong || time.Since(u.conn.sent) >= watchInterval) {
+		u.watched = true
 		go u.watchBuffers()
 	}
 	return n, err
 }
 
-// watchBuffers detects the progress of a service that reads slowly. Writes do not show it, because
-// socket buffers grow to megabytes.
+// watchBuffers detects whether the service reads. Writes do not show that, because socket buffers
+// grow to megabytes.
 func (u *upload) watchBuffers() {
-	pool := u.conn.pool
-	for previous := -1; ; {
-		select {
-		case <-u.finished:
-			return
-		case <-time.After(min(pool.Timeout/4, time.Second)):
-		}
-		ended, unread := u.hasEnded(), pool.Unread(u.conn.socket)
-		if unread < previous {
+	c := u.conn
+	for previous := int64(0); ctxtime.Wait(u.ctx, min(c.pool.Timeout/4, watchInterval)); {
+		ended, written, unread := u.hasEnded(), c.writer.bytes.Load(), int64(c.pool.Unread(c.socket))
+		if written-unread > previous {
 			u.recordProgress()
 			if body, ok := u.ReadCloser.(ProgressRecorder); ok {
 				body.RecordProgress()
 			}
 		}
-		if previous = unread; ended && unread == 0 {
+		if ended && unread == 0 {
 			return
 		}
+		previous = written - unread
 	}
 }
 
