@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -104,7 +105,7 @@ func (t *activationTable) onConfirmed(a *Activation) {
 	if a.kind.Run != nil {
 		a.running = true
 		t.m.goCallback(a.callRun, func() {
-			a.closeGate(ErrStopped)
+			a.closeGate(cmp.Or(a.stopCause(), ErrStopped)) // the loop may not have seen a lost lease yet
 			t.m.post(func() { t.onRunReturned(a) })
 		})
 	}

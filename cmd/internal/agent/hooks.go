@@ -152,7 +152,8 @@ func (h *hooks) start(key *loadedKey) error {
 }
 
 func (h *hooks) deactivate(a *lookupclient.Activation, d lookupclient.Deactivation) {
-	if errors.Is(d.Cause, lookupclient.ErrLeaseLost) {
+	lostDuringStop := errors.Is(context.Cause(d.Context()), lookupclient.ErrLeaseLost)
+	if lostDuringStop || errors.Is(d.Cause, lookupclient.ErrLeaseLost) {
 		h.service.killForLostLease()
 	}
 	h.dropOrAwaitKill(a.Value.(*loadedKey), d.MaySave)
