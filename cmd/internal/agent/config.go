@@ -23,6 +23,8 @@ type Config struct {
 	Command []string
 	// Upstream is where the service listens: a loopback HOST:PORT, or unix:PATH.
 	Upstream string
+	// UpstreamClose gives each request its own connection to the service.
+	UpstreamClose bool
 	// Routes select a request's identity, and Pass lists path prefixes that need none.
 	Routes, Pass []string
 	// Create lists the requests whose responses have a new key, and Release those that end a key.

@@ -146,6 +146,7 @@ type labAgent struct {
 	backlogFull  atomic.Bool  // connections to the service time out
 	unread       atomic.Int64 // what the kernel reports for each connection to the service
 
+	dials    atomic.Int64                // to the service
 	process  atomic.Pointer[fakeProcess] // the latest
 	shutDown context.CancelFunc
 	wait     func() error // for the result of the agent
@@ -242,6 +243,7 @@ func (a *labAgent) listen(address string) (net.Listener, error) {
 func (a *labAgent) unreadBytes(net.Conn) int { return int(a.unread.Load()) }
 
 func (a *labAgent) dialService(ctx context.Context, _, _ string) (net.Conn, error) {
+	a.dials.Add(1)
 	if a.backlogFull.Load() {
 		ctxtime.Wait(ctx, dialTimeout)
 		return nil, os.ErrDeadlineExceeded

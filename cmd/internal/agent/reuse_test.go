@@ -243,21 +243,27 @@ func TestServiceProxy_InvalidStatus(t *testing.T) {
 
 // Servers take a closed connection for a client that has left, and cancel the handler.
 func TestServiceProxy_HandlerMayFinishAfterResponse(t *testing.T) {
-	for _, status := range []int{http.StatusOK, http.StatusNoContent} {
+	for _, test := range []struct {
+		status  int
+		noReuse bool
+	}{{http.StatusOK, false}, {http.StatusNoContent, false}, {http.StatusOK, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			result := make(chan error, 1)
 			p := newPipeProxy(t, func(conn net.Conn) {
 				_ = http.Serve(&pipeListener{conn: conn}, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 					w.Header().Set("Content-Length", "0")
-					w.WriteHeader(status)
+					w.WriteHeader(test.status)
 					_ = http.NewResponseController(w).Flush()
 					time.Sleep(5 * time.Millisecond)
 					result <- req.Context().Err()
 				}))
 			})
+			if test.noReuse {
+				p.pool.DisableReuse()
+			}
 			proxyRequest(p, "GET", "/")
 			if err := <-result; err != nil {
-				t.Errorf("after status %d: got %v, want a live context", status, err)
+				t.Errorf("%+v: got %v, want a live context", test, err)
 			}
 			time.Sleep(time.Minute)
 		})
@@ -281,4 +287,55 @@ func TestServiceProxy_ProbesDoNotHoldOnlyThread(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 	})
+}
+
+// The bug that causes late bytes is still there after a pause.
+func TestServiceProxy_LateBytesEndReuse(t *testing.T) {
+	for _, late := range []string{"x", "\r\n", "HTTP", "the rest of the body\n", okResponse} {
+		synctest.Test(t, func(t *testing.T) {
+			reuses := 0
+			p := newPipeProxy(t, func(conn net.Conn) {
+				rest := ""
+				respondToEach(conn, func(*http.Request) string {
+					if rest != "" {
+						reuses++
+					}
+					defer func() { rest = late }()
+					return rest + okResponse
+				})
+			})
+			for range 5 {
+				for range 3 {
+					proxyRequest(p, "POST", "/")
+				}
+				time.Sleep(time.Hour)
+			}
+			if reuses != 1 {
+				t.Errorf("%d requests got %q, want only the one that revealed it", reuses, late)
+			}
+		})
+	}
+}
+
+func TestUpstreamClose(t *testing.T) {
+	for closes, want := range map[bool]int64{false: 1, true: 4} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.config.UpstreamClose = closes
+			a.config.Hooks, a.config.HealthInterval = "", time.Hour
+			a.serve = func(_ http.ResponseWriter, req *http.Request) {
+				if req.Close != (closes && req.Header["Upgrade"] == nil) {
+					l.Errorf("UpstreamClose %t: got the headers %q", closes, req.Header)
+				}
+			}
+			a.start().dials.Store(0)
+			for range 2 {
+				a.want(http.StatusOK, "GET", "/docs/1", "Connection", "Upgrade", "Upgrade", "websocket")
+				a.want(http.StatusOK, "POST", "/docs/1")
+			}
+			if got := a.dials.Load(); got != want {
+				l.Errorf("UpstreamClose %t: got %d connections, want %d", closes, got, want)
+			}
+		})
+	}
 }

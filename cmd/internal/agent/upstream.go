@@ -68,8 +68,12 @@ type serviceProxy struct {
 // newServiceProxy returns a proxy whose pool has no Dial yet.
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
 	pool := &connpool.Pool{Timeout: responseTimeout, Unread: connpool.Unread, Backlog: &connpool.Backlog{}}
-	pool.OnPause = func(cause error) {
-		report.warn("opening a new connection to the service for each request", "for", connpool.ReusePause, "error", cause)
+	pool.OnPause = func(cause error, limit time.Duration) {
+		if limit == 0 {
+			report.warn("opening a new connection for each request until the service restarts; fix the service, or set --upstream-close", "error", cause)
+		} else {
+			report.warn("opening a new connection to the service for each request", "for", limit, "error", cause)
+		}
 	}
 	return &serviceProxy{address: address, pool: pool, report: report, requests: &requestSet{}, leavesBodies: &atomic.Bool{}}
 }

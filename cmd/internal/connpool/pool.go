@@ -8,6 +8,8 @@ package connpool
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -23,9 +25,9 @@ const (
 	// under load, and a new local one is cheap.
 	idleTimeout = 20 * time.Millisecond
 	idleMax     = 1024
-	// ReusePause is how long each request gets a new connection after the service has closed one
-	// without notice, or has sent bytes that are not a response.
-	ReusePause = time.Minute
+	// reusePause is how long each request gets a new connection after the service has closed one
+	// without notice.
+	reusePause = time.Minute
 )
 
 // Pool is an [http.RoundTripper] for one service. All its fields are required. It is safe for
@@ -37,9 +39,9 @@ type Pool struct {
 	Unread func(net.Conn) int
 	// Timeout limits each wait for the service, until the response's headers have arrived.
 	Timeout time.Duration
-	// OnPause reports a [ReusePause] once the service responds again. One that has crashed closes its
-	// connections without notice too.
-	OnPause func(cause error)
+	// OnPause reports why reuse has stopped, once the service responds again. One that has crashed
+	// closes its connections without notice too. limit is zero if reuse will not resume.
+	OnPause func(cause error, limit time.Duration)
 	// Backlog is shared with whatever else connects to the service.
 	Backlog *Backlog
 
@@ -51,6 +53,7 @@ type Pool struct {
 	sweeping    bool    // a sweep is scheduled
 	pausedUntil time.Time
 
+	disabled   atomic.Bool
 	unreported atomic.Pointer[error] // the cause of the pause
 }
 
@@ -61,6 +64,11 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
+	if p.disabled.Load() {
+		out := *req
+		out.Close = !isUpgrade(req.Header)
+		return p.dialAndSend(&out)
+	}
 	if c := p.take(); c != nil && req.Close {
 		// A service that closes with unread data loses what it has not sent. A new connection has no
 		// delayed acknowledgments that hold a response back.
@@ -69,6 +77,9 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 		resp, err := c.roundTrip(req, func(bool) {})
 		if err == nil || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, errBadRequest) {
 			return resp, err
+		}
+		if c.hasReceived() && isSyntaxError(err) {
+			err = fmt.Errorf("%w: %w", errStrayBytes, err)
 		}
 		p.pause(err)
 		if c.hasReceived() || !isRepeatable(req) {
@@ -88,9 +99,18 @@ func (p *Pool) dialAndSend(req *http.Request) (*http.Response, error) {
 	}
 	resp, err := newConn(p, socket).roundTrip(req, p.Backlog.Enter())
 	if err == nil && cause != nil && p.unreported.Swap(nil) != nil {
-		p.OnPause(*cause)
+		limit := reusePause
+		if p.disabled.Load() {
+			limit = 0
+		}
+		p.OnPause(*cause, limit)
 	}
 	return resp, err
+}
+
+// isSyntaxError classifies an error of [http.ReadResponse], which has no type for malformed input.
+func isSyntaxError(err error) bool {
+	return !errors.Is(err, io.ErrUnexpectedEOF) && !errors.As(err, new(net.Error))
 }
 
 func hasBody(req *http.Request) bool { return req.Body != nil && req.Body != http.NoBody }
@@ -131,7 +151,7 @@ func (p *Pool) pop() *conn {
 func (p *Pool) put(c *conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.idle) >= idleMax || c.sent.Before(p.pausedUntil) || p.Backlog.claimTurn(c.sent) {
+	if p.disabled.Load() || len(p.idle) >= idleMax || c.sent.Before(p.pausedUntil) || p.Backlog.claimTurn(c.sent) {
 		return false
 	}
 	p.idle = append(p.idle, c)
@@ -163,14 +183,24 @@ func (p *Pool) sweep() {
 }
 
 // pause stops reuse. The next time, the service's mistake could coincide with a request, which
-// would fail or get another client's bytes.
+// would fail or get another client's bytes. A close can be a single event, such as a worker's exit.
+// Stray bytes are a bug that will recur, so that pause does not end.
 func (p *Pool) pause(cause error) {
+	if p.disabled.Load() {
+		return
+	}
+	if errors.Is(cause, errStrayBytes) {
+		p.DisableReuse()
+	}
 	p.mu.Lock()
-	p.pausedUntil = time.Now().Add(ReusePause)
+	p.pausedUntil = time.Now().Add(reusePause)
 	p.mu.Unlock()
 	p.CloseIdleConnections()
 	p.unreported.Store(&cause)
 }
+
+// DisableReuse gives every later request a new connection, and asks the service to close it.
+func (p *Pool) DisableReuse() { p.disabled.Store(true) }
 
 // CloseIdleConnections closes the connections that carry no request.
 func (p *Pool) CloseIdleConnections() {

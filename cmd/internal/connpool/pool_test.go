@@ -46,7 +46,7 @@ func newScriptedPool(responses ...string) *scriptedPool {
 			_, _ = io.WriteString(conn, text)
 		}
 	}
-	p.Timeout, p.Backlog, p.OnPause = time.Second, &Backlog{}, func(error) {}
+	p.Timeout, p.Backlog, p.OnPause = time.Second, &Backlog{}, func(error, time.Duration) {}
 	p.Dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		p.dials.Add(1)
@@ -138,29 +138,41 @@ func TestConn_NoticesLateBytes(t *testing.T) {
 	}
 }
 
-func TestPool_PauseEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := newScriptedPool(okResponse + "surplus")
-		p.get()
-		time.Sleep(2 * idleTimeout) // only the sweep sees the surplus
-		for _, want := range []int64{3, 1} {
-			p.dials.Store(0)
-			for range 3 {
-				p.get()
+func TestPool_PauseEndsUnlessBytesWereStray(t *testing.T) {
+	for response, test := range map[string]struct {
+		limit time.Duration
+		dials int64
+	}{
+		"EOF":                              {reusePause, 1},
+		"HTTP/1.1 100 Continue\r\n\r\nEOF": {reusePause, 1},
+		okResponse + "surplus":             {0, 3}, // only the sweep sees it
+		"surplus" + okResponse:             {0, 3},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p, limit := newScriptedPool(okResponse, response), time.Duration(-1)
+			p.OnPause = func(_ error, d time.Duration) { limit = d }
+			p.get()
+			p.get()
+			time.Sleep(2 * idleTimeout)
+			for _, want := range []int64{3, test.dials} {
+				p.dials.Store(0)
+				for range 3 {
+					p.get()
+				}
+				time.Sleep(reusePause)
+				if got := p.dials.Load(); got != want || limit != test.limit || p.open.Load() != 0 {
+					t.Errorf("after %q: got %d connections, %d open, and the limit %v; want %d, 0 and %v", response, got, p.open.Load(), limit, want, test.limit)
+				}
 			}
-			if got := p.dials.Load(); got != want {
-				t.Errorf("got %d connections for 3 requests, want %d", got, want)
-			}
-			time.Sleep(ReusePause)
-		}
-	})
+		})
+	}
 }
 
 func TestPool_ReportsPauseOnlyOfLiveService(t *testing.T) {
 	for next, want := range map[string]int{okResponse: 1, "EOF": 0} {
 		synctest.Test(t, func(t *testing.T) {
 			p, got := newScriptedPool(okResponse, "EOF", next, next), 0
-			p.OnPause = func(error) { got++ }
+			p.OnPause = func(error, time.Duration) { got++ }
 			for range 3 {
 				p.get()
 			}

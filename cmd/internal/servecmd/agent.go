@@ -105,6 +105,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.CreatedIdleTimeout, "created-idle-timeout", 0, "replaces --idle-timeout for the keys of --create (0: never)")
 	f.BoolVar(&c.AccessLog, "access-log", false, "log each request, at level info")
 	f.StringVar(&c.Upstream, "upstream", "", "where the service listens: a loopback HOST:PORT, or unix:PATH (required with a command)")
+	f.BoolVar(&c.UpstreamClose, "upstream-close", false, "open a new connection to the service for each request; slower, but safe if its keep-alive is faulty")
 	f.StringVar(&c.Hooks, "hooks", "", "path prefix of the service's hooks (default: none)")
 	f.BoolVar(&c.Alarms, "alarms", false, "let the service set alarms at $BERTH_ALARM_URL, and call its alarm hook when they are due; needs --hooks")
 	f.StringVar(&c.Health, "health", "", "path that returns 2xx while the service is healthy (default: any response to GET /)")
