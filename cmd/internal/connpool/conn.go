@@ -47,14 +47,6 @@ func newConn(pool *Pool, socket net.Conn) *conn {
 
 func (c *conn) close() { _ = c.socket.Close() }
 
-// closeAfterService waits for the service to close first. Otherwise it could cancel a handler that
-// has sent its last byte. The handler gets as long as on an idle connection.
-func (c *conn) closeAfterService() {
-	_ = c.socket.SetReadDeadline(time.Now().Add(idleTimeout))
-	_, _ = io.Copy(io.Discard, c.in)
-	c.close()
-}
-
 // Read reads from the socket. If a response is incomplete, the service may be holding the rest until
 // its first part is acknowledged (Nagle's algorithm). Linux delays that by 40 ms on a reused connection.
 func (c *conn) Read(p []byte) (int, error) {

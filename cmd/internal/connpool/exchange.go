@@ -139,14 +139,8 @@ func (x *exchange) finish(complete bool) {
 		return
 	}
 	x.conn = nil
-	ended := complete && x.upload.await(x.ctx, uploadGrace) && c.writer.err == nil
-	switch {
-	case !x.stopWatch() || !ended:
-		c.close()
-	case c.pool.disabled.Load():
-		go c.closeAfterService()
-	case x.keepAlive && (c.pool.startProbe(c, x.status) || c.pool.put(c)):
-	default:
+	reusable := complete && x.upload.await(x.ctx, uploadGrace) && x.keepAlive && c.writer.err == nil
+	if taken := x.stopWatch() && reusable && (c.pool.startProbe(c, x.status) || c.pool.put(c)); !taken {
 		c.close()
 	}
 }

@@ -52,8 +52,8 @@ type Pool struct {
 	unused      int     // how many of the first ones were already idle at the previous sweep
 	sweeping    bool    // a sweep is scheduled
 	pausedUntil time.Time
+	disabled    bool
 
-	disabled   atomic.Bool
 	unreported atomic.Pointer[error] // the cause of the pause
 }
 
@@ -63,11 +63,6 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx := req.Context()
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
-	}
-	if p.disabled.Load() {
-		out := *req
-		out.Close = !isUpgrade(req.Header)
-		return p.dialAndSend(&out)
 	}
 	if c := p.take(); c != nil && req.Close {
 		// A service that closes with unread data loses what it has not sent. A new connection has no
@@ -100,7 +95,7 @@ func (p *Pool) dialAndSend(req *http.Request) (*http.Response, error) {
 	resp, err := newConn(p, socket).roundTrip(req, p.Backlog.Enter())
 	if err == nil && cause != nil && p.unreported.Swap(nil) != nil {
 		limit := reusePause
-		if p.disabled.Load() {
+		if errors.Is(*cause, errStrayBytes) {
 			limit = 0
 		}
 		p.OnPause(*cause, limit)
@@ -134,11 +129,13 @@ func (p *Pool) take() *conn {
 	return c
 }
 
+// pop removes the most recent idle connection, if it may be reused. The sweep closes the others, so
+// that a handler gets the same time to finish with and without reuse.
 func (p *Pool) pop() *conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last := len(p.idle) - 1
-	if last < 0 {
+	if last < 0 || p.disabled || p.idle[last].sent.Before(p.pausedUntil) {
 		return nil
 	}
 	c := p.idle[last]
@@ -151,7 +148,7 @@ func (p *Pool) pop() *conn {
 func (p *Pool) put(c *conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.disabled.Load() || len(p.idle) >= idleMax || c.sent.Before(p.pausedUntil) || p.Backlog.claimTurn(c.sent) {
+	if len(p.idle) >= idleMax || p.Backlog.claimTurn(c.sent) {
 		return false
 	}
 	p.idle = append(p.idle, c)
@@ -186,25 +183,37 @@ func (p *Pool) sweep() {
 // would fail or get another client's bytes. A close can be a single event, such as a worker's exit.
 // Stray bytes are a bug that will recur, so that pause does not end.
 func (p *Pool) pause(cause error) {
-	if p.disabled.Load() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.disabled {
 		return
 	}
-	if errors.Is(cause, errStrayBytes) {
-		p.DisableReuse()
+	now := time.Now()
+	p.disabled = errors.Is(cause, errStrayBytes)
+	if p.disabled || !now.Before(p.pausedUntil) {
+		p.unreported.Store(&cause)
 	}
-	p.mu.Lock()
-	p.pausedUntil = time.Now().Add(reusePause)
-	p.mu.Unlock()
-	p.CloseIdleConnections()
-	p.unreported.Store(&cause)
+	p.pausedUntil = now.Add(reusePause)
 }
 
-// DisableReuse gives every later request a new connection, and asks the service to close it.
-func (p *Pool) DisableReuse() { p.disabled.Store(true) }
+// DisableReuse gives every later request a new connection.
+//
+// The requests do not get Connection: close. With that header, servers close before they have read
+// the body, which loses the body or the end of the response. Jetty also stops using chunks, so that
+// a failed stream looks complete.
+func (p *Pool) DisableReuse() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.disabled = true
+}
 
 // CloseIdleConnections closes the connections that carry no request.
 func (p *Pool) CloseIdleConnections() {
-	for c := p.pop(); c != nil; c = p.pop() {
+	p.mu.Lock()
+	idle := p.idle
+	p.idle, p.unused = nil, 0
+	p.mu.Unlock()
+	for _, c := range idle {
 		c.close()
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"net/http/httptrace"
 	"net/textproto"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -168,10 +169,54 @@ func TestPool_PauseEndsUnlessBytesWereStray(t *testing.T) {
 	}
 }
 
+// A service that gets Connection: close may cut its response, drop the request's body, or send a
+// stream whose failure looks like its end.
+func TestPool_ServiceSeesNoPause(t *testing.T) {
+	for _, cause := range []error{errClosedIdle, errStrayBytes} {
+		synctest.Test(t, func(t *testing.T) {
+			open := make(chan time.Duration)
+			p := newPipePool(t, func(conn net.Conn, req *http.Request) {
+				if req.Close {
+					t.Errorf("after %q: got Connection: close", cause)
+				}
+				_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+				responded := time.Now()
+				_, _ = io.Copy(io.Discard, conn)
+				open <- time.Since(responded)
+			})
+			p.OnPause = func(error, time.Duration) {}
+			p.pause(cause)
+			if _, err := p.RoundTrip(httptest.NewRequest("GET", "/", nil)); err != nil {
+				t.Fatal(err)
+			}
+			if got := <-open; got != idleTimeout {
+				t.Errorf("after %q: the connection stayed open for %v, want %v", cause, got, idleTimeout)
+			}
+		})
+	}
+}
+
+func TestPool_KeepsCheckingDuringPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newScriptedPool(okResponse, "EOF", okResponse, okResponse+"surplus", okResponse+"surplus")
+		var got []time.Duration
+		p.OnPause = func(_ error, limit time.Duration) { got = append(got, limit) }
+		p.get()
+		for range 4 {
+			p.get()
+			time.Sleep(time.Second)
+		}
+		if want := []time.Duration{reusePause, 0}; !slices.Equal(got, want) {
+			t.Errorf("got reports with the limits %v, want %v", got, want)
+		}
+	})
+}
+
 func TestPool_ReportsPauseOnlyOfLiveService(t *testing.T) {
 	for next, want := range map[string]int{okResponse: 1, "EOF": 0} {
 		synctest.Test(t, func(t *testing.T) {
 			p, got := newScriptedPool(okResponse, "EOF", next, next), 0
+			defer p.CloseIdleConnections()
 			p.OnPause = func(error, time.Duration) { got++ }
 			for range 3 {
 				p.get()
