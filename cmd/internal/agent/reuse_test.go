@@ -325,6 +325,26 @@ func TestServiceProxy_LateBytesEndReuse(t *testing.T) {
 	}
 }
 
+func TestServiceProxy_EachRunReportsEndOfReuse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		report := newReporter(slog.New(slog.NewTextHandler(&log, nil)))
+		for range 2 {
+			p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, report)
+			p.pool.Dial = newPipeProxy(t, func(conn net.Conn) {
+				respondToEach(conn, func(*http.Request) string { return okResponse + "surplus" })
+			}).pool.Dial
+			for range 3 {
+				proxyRequest(p, "GET", "/")
+				time.Sleep(time.Second)
+			}
+		}
+		if got := strings.Count(log.String(), "until the service restarts"); got != 2 {
+			t.Errorf("got %d warnings for 2 runs of the service, want 2:\n%s", got, &log)
+		}
+	})
+}
+
 func TestUpstreamClose(t *testing.T) {
 	for closes, want := range map[bool]int64{false: 1, true: 4} {
 		runLab(t, func(l *lab) {

@@ -69,8 +69,8 @@ type serviceProxy struct {
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
 	pool := &connpool.Pool{Timeout: responseTimeout, Unread: connpool.Unread, Backlog: &connpool.Backlog{}}
 	pool.OnPause = func(cause error, limit time.Duration) {
-		if limit == 0 {
-			report.warn("opening a new connection for each request until the service restarts; fix the service, or set --upstream-close", "error", cause)
+		if limit == 0 { // once for each run of the service, so it needs no throttle
+			report.log.Warn("opening a new connection for each request until the service restarts; fix the service, or set --upstream-close", "error", cause)
 		} else {
 			report.warn("opening a new connection to the service for each request", "for", limit, "error", cause)
 		}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -22,6 +23,13 @@ var (
 	errClosedIdle = errors.New("the service closed a connection without the header Connection: close")
 )
 
+const (
+	// versionPrefix begins every response.
+	versionPrefix = "HTTP/1."
+	// timeoutStatus is how some servers announce that they close an idle connection.
+	timeoutStatus = "HTTP/1.1 408"
+)
+
 // conn is a connection of a [Pool].
 type conn struct {
 	pool   *Pool
@@ -33,6 +41,7 @@ type conn struct {
 	out    *bufio.Writer
 	sent   time.Time // when the latest request began
 	reads  int       // from the socket, since then
+	head   []byte    // the first bytes of those reads, up to the length of versionPrefix
 }
 
 func newConn(pool *Pool, socket net.Conn) *conn {
@@ -54,25 +63,48 @@ func (c *conn) Read(p []byte) (int, error) {
 	if c.reads > 1 && c.raw != nil {
 		_ = c.raw.Control(acknowledge)
 	}
-	return c.socket.Read(p)
+	n, err := c.socket.Read(p)
+	c.head = append(c.head, p[:min(n, len(versionPrefix)-len(c.head))]...)
+	return n, err
 }
+
+// hasReceived reports whether the service has sent anything since the latest request began.
+func (c *conn) hasReceived() bool { return len(c.head) > 0 }
+
+// hasStrayHead reports whether those bytes cannot be the start of a response.
+func (c *conn) hasStrayHead() bool { return !strings.HasPrefix(versionPrefix, string(c.head)) }
 
 // checkIdle returns an error if the service has closed c, or sent anything since its last response.
 func (c *conn) checkIdle() (err error) {
 	if c.in.Buffered() > 0 {
-		return errStrayBytes
+		return c.bufferedError()
 	}
 	if c.raw != nil {
 		_ = c.raw.Control(func(fd uintptr) {
-			n, readErr := syscall.Read(int(fd), make([]byte, 1)) // Go's sockets do not block
+			var late [len(timeoutStatus)]byte
+			n, readErr := syscall.Read(int(fd), late[:]) // Go's sockets do not block
 			if n > 0 {
-				err = errStrayBytes
+				err = lateBytesError(string(late[:n]))
 			} else if readErr != syscall.EAGAIN {
 				err = errClosedIdle
 			}
 		})
 	}
 	return err
+}
+
+// bufferedError classifies the bytes that c has read after a response.
+func (c *conn) bufferedError() error {
+	late, _ := c.in.Peek(min(c.in.Buffered(), len(timeoutStatus)))
+	return lateBytesError(string(late))
+}
+
+// lateBytesError classifies the first bytes after a response.
+func lateBytesError(late string) error {
+	if late == timeoutStatus {
+		return errClosedIdle
+	}
+	return errStrayBytes
 }
 
 // write sends req. It does not report that the connection has failed, because the service may have

@@ -33,7 +33,8 @@ type exchange struct {
 func (c *conn) roundTrip(req *http.Request, leave func(responded bool)) (*http.Response, error) {
 	ctx := req.Context()
 	x := &exchange{conn: c, ctx: ctx, stopWatch: context.AfterFunc(ctx, c.close)}
-	c.limit.N, c.sent, c.reads = headerBytesMax, time.Now(), 0
+	c.limit.N, c.sent = headerBytesMax, time.Now()
+	c.reads, c.head = 0, c.head[:0]
 	_ = c.socket.SetDeadline(c.sent.Add(c.pool.Timeout))
 	resp, err := x.send(req)
 	leave(err == nil)
@@ -59,9 +60,6 @@ func (c *conn) roundTrip(req *http.Request, leave func(responded bool)) (*http.R
 	}
 	return resp, nil
 }
-
-// hasReceived reports whether the service sent anything before roundTrip failed.
-func (c *conn) hasReceived() bool { return c.limit.N != headerBytesMax }
 
 func isUpgrade(h http.Header) bool {
 	return h.Get("Upgrade") != "" && httpguts.HeaderValuesContainsToken(h["Connection"], "Upgrade")

@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -73,7 +72,7 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 		if err == nil || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, errBadRequest) {
 			return resp, err
 		}
-		if c.hasReceived() && isSyntaxError(err) {
+		if c.hasStrayHead() {
 			err = fmt.Errorf("%w: %w", errStrayBytes, err)
 		}
 		p.pause(err)
@@ -101,11 +100,6 @@ func (p *Pool) dialAndSend(req *http.Request) (*http.Response, error) {
 		p.OnPause(*cause, limit)
 	}
 	return resp, err
-}
-
-// isSyntaxError classifies an error of [http.ReadResponse], which has no type for malformed input.
-func isSyntaxError(err error) bool {
-	return !errors.Is(err, io.ErrUnexpectedEOF) && !errors.As(err, new(net.Error))
 }
 
 func hasBody(req *http.Request) bool { return req.Body != nil && req.Body != http.NoBody }

@@ -22,7 +22,10 @@ import (
 	"time"
 )
 
-const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+const (
+	okResponse     = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+	requestTimeout = "HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\r\n"
+)
 
 // scriptedPool is a Pool whose service sends fixed responses, and then okResponse. After a
 // response that ends with "EOF", the service closes the connection.
@@ -120,22 +123,24 @@ func TestPool(t *testing.T) {
 }
 
 func TestConn_NoticesLateBytes(t *testing.T) {
-	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	near, far := os.NewFile(uintptr(fds[0]), "agent"), os.NewFile(uintptr(fds[1]), "service")
-	defer func() { _ = errors.Join(near.Close(), far.Close()) }()
-	conn, err := net.FileConn(near)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := newConn(nil, conn)
-	defer c.close()
-	before := c.checkIdle()
-	_, _ = far.WriteString(okResponse)
-	if after := c.checkIdle(); before != nil || after != errStrayBytes {
-		t.Errorf("got %v before the bytes and %v after them, want nil and errStrayBytes", before, after)
+	for late, want := range map[string]error{okResponse: errStrayBytes, "H": errStrayBytes, requestTimeout: errClosedIdle} {
+		fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		near, far := os.NewFile(uintptr(fds[0]), "agent"), os.NewFile(uintptr(fds[1]), "service")
+		defer func() { _ = errors.Join(near.Close(), far.Close()) }()
+		conn, err := net.FileConn(near)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := newConn(nil, conn)
+		defer c.close()
+		before := c.checkIdle()
+		_, _ = far.WriteString(late)
+		if after := c.checkIdle(); before != nil || after != want {
+			t.Errorf("got %v before %q and %v after it, want nil and %v", before, late, after, want)
+		}
 	}
 }
 
@@ -146,8 +151,12 @@ func TestPool_PauseEndsUnlessBytesWereStray(t *testing.T) {
 	}{
 		"EOF":                              {reusePause, 1},
 		"HTTP/1.1 100 Continue\r\n\r\nEOF": {reusePause, 1},
-		okResponse + "surplus":             {0, 3}, // only the sweep sees it
-		"surplus" + okResponse:             {0, 3},
+		"HTTP/1.1 200 OK\r\nConteEOF":      {reusePause, 1},
+		"HTTEOF":                           {reusePause, 1},
+		"HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n": {reusePause, 1},
+		okResponse + requestTimeout + "EOF":                           {reusePause, 1},
+		okResponse + "surplus":                                        {0, 3}, // only the sweep sees it
+		"surplus" + okResponse:                                        {0, 3},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p, limit := newScriptedPool(okResponse, response), time.Duration(-1)

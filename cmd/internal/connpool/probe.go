@@ -71,7 +71,7 @@ func (p *Pool) probe(c *conn, budget *probeBudget) {
 		_, _ = c.in.Peek(1)
 	}
 	if c.in.Buffered() > 0 {
-		p.pause(errStrayBytes)
+		p.pause(c.bufferedError())
 	} else {
 		budget.recordPass()
 	}
