@@ -56,6 +56,15 @@ func newConn(pool *Pool, socket net.Conn) *conn {
 
 func (c *conn) close() { _ = c.socket.Close() }
 
+// retire closes c after a complete exchange, and frees its port. Otherwise each request could hold a
+// port for a minute, until neither requests nor health checks can connect.
+func (c *conn) retire() {
+	if c.raw != nil {
+		_ = c.raw.Control(skipTimeWait)
+	}
+	c.close()
+}
+
 // Read reads from the socket. If a response is incomplete, the service may be holding the rest until
 // its first part is acknowledged (Nagle's algorithm). Linux delays that by 40 ms on a reused connection.
 func (c *conn) Read(p []byte) (int, error) {

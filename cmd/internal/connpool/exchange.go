@@ -137,8 +137,12 @@ func (x *exchange) finish(complete bool) {
 		return
 	}
 	x.conn = nil
-	reusable := complete && x.upload.await(x.ctx, uploadGrace) && x.keepAlive && c.writer.err == nil
-	if taken := x.stopWatch() && reusable && (c.pool.startProbe(c, x.status) || c.pool.put(c)); !taken {
+	ended := complete && x.upload.await(x.ctx, uploadGrace) && c.writer.err == nil
+	if !x.stopWatch() || !ended {
 		c.close()
+		return
+	}
+	if taken := x.keepAlive && (c.pool.startProbe(c, x.status) || c.pool.put(c)); !taken {
+		c.retire()
 	}
 }

@@ -66,7 +66,7 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	if c := p.take(); c != nil && req.Close {
 		// A service that closes with unread data loses what it has not sent. A new connection has no
 		// delayed acknowledgments that hold a response back.
-		c.close()
+		c.retire()
 	} else if c != nil {
 		resp, err := c.roundTrip(req, func(bool) {})
 		if err == nil || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, errBadRequest) {
@@ -169,7 +169,7 @@ func (p *Pool) sweep() {
 			p.pause(err)
 		}
 		p.Backlog.claimTurn(time.Now())
-		c.close()
+		c.retire()
 	}
 }
 

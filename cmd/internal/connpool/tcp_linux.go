@@ -10,6 +10,12 @@ func acknowledge(fd uintptr) {
 	_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_QUICKACK, 1)
 }
 
+// skipTimeWait makes a close end with a reset, once the peer has acknowledged all data and the FIN.
+// Unlike with SO_LINGER, the peer still reads that data and then EOF. It has no effect on a Unix socket.
+func skipTimeWait(fd uintptr) {
+	_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_LINGER2, -1)
+}
+
 // beginHandshake connects a TCP socket just before package net does, which then reports the result.
 // A handshake on loopback is complete by then. Otherwise the dial would wait for Go's network
 // poller, which a busy process checks only every 10 ms, and the next dial would wait too.

@@ -2,10 +2,14 @@ package connpool
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -37,4 +41,54 @@ func TestPool_AcknowledgesPartialResponse(t *testing.T) {
 			t.Errorf("got TCP_QUICKACK %d, %v; want 1", quick, err)
 		}
 	})
+}
+
+// The service keeps its end open, and reads the body only after the pool's end is gone.
+func TestPool_CloseFreesPortAndLosesNoData(t *testing.T) {
+	for _, status := range []string{"200 OK", "500 X"} { // closed by the sweep, and immediately
+		listener, err := net.Listen("tcp4", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = listener.Close() }()
+		var near, far net.Conn
+		p := &Pool{Timeout: time.Minute, Backlog: &Backlog{}}
+		p.Dial = func(context.Context, string, string) (_ net.Conn, err error) {
+			if near, err = net.Dial("tcp", listener.Addr().String()); err != nil {
+				return nil, err
+			}
+			if far, err = listener.Accept(); err != nil {
+				return nil, err
+			}
+			_, err = io.WriteString(far, "HTTP/1.1 "+status+"\r\nContent-Length: 1\r\n\r\n")
+			return near, err
+		}
+		body := strings.Repeat("b", 20_000)
+		resp, err := p.RoundTrip(httptest.NewRequest("POST", "/", strings.NewReader(body)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = far.Close() }()
+		<-resp.Body.(*exchange).upload.done
+		_, _ = io.WriteString(far, "a")
+		_, _ = io.ReadAll(resp.Body)
+		for deadline := time.Now().Add(20 * time.Second); hasSocket(t, near); time.Sleep(idleTimeout) {
+			if time.Now().After(deadline) {
+				t.Fatalf("after %s: the connection still holds its port", status)
+			}
+		}
+		if got, err := io.ReadAll(far); err != nil || !strings.HasSuffix(string(got), body) {
+			t.Errorf("after %s: the service read %d bytes and %v, want the whole request and EOF", status, len(got), err)
+		}
+	}
+}
+
+// hasSocket reports whether the kernel has a socket with the addresses of conn, in any state.
+func hasSocket(t *testing.T, conn net.Conn) bool {
+	table, err := os.ReadFile("/proc/net/tcp")
+	if err != nil {
+		t.Fatal(err)
+	}
+	local, remote := conn.LocalAddr().(*net.TCPAddr), conn.RemoteAddr().(*net.TCPAddr)
+	return regexp.MustCompile(fmt.Sprintf(`:%04X \w+:%04X `, local.Port, remote.Port)).Match(table)
 }

@@ -11,6 +11,8 @@ import (
 
 func acknowledge(uintptr) {}
 
+func skipTimeWait(uintptr) {}
+
 func beginHandshake(string, string, syscall.RawConn) error { return nil }
 
 // Unread returns 0.
