@@ -86,16 +86,11 @@ func TestServiceProxy_ServiceWithFewThreads(t *testing.T) {
 		threads         int
 		work, gap, want time.Duration // gap is the mean time between bursts
 		burst           int
-		noReuse         bool
 	}{
-		{1, time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond, 1, false},
-		{1, time.Millisecond, 2 * time.Millisecond, 50 * time.Millisecond, 1, false},
-		{1, time.Millisecond, time.Minute, 150 * time.Millisecond, 100, false},
-		{4, 10 * time.Millisecond, 3 * time.Millisecond, 100 * time.Millisecond, 1, false},
-		{1, time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond, 1, true},
-		{1, time.Millisecond, 2 * time.Millisecond, 50 * time.Millisecond, 1, true},
-		{1, time.Millisecond, time.Minute, 150 * time.Millisecond, 100, true},
-		{4, 10 * time.Millisecond, 3 * time.Millisecond, 200 * time.Millisecond, 1, true},
+		{1, time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond, 1},
+		{1, time.Millisecond, 2 * time.Millisecond, 50 * time.Millisecond, 1},
+		{1, time.Millisecond, time.Minute, 150 * time.Millisecond, 100},
+		{4, 10 * time.Millisecond, 3 * time.Millisecond, 100 * time.Millisecond, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			threads := make(chan struct{}, test.threads)
@@ -104,9 +99,6 @@ func TestServiceProxy_ServiceWithFewThreads(t *testing.T) {
 				respondToEach(conn, func(*http.Request) string { time.Sleep(test.work); return okResponse })
 				<-threads
 			})
-			if test.noReuse {
-				p.pool.DisableReuse()
-			}
 			var clients sync.WaitGroup
 			var late atomic.Int64
 			random := rand.New(rand.NewPCG(1, 2))

@@ -24,9 +24,6 @@ const (
 	// under load, and a new local one is cheap.
 	idleTimeout = 20 * time.Millisecond
 	idleMax     = 1024
-	// reusePause is how long each request gets a new connection after the service has closed one
-	// without notice.
-	reusePause = time.Minute
 )
 
 // Pool is an [http.RoundTripper] for one service. All its fields are required. It is safe for
@@ -46,12 +43,13 @@ type Pool struct {
 
 	noContent, notModified probeBudget
 
-	mu          sync.Mutex
-	idle        []*conn // the most recently used is last
-	unused      int     // how many of the first ones were already idle at the previous sweep
-	sweeping    bool    // a sweep is scheduled
-	pausedUntil time.Time
-	disabled    bool
+	mu           sync.Mutex
+	idle         []*conn // the most recently used is last
+	unused       int     // how many of the first ones were already idle at the previous sweep
+	sweeping     bool    // a sweep is scheduled
+	pausedUntil  time.Time
+	disabled     bool
+	crowdedUntil time.Time // see watchForThread
 
 	unreported atomic.Pointer[error] // the cause of the pause
 }
@@ -91,7 +89,11 @@ func (p *Pool) dialAndSend(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := newConn(p, socket).roundTrip(req, p.Backlog.Enter())
+	c := newConn(p, socket)
+	if watch := p.watchForThread(c); watch != nil {
+		defer watch.Stop()
+	}
+	resp, err := c.roundTrip(req, p.Backlog.Enter())
 	if err == nil && cause != nil && p.unreported.Swap(nil) != nil {
 		limit := reusePause
 		if errors.Is(*cause, errStrayBytes) {
@@ -129,7 +131,7 @@ func (p *Pool) pop() *conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last := len(p.idle) - 1
-	if last < 0 || p.disabled || p.idle[last].sent.Before(p.pausedUntil) {
+	if last < 0 || p.isPausedAt(p.idle[last].sent) {
 		return nil
 	}
 	c := p.idle[last]
@@ -142,7 +144,7 @@ func (p *Pool) pop() *conn {
 func (p *Pool) put(c *conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.idle) >= idleMax || p.Backlog.claimTurn(c.sent) {
+	if len(p.idle) >= idleMax || p.needsThreadOf(c) {
 		return false
 	}
 	p.idle = append(p.idle, c)
@@ -151,6 +153,15 @@ func (p *Pool) put(c *conn) bool {
 		time.AfterFunc(idleTimeout/2, p.sweep)
 	}
 	return true
+}
+
+// needsThreadOf reports whether c must close now, because new connections wait for a thread. The
+// caller holds mu.
+func (p *Pool) needsThreadOf(c *conn) bool {
+	if p.isPausedAt(c.sent) {
+		return time.Now().Before(p.crowdedUntil)
+	}
+	return p.Backlog.claimTurn(c.sent)
 }
 
 // sweep closes the connections that were idle since the previous sweep, so requests need no timer.
@@ -171,34 +182,6 @@ func (p *Pool) sweep() {
 		p.Backlog.claimTurn(time.Now())
 		c.retire()
 	}
-}
-
-// pause stops reuse. The next time, the service's mistake could coincide with a request, which
-// would fail or get another client's bytes. A close can be a single event, such as a worker's exit.
-// Stray bytes are a bug that will recur, so that pause does not end.
-func (p *Pool) pause(cause error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.disabled {
-		return
-	}
-	now := time.Now()
-	p.disabled = errors.Is(cause, errStrayBytes)
-	if p.disabled || !now.Before(p.pausedUntil) {
-		p.unreported.Store(&cause)
-	}
-	p.pausedUntil = now.Add(reusePause)
-}
-
-// DisableReuse gives every later request a new connection.
-//
-// The requests do not get Connection: close. With that header, servers close before they have read
-// the body, which loses the body or the end of the response. Jetty also stops using chunks, so that
-// a failed stream looks complete.
-func (p *Pool) DisableReuse() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.disabled = true
 }
 
 // CloseIdleConnections closes the connections that carry no request.

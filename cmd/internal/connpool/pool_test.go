@@ -51,6 +51,7 @@ func newScriptedPool(responses ...string) *scriptedPool {
 		}
 	}
 	p.Timeout, p.Backlog, p.OnPause = time.Second, &Backlog{}, func(error, time.Duration) {}
+	p.Unread = Unread
 	p.Dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		p.dials.Add(1)
