@@ -21,8 +21,9 @@ import (
 )
 
 // BenchmarkAgent_Requests compares the request rates of four proxies in front of one service: the
-// owner's agent, a gateway in front of that, httputil.ReverseProxy, and nginx. Each has its own
-// process. They take turns, and the results are the medians of the rounds.
+// owner's agent, a gateway in front of that, httputil.ReverseProxy, and nginx. An agent with
+// --upstream-close runs a second copy of the service. Each proxy has its own process. They take
+// turns, and the results are the medians of the rounds.
 func BenchmarkAgent_Requests(b *testing.B) {
 	l := newAgentLab(b)
 	l.startServers(1)
@@ -30,11 +31,14 @@ func BenchmarkAgent_Requests(b *testing.B) {
 	gateway := l.newAgent("gateway", nil, docRoute)
 	gateway.start()
 	gateway.awaitReady()
+	closing := l.newAgent("closing", docService, "--route=closing=/docs/{key}", "--upstream-close")
+	closing.start()
+	closing.awaitReady()
 	plain := freeport.Address(b)
 	l.command("plain", docService("")[0], "plain-proxy", plain, owner.upstream).start()
 	l.awaitListener("tcp", plain)
-	names := []string{"agent", "forwarded", "go", "nginx"}
-	addresses := []string{owner.listen, gateway.listen, plain, l.startNginx(owner.upstream)}
+	names := []string{"agent", "forwarded", "closing", "go", "nginx"}
+	addresses := []string{owner.listen, gateway.listen, closing.listen, plain, l.startNginx(owner.upstream)}
 	for _, address := range addresses {
 		l.requestRate(address) // places the keys, and opens connections
 	}
@@ -45,7 +49,7 @@ func BenchmarkAgent_Requests(b *testing.B) {
 			rates[name] = l.requestRate(addresses[i])
 			results[name+"-req/s"] = append(results[name+"-req/s"], rates[name])
 		}
-		for _, peer := range []string{"go", "nginx"} {
+		for _, peer := range []string{"closing", "go", "nginx"} {
 			results["agent/"+peer] = append(results["agent/"+peer], rates["agent"]/rates[peer])
 		}
 	}
