@@ -41,21 +41,22 @@ func (p *Pool) DisableReuse() {
 	p.disabled = true
 }
 
+func (p *Pool) isPaused() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.isPausedAt(time.Now())
+}
+
 // isPausedAt reports whether a connection whose request began at t must not be reused. The caller
 // holds mu.
 func (p *Pool) isPausedAt(t time.Time) bool { return p.disabled || t.Before(p.pausedUntil) }
 
 // watchForThread detects whether the request on the new connection c waits for a thread that a used
-// connection may hold. It returns nil unless reuse is paused.
+// connection may hold.
 //
 // In a pause every connection is new, so the [Backlog] would take most slow requests for a stall,
 // and give too few turns in a real one. A request that is only slow has been read.
 func (p *Pool) watchForThread(c *conn) *time.Timer {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.isPausedAt(time.Now()) {
-		return nil
-	}
 	return time.AfterFunc(stallTime, func() {
 		if unread := int64(p.Unread(c.socket)); unread > 0 && unread >= c.writer.bytes.Load() {
 			p.mu.Lock()

@@ -55,19 +55,21 @@ type Pool struct {
 }
 
 // RoundTrip implements [http.RoundTripper], but may leave the request's body open. Like net/http, it
-// repeats a safe request if the service closes a reused connection without a response.
+// repeats a safe request if the service closes a reused connection without a response. While reuse is
+// paused, it does so for a new connection.
 func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx := req.Context()
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	if c := p.take(); c != nil && req.Close {
+	c := p.take()
+	if c != nil && req.Close {
 		// A service that closes with unread data loses what it has not sent. A new connection has no
 		// delayed acknowledgments that hold a response back.
 		c.retire()
 	} else if c != nil {
 		resp, err := c.roundTrip(req, func(bool) {})
-		if err == nil || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, errBadRequest) {
+		if !isServiceFailure(ctx, err) {
 			return resp, err
 		}
 		if c.hasStrayHead() {
@@ -78,10 +80,15 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
-	return p.dialAndSend(req)
+	return p.dialAndSend(req, c == nil && isRepeatable(req) && p.isPaused())
 }
 
-func (p *Pool) dialAndSend(req *http.Request) (*http.Response, error) {
+// isServiceFailure reports whether err means that the service closed the connection or sent bad headers.
+func isServiceFailure(ctx context.Context, err error) bool {
+	return err != nil && ctx.Err() == nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, errBadRequest)
+}
+
+func (p *Pool) dialAndSend(req *http.Request, retry bool) (*http.Response, error) {
 	cause := p.unreported.Load()
 	leave := p.Backlog.Enter()
 	socket, err := p.Dial(req.Context(), "", "")
@@ -90,10 +97,13 @@ func (p *Pool) dialAndSend(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	c := newConn(p, socket)
-	if watch := p.watchForThread(c); watch != nil {
-		defer watch.Stop()
+	if p.isPaused() {
+		defer p.watchForThread(c).Stop()
 	}
 	resp, err := c.roundTrip(req, p.Backlog.Enter())
+	if retry && isServiceFailure(req.Context(), err) && !c.hasReceived() {
+		return p.dialAndSend(req, false)
+	}
 	if err == nil && cause != nil && p.unreported.Swap(nil) != nil {
 		limit := reusePause
 		if errors.Is(*cause, errStrayBytes) {

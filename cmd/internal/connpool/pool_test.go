@@ -206,6 +206,33 @@ func TestPool_ServiceSeesNoPause(t *testing.T) {
 	}
 }
 
+func TestPool_RetriesOnceWithoutReuse(t *testing.T) {
+	for _, test := range []struct {
+		method    string
+		responses []string
+		requests  int64
+		succeeds  bool
+	}{
+		{"GET", []string{"EOF"}, 2, true},
+		{"GET", []string{"EOF", "EOF"}, 2, false},
+		{"GET", []string{"HTTEOF"}, 1, false},
+		{"GET", []string{""}, 1, false},
+		{"POST", []string{"EOF"}, 1, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newScriptedPool(test.responses...)
+			p.DisableReuse()
+			resp, err := p.RoundTrip(httptest.NewRequest(test.method, "/", nil))
+			if err == nil {
+				_ = resp.Body.Close()
+			}
+			if got := p.requests.Load(); got != test.requests || (err == nil) != test.succeeds {
+				t.Errorf("%+v: got %d requests and the error %v", test, got, err)
+			}
+		})
+	}
+}
+
 func TestPool_KeepsCheckingDuringPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newScriptedPool(okResponse, "EOF", okResponse, okResponse+"surplus", okResponse+"surplus")
@@ -225,7 +252,7 @@ func TestPool_KeepsCheckingDuringPause(t *testing.T) {
 func TestPool_ReportsPauseOnlyOfLiveService(t *testing.T) {
 	for next, want := range map[string]int{okResponse: 1, "EOF": 0} {
 		synctest.Test(t, func(t *testing.T) {
-			p, got := newScriptedPool(okResponse, "EOF", next, next), 0
+			p, got := newScriptedPool(okResponse, "EOF", next, next, next), 0
 			defer p.CloseIdleConnections()
 			p.OnPause = func(error, time.Duration) { got++ }
 			for range 3 {
