@@ -137,7 +137,7 @@ func (x *exchange) finish(complete bool) {
 		return
 	}
 	x.conn = nil
-	ended := complete && x.upload.await(x.ctx, uploadGrace) && c.writer.err == nil
+	ended := complete && x.upload.awaitRest(x.ctx) && c.writer.err == nil
 	if !x.stopWatch() || !ended {
 		c.close()
 		return

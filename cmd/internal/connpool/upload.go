@@ -31,6 +31,10 @@ const streamTimeouts = 5
 
 const watchInterval = time.Second
 
+// uploadStall is how long an accepted upload may stall after the end of its response. Its client may
+// be waiting for that response.
+const uploadStall = time.Second
+
 var (
 	errDeclined = errors.New("the service does not want the body")
 	errStalled  = fmt.Errorf("the service does not read the request's body: %w", os.ErrDeadlineExceeded)
@@ -51,6 +55,8 @@ type upload struct {
 	began      bool      // to read the body
 	declined   bool
 	watched    bool // by watchBuffers
+	accepted   bool // by a final response that keeps the connection
+	chunked    bool
 	ctx        context.Context
 	done       chan struct{}
 	err        error // set before done is closed
@@ -61,7 +67,7 @@ type upload struct {
 }
 
 func startUpload(c *conn, req *http.Request) *upload {
-	u := &upload{ReadCloser: req.Body, conn: c, ctx: req.Context(), done: make(chan struct{})}
+	u := &upload{ReadCloser: req.Body, conn: c, chunked: req.ContentLength <= 0, ctx: req.Context(), done: make(chan struct{})}
 	if httpguts.HeaderValuesContainsToken(req.Header["Expect"], "100-continue") {
 		u.permission = make(chan bool, 1)
 	}
@@ -163,6 +169,7 @@ func (u *upload) permit(send bool) {
 // request, still expects the body.
 func (u *upload) recordResponse(resp *http.Response) {
 	if u != nil {
+		u.accepted = !resp.Close && resp.StatusCode/100 == 2
 		u.update(func() { u.responded = true })
 		u.recordProgress()
 		u.permit(!resp.Close || resp.StatusCode/100 == 2)
@@ -191,6 +198,26 @@ func (u *upload) explain(err error) error {
 		return errStalled
 	}
 	return err
+}
+
+// awaitRest reports whether the upload ends after a complete response, without an error. A service
+// may accept a request first and read its body later, so such an upload continues while it moves.
+// One of unknown length may never end, and gets one timeout.
+func (u *upload) awaitRest(ctx context.Context) bool {
+	if u == nil || !u.accepted {
+		return u.await(ctx, uploadGrace)
+	}
+	c, begin := u.conn, time.Now()
+	for {
+		written := c.writer.bytes.Load()
+		if u.await(ctx, uploadStall) {
+			return true
+		}
+		expired := u.chunked && time.Since(begin) >= c.pool.Timeout
+		if expired || c.writer.bytes.Load() == written {
+			return false
+		}
+	}
 }
 
 // await reports whether the upload ends in time, without an error.

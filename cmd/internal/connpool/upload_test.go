@@ -67,6 +67,58 @@ func TestUpload_ExpectContinue(t *testing.T) {
 	}
 }
 
+// The service completes its response, and then reads a body that arrives byte by byte.
+func TestUpload_OutlastsResponse(t *testing.T) {
+	const accepted, gap = "202 Accepted", 300 * time.Millisecond
+	for name, test := range map[string]struct {
+		head         string
+		length       int64
+		sends, reads int
+		took         time.Duration
+	}{
+		"accepted":         {accepted, 300, 300, 300, 300 * gap},
+		"chunked":          {accepted, -1, 100, 100, 100 * gap},
+		"endless stream":   {accepted, -1, 1000, 199, time.Minute},
+		"the client stops": {accepted, 300, 3, 3, 2 * uploadStall},
+		"rejected":         {"413 X", 300, 300, 0, uploadGrace},
+		"last response":    {accepted + "\r\nConnection: close", 300, 300, 0, uploadGrace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				reads := make(chan int)
+				p := newPipePool(t, func(conn net.Conn, req *http.Request) {
+					_, _ = io.WriteString(conn, "HTTP/1.1 "+test.head+"\r\nContent-Length: 0\r\n\r\n")
+					body, _ := io.ReadAll(req.Body)
+					reads <- len(body)
+				})
+				defer time.Sleep(2 * time.Hour)
+				body, client := io.Pipe()
+				defer func() { _ = body.Close() }()
+				go func() {
+					time.Sleep(time.Nanosecond) // no byte coincides with a timeout
+					for range test.sends {
+						time.Sleep(gap)
+						_, _ = client.Write([]byte{'b'})
+					}
+					if int64(test.sends) < test.length {
+						time.Sleep(time.Hour)
+					}
+					_ = client.Close()
+				}()
+				req, begin := httptest.NewRequest("POST", "/", body), time.Now()
+				req.ContentLength = test.length
+				if _, err := p.RoundTrip(req); err != nil {
+					t.Fatal(err)
+				}
+				took := time.Since(begin).Round(time.Millisecond)
+				if got := <-reads; got != test.reads || took != test.took {
+					t.Errorf("got %d bytes and a response after %v, want %d and %v", got, took, test.reads, test.took)
+				}
+			})
+		})
+	}
+}
+
 func TestUpload_ClientFails(t *testing.T) {
 	for _, length := range []int64{-1, 9} {
 		synctest.Test(t, func(t *testing.T) {
