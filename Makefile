@@ -7,14 +7,14 @@ FUZZTIME ?= 10s
 HOURS    ?= 1
 SEED     ?= 0
 CACHE    := .ci/cache
-DRIVERS  := lookupclient/fence/drivers
-CART     := lookupclient/examples/cart
-NODE     := lookupclient/examples/node
+DRIVERS  := test/fence
+CART     := examples/cart
+NODE     := examples/node
 ETCD     := lookupclient/contract/etcdstore
 ACTOR    := lookupclient/protoactor
-COUNTER  := lookupclient/examples/counter
-SERVICES := .ci/js/services
-ROOMS    := lookupclient/examples/rooms
+COUNTER  := examples/counter
+SERVICES := test/agent/services
+ROOMS    := examples/rooms
 # Many tests wait for real time to pass, so run more of them concurrently than there are processors, the longest first.
 # make lint runs go vet.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
@@ -96,14 +96,14 @@ test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redi
 
 test-console: build jstools ## Tests: run the part of test-system that tests the web console in Chromium; needs Node.js 20 or later
 	@$(call install,command -v $${CHROMIUM:-chromium},chromium)
-	node --test --test-concurrency 3 --test-reporter spec $(JS)/console/*.test.js $(if $(TEST_LONG),$(JS)/rooms.test.js)
+	node --test --test-concurrency 3 --test-reporter spec test/console/*.test.js $(if $(TEST_LONG),test/agent/rooms.test.js)
 
 test-node: build jstools ## Tests: run the part of test-system that tests the Node.js member against real servers
 	node --test --test-timeout 300000 --test-reporter spec $(NODE)/test/*.test.js
 
 # The tag nomsgpack spares gin its largest dependency.
 test-differential: build # the part of test-system that compares applications with and without berth
-	$(GO) -C cmd/differential test -count=1 -vet=off -tags nomsgpack .
+	$(GO) -C test/differential test -count=1 -vet=off -tags nomsgpack .
 
 # The cases mostly wait, so many run at the same time.
 test-etcd: ## Tests: run the part of test-system that tests the etcd store against a real etcd, which it builds
@@ -124,11 +124,11 @@ test-deploy: ## Tests: test the installations and the Helm chart: over ten minut
 	set -x; $(GO) -C deploy/tools test -count=1 ./dist && $(GO) -C deploy/tools test -count=1 -timeout 1h -v ./deploytest -run '$(RUN)'
 
 # The checks mostly wait, so many run at the same time.
-compat: ## Releases: check that the tree is compatible with every release: see .ci/compat/doc.go
-	$(GO) -C .ci/compat test -count=1 -timeout 30m -parallel 10 .
+compat: ## Releases: check that the tree is compatible with every release: see test/compat/doc.go
+	$(GO) -C test/compat test -count=1 -timeout 30m -parallel 10 .
 
 modules: ## Releases: make the nested modules that users import require the last commit of berth
-	@set -e; version=$$($(GO) -C .ci/tools run ./headversion); for module in $$(cat .ci/compat/modules.txt); do \
+	@set -e; version=$$($(GO) -C .ci/tools run ./headversion); for module in $$(cat test/compat/modules.txt); do \
 		$(GO) -C $$module mod edit -require github.com/berth/berth@$$version; $(GO) -C $$module mod tidy; \
 		echo "$$module requires berth $$version"; \
 	done
@@ -168,9 +168,9 @@ emulator: # for test32
 # /dev/shm if it has 2 GB free. It may be mounted noexec, so GOTMPDIR keeps the binaries elsewhere.
 MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2000000 { print $$6 }')
 
-# The race run skips houserules and the pure core, which starts no goroutines (houserules checks that).
+# The race run skips test/architecture and the pure core, which starts no goroutines (that suite checks that).
 # It runs only the one test in which readers and the writer share the index.
-ALONE := $(addprefix github.com/berth/berth/,cmd/internal/houserules fsm placement raftnode/lease snapshot)
+ALONE := $(addprefix github.com/berth/berth/,test/architecture fsm placement raftnode/lease snapshot)
 RACED  = $(filter-out $(ALONE),$(ALL))
 
 # The short run also skips each package in which neither the code nor a test starts a goroutine, a timer's
@@ -180,7 +180,7 @@ CONCURRENT  = $(patsubst %/,github.com/berth/berth/%,$(dir $(shell git gr
 race race-build: RACED = $(filter $(CONCURRENT),$(filter-out $(ALONE),$(ALL)))
 
 # The tests that start whole clusters take most of the race run, and most races show in many of them.
-CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient raftnode raftnode/internal/api raftnode/internal/httpapi raftnode/internal/rafttransport raftnode/internal/group \
+CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient raftnode raftnode/internal/api raftnode/internal/httpapi raftnode/internal/rafttransport raftnode/internal/raftgroup \
 	raftnode/raftnodetest lookupclient/lookuptest lookupclient/contract jepsen-lite/runner jepsen-lite/sim)
 
 # Race tests run with -cpu 1. In go1.26, synctest runs all timers of a bubble in one race detector
@@ -204,11 +204,11 @@ race race-full:
 race-build: # compile what race needs, and run nothing
 	@$(GO) list -race -test -export $(RACED) >/dev/null
 
-# Every module, and every build tag that hides tests. cmd/peers imports berth through its go.work, which go mod tidy ignores.
+# Every module, and every build tag that hides tests. test/peers imports berth through its go.work, which go mod tidy ignores.
 MODULES = $(dir $(shell git ls-files '*go.mod'))
 TAGS    := system,determinism,nomsgpack
 # Programs that tests build. The pattern ./... skips them.
-TESTDATA := ./jepsen-lite/clockskew/testdata/measure .ci/compat/testdata/client
+TESTDATA := ./jepsen-lite/clockskew/testdata/measure test/compat/testdata/client
 # For builds whose result is discarded.
 UNOPTIMIZED := -gcflags='-N -l -dwarf=false'
 
@@ -232,7 +232,7 @@ lintjs: jstools # the part of lint that checks JavaScript: eslint, and tsc on it
 	$(JS)/node_modules/.bin/eslint --config $(JS)/eslint.config.js --max-warnings 0 $$(git ls-files '*.js' '*.mjs')
 	@set -ex; for project in $(JS)/tsconfig*.json; do $(JS)/node_modules/.bin/tsc --project $$project; done
 
-jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) $(JS)/yjs $(SERVICES) $(NODE) $(ROOMS))
+jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) test test/agent/yjs $(SERVICES) $(NODE) $(ROOMS))
 
 %/node_modules/.package-lock.json: %/package-lock.json
 	@command -v npm >/dev/null || { echo "the JavaScript linters and tests need Node.js 20 or later, with npm"; exit 1; }
@@ -320,16 +320,16 @@ overlap: ## Faults: stop and kill members 1,000 times, and check that no identit
 
 peers: build ## Benchmarks: benchmark berth, etcd, ZooKeeper and Redis: about 25 minutes; root on Debian the first time; ARGS passes flags
 	@$(call install,command -v redis-server && command -v java && ls /usr/share/java/zookeeper.jar,redis-server libzookeeper-java default-jre-headless)
-	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
-	$(GO) -C cmd/peers run . -built $(CURDIR)/bin $(ARGS)
+	$(GO) -C test/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
+	$(GO) -C test/peers run . -built $(CURDIR)/bin $(ARGS)
 
 bench-incidents: build ## Benchmarks: measure an application's requests during deployments, crashes and outages: about five minutes, 6 GiB, Linux
-	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
-	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -incidents
+	$(GO) -C test/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
+	$(GO) -C test/peers run . -built $(CURDIR)/bin -incidents
 
 growth: build ## Benchmarks: measure berth with up to 10 million identities and 1,000 members, and under overload: about seven minutes, 8 GiB
-	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -growth 10000000
-	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -overload
+	$(GO) -C test/peers run . -built $(CURDIR)/bin -growth 10000000
+	$(GO) -C test/peers run . -built $(CURDIR)/bin -overload
 
 # $(call both,A,B) runs A and then B, even if A fails, unless it is interrupted. AGAIN hides $(MAKE),
 # because `make -n` executes any recipe line that contains it.

@@ -2,6 +2,9 @@ module github.com/berth/berth
 
 go 1.26.0
 
+// Some npm packages of the tests contain Go files.
+ignore node_modules
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/KimMachineGun/automemlimit v1.0.2

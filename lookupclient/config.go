@@ -14,7 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/berth/berth/internal/mtls"
-	"github.com/berth/berth/internal/typed"
+	"github.com/berth/berth/internal/parse"
 	"github.com/berth/berth/placement"
 )
 
@@ -160,7 +160,7 @@ func (c Config) Validate() error {
 // serverAddresses returns Config.Servers as host:port, without blank entries.
 func (c Config) serverAddresses() (addresses []string, err error) {
 	for _, s := range c.Servers {
-		address, wantsTLS, parseErr := typed.ParseAddress(s)
+		address, wantsTLS, parseErr := parse.Address(s)
 		host, port, splitErr := net.SplitHostPort(address)
 		switch {
 		case strings.TrimSpace(s) == "":

@@ -13,14 +13,14 @@ import (
 	"github.com/berth/berth/lookupclient/internal/reports"
 )
 
-// memberAlarms connects the book of alarms to a member's stream and callbacks. Its methods run on
+// memberAlarms connects the tracker of alarms to a member's stream and callbacks. Its methods run on
 // the member's loop, unless noted otherwise.
 type memberAlarms struct {
 	m     *Member  // never changes
 	kinds []string // those with a Kind.Alarm; never changes
 
 	incarnation *leaseclock.Lease // the latest
-	book        *alarms.Book      // of incarnation
+	tracker     *alarms.Tracker   // of incarnation
 	supported   bool              // the leader of the latest stream responds to reports
 }
 
@@ -38,23 +38,23 @@ func newMemberAlarms(m *Member) *memberAlarms {
 // beginStream prepares the reports for a new stream of an incarnation.
 func (x *memberAlarms) beginStream(incarnation *leaseclock.Lease, supported bool) {
 	if incarnation != x.incarnation {
-		x.incarnation, x.book = incarnation, alarms.NewBook()
+		x.incarnation, x.tracker = incarnation, alarms.NewTracker()
 	}
 	x.supported = supported
 	x.requeueIfSentBy(math.MaxInt64)
 }
 
 // requeueIfSentBy repeats the old reports that have no outcome. An overloaded leader drops reports.
-func (x *memberAlarms) requeueIfSentBy(at time.Duration) { x.book.RequeueIfSentBy(at) }
+func (x *memberAlarms) requeueIfSentBy(at time.Duration) { x.tracker.RequeueIfSentBy(at) }
 
 // hasOpenResult reports whether the release of an activation would void the result of its callback.
 // A callback that stops its activation would then be repeated without end.
-func (x *memberAlarms) hasOpenResult(key reports.Key) bool { return x.book.HasOpenResult(key) }
+func (x *memberAlarms) hasOpenResult(key reports.Key) bool { return x.tracker.HasOpenResult(key) }
 
 // flush sends the queued reports. If the leader would ignore them, it rejects them instead.
 func (x *memberAlarms) flush(send func(*apiv1.FromMember)) {
 	for {
-		batch := x.book.NextReports(x.m.config.Now)
+		batch := x.tracker.NextReports(x.m.config.Now)
 		if batch == nil {
 			return
 		}
@@ -63,7 +63,7 @@ func (x *memberAlarms) flush(send func(*apiv1.FromMember)) {
 			continue
 		}
 		for _, r := range batch {
-			x.book.HandleOutcome(&apiv1.AlarmOutcome{
+			x.tracker.HandleOutcome(&apiv1.AlarmOutcome{
 				Nonce:   r.Held.Nonce,
 				Reason:  string(apiv1.ReasonUnsupportedVersion),
 				Message: "the leader's version has no alarms: upgrade the servers",
@@ -74,7 +74,7 @@ func (x *memberAlarms) flush(send func(*apiv1.FromMember)) {
 
 func (x *memberAlarms) handleOutcomes(outcomes []*apiv1.AlarmOutcome) {
 	for _, o := range outcomes {
-		x.book.HandleOutcome(o)
+		x.tracker.HandleOutcome(o)
 	}
 }
 
@@ -83,14 +83,14 @@ func (x *memberAlarms) handleOrders(orders []*apiv1.AlarmOrder) {
 	for _, o := range orders {
 		key := reports.KeyOf(o.Held)
 		if !slices.Contains(x.kinds, key.Kind) {
-			x.book.Fail(key, "the kind has no alarm callback")
+			x.tracker.Fail(key, "the kind has no alarm callback")
 			continue
 		}
 		var bound *alarms.Bound
 		if a := x.m.current(key.Identity); a != nil {
 			bound = &a.alarmBound
 		}
-		if x.book.Begin(key, o.Version, bound) {
+		if x.tracker.Begin(key, o.Version, bound) {
 			go x.run(x.incarnation, key) // not one of the member's tasks: Close may abandon a handler
 		}
 	}
@@ -129,18 +129,18 @@ func (x *memberAlarms) run(incarnation *leaseclock.Lease, key reports.Key) {
 // report queues the result of an order, from any goroutine.
 func (x *memberAlarms) report(incarnation *leaseclock.Lease, key reports.Key, nextMs int64, err error) {
 	if err == nil {
-		x.post(incarnation, func() { x.book.End(key, nextMs) })
+		x.post(incarnation, func() { x.tracker.End(key, nextMs) })
 		return
 	}
 	failure := err.Error()
-	x.post(incarnation, func() { x.book.Fail(key, failure) })
+	x.post(incarnation, func() { x.tracker.Fail(key, failure) })
 }
 
 // set sends a set to the leader and waits for the outcome, on the caller's goroutine.
 func (x *memberAlarms) set(ctx context.Context, a *Activation, atMs int64) error {
 	incarnation := a.scope.Lease
 	s := &alarms.Set{Key: keyOf(a), AtMs: atMs, Bound: &a.alarmBound, Outcome: make(chan *apiv1.AlarmOutcome, 1)}
-	x.post(incarnation, func() { x.book.Add(s) })
+	x.post(incarnation, func() { x.tracker.Add(s) })
 	select {
 	case o := <-s.Outcome:
 		if o.Reason != "" {
@@ -148,7 +148,7 @@ func (x *memberAlarms) set(ctx context.Context, a *Activation, atMs int64) error
 		}
 		return nil
 	case <-ctx.Done():
-		x.post(incarnation, func() { x.book.Remove(s) })
+		x.post(incarnation, func() { x.tracker.Remove(s) })
 	case <-incarnation.Context().Done():
 	}
 	if cause := context.Cause(incarnation.Context()); cause != nil {

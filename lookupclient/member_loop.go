@@ -20,7 +20,7 @@ import (
 // cluster's orders to the table. Only that goroutine uses the fields, unless noted otherwise.
 type memberLoop struct {
 	m      *Member
-	table  loopTable
+	table  *activationTable
 	alarms *memberAlarms // never changes
 	state  memberPhase
 
@@ -52,41 +52,6 @@ type memberLoop struct {
 
 	leave  *leaveOp // set from memberLingering on
 	linger *linger  // set in memberLingering
-}
-
-// loopTable is what the loop may do with the activationTable.
-type loopTable interface {
-	counts() tableCounts
-	tick()
-	checkStopWaits()
-
-	// Messages from the leader.
-	activate(*apiv1.Held)
-	refuseIfNew(*apiv1.Held) bool
-	handleStop(*apiv1.Held) (first bool)
-	handleOwned([]*apiv1.Held)
-	handleOutcome(*apiv1.HeldOutcome)
-	handleAccepted(nonce uint64)
-
-	// Messages to the leader.
-	limits() (activating map[string]uint32, idleMs map[string]uint64)
-	flushReports()
-	requeueReports()
-	verifyOwnership() (chunks [][]*Activation)
-	sendOwnershipQuery([]*Activation)
-
-	// The incarnation.
-	beginIncarnation(*leaseclock.Lease)
-	endIncarnation(cause error)
-	mayStillRun(inc placement.Incarnation, ttl time.Duration) bool
-
-	// Leave and Close.
-	kept() []*Activation
-	beginDrain() []*Activation
-	stopForLeave(*Activation) bool
-	unreleased() []placement.Identity
-	remaining() []placement.Identity
-	dropWaiters()
 }
 
 func newMemberLoop(m *Member) *memberLoop {

@@ -6,8 +6,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/raftnode/internal/diagnosis"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
@@ -32,7 +32,7 @@ func (b backend) Self() serving.Self {
 func (b backend) Cluster() string { return b.node.Cluster() }
 
 // Group returns the Raft group, or nil if it is not open yet.
-func (b backend) Group() *group.Group { return b.node.group() }
+func (b backend) Group() *raftgroup.Group { return b.node.group() }
 
 // Driver returns the driver of the current tenure, or nil.
 func (b backend) Driver() *leader.Driver { return b.node.driver() }
@@ -43,7 +43,7 @@ func (b backend) ReadView(ctx context.Context) (*snapshot.View, error) {
 }
 
 // Leased returns the latest state, the read lease that covers it (or nil), and the current time.
-func (b backend) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
+func (b backend) Leased() (*snapshot.View, *raftgroup.ReadLease, lease.Instant) {
 	g := b.node.group()
 	if g == nil || b.node.config.NoReadLeases {
 		return snapshot.Empty(), nil, 0
@@ -80,7 +80,7 @@ func (b backend) Quorum(ctx context.Context) bool {
 func (b backend) RemoveServer(ctx context.Context, name string) error {
 	g := b.node.group()
 	if g == nil {
-		return group.ErrNotLeader
+		return raftgroup.ErrNotLeader
 	}
 	return b.node.membership.Remove(ctx, g, name)
 }
@@ -89,7 +89,7 @@ func (b backend) RemoveServer(ctx context.Context, name string) error {
 func (b backend) RaiseLevel(ctx context.Context, level uint32, cause string) (previous uint32, ok bool, err error) {
 	g := b.node.group()
 	if g == nil {
-		return 0, false, group.ErrNotLeader
+		return 0, false, raftgroup.ErrNotLeader
 	}
 	return b.node.membership.RaiseLevel(ctx, g, level, cause)
 }
@@ -98,7 +98,7 @@ func (b backend) RaiseLevel(ctx context.Context, level uint32, cause string) (pr
 func (b backend) Transfer(ctx context.Context, to string) (string, error) {
 	g := b.node.group()
 	if g == nil {
-		return "", group.ErrNotLeader
+		return "", raftgroup.ErrNotLeader
 	}
 	return b.node.membership.Transfer(ctx, g, to)
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/bootstrap"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/port"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/lease"
 )
 
@@ -329,7 +329,7 @@ func (c Config) Validate() error {
 	if c.Expect > 1 && len(c.Join) == 0 {
 		invalid("Expect", c.Expect, "requires --join, to find the other servers")
 	}
-	if _, err := group.TimingNamed(c.Timing); err != nil {
+	if _, err := raftgroup.TimingNamed(c.Timing); err != nil {
 		invalid("Timing", c.Timing, "must be lan, local or wan")
 	}
 	if c.MemberTTL < time.Second || c.MemberTTL > time.Hour {
@@ -359,8 +359,8 @@ func isLoopback(host string) bool {
 	return ip != nil && ip.IsLoopback()
 }
 
-func (c *Config) timing() group.Timing {
-	t, _ := group.TimingNamed(c.Timing) // Validate has checked the name
+func (c *Config) timing() raftgroup.Timing {
+	t, _ := raftgroup.TimingNamed(c.Timing) // Validate has checked the name
 	return t
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/berth/berth/internal/safetext"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/peer"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
@@ -132,7 +132,7 @@ func (n *Node) openGroup() error {
 	if !slices.Contains(bootstrapServers, id.Server) {
 		bootstrapServers = nil // only bootstrap servers bootstrap Raft's configuration
 	}
-	g, err := group.Open(group.Config{
+	g, err := raftgroup.Open(raftgroup.Config{
 		Server: n.config.Name, Cluster: id.Cluster, Seed: rand.Uint64(), BootstrapServers: bootstrapServers,
 		Abstains: func() bool { return n.identity().Joining }, Timing: n.config.timing(),
 		FeatureLevel: n.config.Seams.FeatureLevel, MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(),
@@ -161,10 +161,10 @@ func (n *Node) openGroup() error {
 }
 
 // intercept adapts Seams.Intercept, and returns nil if that is not set.
-func (n *Node) intercept() group.Intercept {
+func (n *Node) intercept() raftgroup.Intercept {
 	f := n.config.Seams.Intercept
 	if f == nil {
 		return nil
 	}
-	return func(to string, m group.Message, answered bool) error { return f(to, string(m), answered) }
+	return func(to string, m raftgroup.Message, answered bool) error { return f(to, string(m), answered) }
 }

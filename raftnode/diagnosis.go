@@ -12,8 +12,8 @@ import (
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/raftnode/internal/diagnosis"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -106,9 +106,9 @@ func (n *Node) progressOf(ctx context.Context, server string, index uint64) (*pe
 }
 
 // onMember handles a member event on the state machine's goroutine. It does not block.
-func (n *Node) onMember(e group.MemberEvent) {
+func (n *Node) onMember(e raftgroup.MemberEvent) {
 	n.memberLog.record(e)
-	if e.Type == group.MemberLeft || e.Type == group.MemberExpired {
+	if e.Type == raftgroup.MemberLeft || e.Type == raftgroup.MemberExpired {
 		n.monitor.MemberEnded(e.Member)
 	}
 }

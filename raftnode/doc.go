@@ -54,7 +54,7 @@
 //	internal/connlimit      the limit on client connections
 //	internal/port           the Raft port and its handshake
 //	internal/bootstrap      discovery, forming or joining a cluster, registration
-//	internal/group          the Raft group: proposals and tenures (periods of leadership)
+//	internal/raftgroup      the Raft group: proposals and tenures (periods of leadership)
 //	internal/rafttransport  the transport of Raft's messages
 //	internal/membership     adding, promoting and removing servers; leadership transfer
 //	internal/peer           gRPC between servers
@@ -64,7 +64,7 @@
 //	internal/api            the gRPC API
 //	internal/apimsg         the API's messages and errors, and their size limits
 //	internal/serving        what the API's handlers share: views, the leader, time budgets
-//	internal/intake         size checks before decoding, request memory
+//	internal/requestlimit   size checks before decoding, request memory
 //	internal/forward        running a call on the leader
 //	internal/admission      fair shares of the leader, the placement quota
 //	internal/memberstream   a member's stream, its reports and its relay

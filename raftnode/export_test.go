@@ -8,7 +8,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -22,7 +22,7 @@ func SetExit(f func(code int)) (reset func()) {
 var OfflineReadError = offlineReadError
 
 // Group returns the Raft group, or nil if it is not open yet.
-func (n *Node) Group() *group.Group { return n.group() }
+func (n *Node) Group() *raftgroup.Group { return n.group() }
 
 // FreshView returns the view of a linearizable read.
 func (n *Node) FreshView(ctx context.Context) (*snapshot.View, error) { return n.readIndex.View(ctx) }

@@ -2,9 +2,9 @@ package raftnode
 
 import (
 	"github.com/berth/berth/raftnode/internal/bootstrap"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
 	"github.com/berth/berth/raftnode/internal/peer"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
@@ -20,7 +20,7 @@ var (
 func (s localServer) Identity() storage.Identity              { return s.node.identity() }
 func (s localServer) SaveIdentity(id storage.Identity) error  { return s.node.saveIdentity(id) }
 func (s localServer) SaveAddresses(m map[string]string) error { return s.node.dir.SaveAddresses(m) }
-func (s localServer) Group() *group.Group                     { return s.node.group() }
+func (s localServer) Group() *raftgroup.Group                 { return s.node.group() }
 func (s localServer) Driver() *leader.Driver                  { return s.node.driver() }
 func (s localServer) IsLeader() bool                          { return s.node.IsLeader() }
 func (s localServer) Stop(err error)                          { s.node.stop(err) }

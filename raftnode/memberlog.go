@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // memberLogQueue is how many events may wait to be logged. Further events are counted but not
@@ -19,13 +19,13 @@ type memberLog struct {
 	logger  hclog.Logger
 	events  *prometheus.CounterVec
 	lost    *prometheus.CounterVec
-	queue   chan group.MemberEvent
+	queue   chan raftgroup.MemberEvent
 	dropped atomic.Uint64
 }
 
 func newMemberLog(logger hclog.Logger, registry prometheus.Registerer) *memberLog {
 	l := &memberLog{
-		logger: logger, queue: make(chan group.MemberEvent, memberLogQueue),
+		logger: logger, queue: make(chan raftgroup.MemberEvent, memberLogQueue),
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "berth_member_events_total",
 			Help: "Members that joined, left, expired or were blocked while this server ran. Every server counts each event, so aggregate with max.",
@@ -36,19 +36,19 @@ func newMemberLog(logger hclog.Logger, registry prometheus.Registerer) *memberLo
 		}, []string{"event"}),
 	}
 	// A series that starts at 1 would not show its first increase.
-	for _, t := range []group.MemberEventType{group.MemberJoined, group.MemberLeft, group.MemberExpired, group.MemberBlocked} {
+	for _, t := range []raftgroup.MemberEventType{raftgroup.MemberJoined, raftgroup.MemberLeft, raftgroup.MemberExpired, raftgroup.MemberBlocked} {
 		l.events.WithLabelValues(string(t))
 	}
-	l.lost.WithLabelValues(string(group.MemberLeft))
-	l.lost.WithLabelValues(string(group.MemberExpired))
+	l.lost.WithLabelValues(string(raftgroup.MemberLeft))
+	l.lost.WithLabelValues(string(raftgroup.MemberExpired))
 	registry.MustRegister(l.events, l.lost)
 	return l
 }
 
 // record counts an event and queues it for the log. It does not block.
-func (l *memberLog) record(e group.MemberEvent) {
+func (l *memberLog) record(e raftgroup.MemberEvent) {
 	l.events.WithLabelValues(string(e.Type)).Inc()
-	if e.Type == group.MemberLeft || e.Type == group.MemberExpired {
+	if e.Type == raftgroup.MemberLeft || e.Type == raftgroup.MemberExpired {
 		l.lost.WithLabelValues(string(e.Type)).Add(float64(e.Placements))
 	}
 	select {
@@ -77,19 +77,19 @@ func (l *memberLog) flush() {
 	}
 }
 
-func (l *memberLog) write(e group.MemberEvent) {
+func (l *memberLog) write(e raftgroup.MemberEvent) {
 	args := []any{"member", string(e.Name), "index", e.Index}
 	if m := e.Member; m != nil {
 		args = append(args, "incarnation", uint64(m.Incarnation), "address", m.Address)
 	}
 	switch e.Type {
-	case group.MemberJoined:
+	case raftgroup.MemberJoined:
 		l.logger.Info("member joined", args...)
-	case group.MemberLeft:
+	case raftgroup.MemberLeft:
 		l.logger.Info("member left", append(args, "placements_lost", e.Placements)...)
-	case group.MemberExpired:
+	case raftgroup.MemberExpired:
 		l.logger.Warn("member expired", append(args, "placements_lost", e.Placements)...)
-	case group.MemberBlocked:
+	case raftgroup.MemberBlocked:
 		l.logger.Warn("member blocked", append(args, "placements_lost", e.Placements, "by", e.By, "reason", e.Reason)...)
 	}
 	if len(l.queue) == 0 {

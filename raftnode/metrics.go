@@ -14,7 +14,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
@@ -209,7 +209,7 @@ func (m *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descIndex, float64(v.Index))
 	gauge(descBarrier, float64(v.Barrier))
 	gauge(descLease, g.LeaseLeft().Seconds())
-	var hold group.Hold
+	var hold raftgroup.Hold
 	if t := g.Tenure(); t != nil {
 		hold = t.Hold(v)
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/bootstrap"
 	"github.com/berth/berth/raftnode/internal/diagnosis"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
 	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/peer"
 	"github.com/berth/berth/raftnode/internal/port"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/read"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/lease"
@@ -41,13 +41,13 @@ type Node struct {
 	loopback  loopbackCheck // warns if peers cannot reach a loopback address
 
 	// openRaftPort sets these. If port is nil, so are the others, except possibly bootstrap.
-	port        *port.Port          // the Raft port, which also carries hellos and peer calls
-	bootstrap   *bootstrap.Agent    // discovers peers, and forms or joins the cluster
-	peers       *peer.Pool          // connections to the other servers
-	membership  *membership.Manager // changes the group's servers while this one leads
-	readIndex   *read.IndexBatcher  // confirms views with the leader
-	readLease   *read.LeaseRenewer  // runs unless Config.NoReadLeases is set
-	peerService *peer.Service       // handles the calls of the other servers
+	port        *port.Port              // the Raft port, which also carries hellos and peer calls
+	bootstrap   *bootstrap.Bootstrapper // discovers peers, and forms or joins the cluster
+	peers       *peer.Pool              // connections to the other servers
+	membership  *membership.Manager     // changes the group's servers while this one leads
+	readIndex   *read.IndexBatcher      // confirms views with the leader
+	readLease   *read.LeaseRenewer      // runs unless Config.NoReadLeases is set
+	peerService *peer.Service           // handles the calls of the other servers
 
 	ctx       context.Context // canceled to begin the shutdown
 	cancel    context.CancelCauseFunc
@@ -60,7 +60,7 @@ type Node struct {
 		sync.Mutex
 		identity storage.Identity // has no cluster until one is formed or joined
 		stores   *storage.Stores  // nil until Raft has started
-		group    *group.Group     // nil until Raft has started
+		group    *raftgroup.Group // nil until Raft has started
 		driver   *leader.Driver   // nil unless this server leads
 	}
 }
@@ -346,12 +346,12 @@ func (n *Node) awaitPreviousLeases() error {
 }
 
 // onTenure starts the leader's work for a new tenure.
-func (n *Node) onTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
+func (n *Node) onTenure(g *raftgroup.Group, t *raftgroup.Tenure, feed *raftgroup.Feed) {
 	n.tasks.Go(func() { n.runTenure(g, t, feed) })
 }
 
 // runTenure runs the leader's work until the tenure ends.
-func (n *Node) runTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
+func (n *Node) runTenure(g *raftgroup.Group, t *raftgroup.Tenure, feed *raftgroup.Feed) {
 	d := leader.New(t, g, leader.Config{
 		MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(),
 		BatchDelay:        min(keepaliveBatchDelay, n.config.MemberTTL/8),
@@ -380,7 +380,7 @@ func (n *Node) runTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
 // a result, an idle cluster writes at most two entries a second, however many members it has.
 const keepaliveBatchDelay = 500 * time.Millisecond
 
-func (n *Node) group() *group.Group {
+func (n *Node) group() *raftgroup.Group {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.mu.group

@@ -16,9 +16,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/internal/port"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -295,7 +295,7 @@ func TestRemoveServer_FinishesAfterInterruption(t *testing.T) {
 				}
 				out.Start()
 				wantRefusal(t, out, raftnode.ErrRemoved, "under a new --name")
-				if s := l.Node.Group().Servers(); slices.ContainsFunc(s, func(x group.Server) bool { return x.Name == out.Name }) {
+				if s := l.Node.Group().Servers(); slices.ContainsFunc(s, func(x raftgroup.Server) bool { return x.Name == out.Name }) {
 					t.Errorf("got Raft servers %v, want them without %s", s, out.Name)
 				}
 			})

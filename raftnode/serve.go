@@ -21,9 +21,9 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/httpapi"
-	"github.com/berth/berth/raftnode/internal/intake"
 	"github.com/berth/berth/raftnode/internal/peer"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/requestlimit"
 )
 
 // Limits of the public ports.
@@ -66,7 +66,7 @@ type servers struct {
 // newAPIServer returns a gRPC server for clients. The interceptors in options run first.
 func (n *Node) newAPIServer(source access.Source, options ...grpc.ServerOption) *grpc.Server {
 	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(source.Unary, n.metrics.observeUnary, n.guard.Unary, n.api.Unary)),
-		grpc.ChainStreamInterceptor(source.Stream, n.guard.Stream, n.api.Stream), grpc.ForceServerCodecV2(intake.Codec()), grpc.MaxRecvMsgSize(intake.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
+		grpc.ChainStreamInterceptor(source.Stream, n.guard.Stream, n.api.Stream), grpc.ForceServerCodecV2(requestlimit.Codec()), grpc.MaxRecvMsgSize(requestlimit.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
 		grpc.MaxConcurrentStreams(streamsMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
@@ -104,7 +104,7 @@ func (n *Node) listen() error {
 	n.api.RegisterPipeline(s.public, n.guard, n.metrics.observeCalls)
 	reflection.Register(s.public)
 	s.peer = grpc.NewServer(append(n.tracing.serverOptions(relayed.Unary, n.guard.UnaryForwarded, n.api.UnaryPeer), grpc.ChainStreamInterceptor(relayed.Stream),
-		grpc.ForceServerCodecV2(intake.Codec()), grpc.MaxRecvMsgSize(intake.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
+		grpc.ForceServerCodecV2(requestlimit.Codec()), grpc.MaxRecvMsgSize(requestlimit.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: peer.KeepaliveTime / 2}),
 	)...)
 	n.api.Register(s.peer)

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/membership"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // Name returns the server's name. With [Config.Slot], it comes from the data directory.
@@ -50,7 +50,7 @@ func (c *Config) nameFor(stored string) string {
 // checkVoter is the "voter" line of /readyz for a server in a slot. An orchestrator stops the next
 // server once this one is ready, so this one must count toward the quorum by then.
 func (n *Node) checkVoter() (ok bool, detail string) {
-	if g := n.group(); g != nil && slices.Contains(g.Servers(), group.Server{Name: n.config.Name, Voter: true}) {
+	if g := n.group(); g != nil && slices.Contains(g.Servers(), raftgroup.Server{Name: n.config.Name, Voter: true}) {
 		return true, ""
 	}
 	return false, "the leader promotes this server once it has caught up and no other server is in slot " + n.config.Slot

@@ -25,13 +25,13 @@ import (
 // check must fail.
 
 func yjsService(port string) []string {
-	return []string{"env", "HOST=127.0.0.1", "PORT=" + port, "node", repoPath(".ci/js/yjs/node_modules/@y/websocket-server/src/server.js")}
+	return []string{"env", "HOST=127.0.0.1", "PORT=" + port, "node", repoPath("test/agent/yjs/node_modules/@y/websocket-server/src/server.js")}
 }
 
 // openYjsPages opens three Chromium pages on one document. edit makes each page add an entry, and
 // reports whether all pages have all entries within the timeout.
 func (l *agentLab) openYjsPages(address string) (edit func(timeout time.Duration) bool) {
-	p := l.command("pages"+labPort(address), "node", repoPath(".ci/js/yjs/pages.js"), "ws://"+address+"/docs", "shared")
+	p := l.command("pages"+labPort(address), "node", repoPath("test/agent/yjs/pages.js"), "ws://"+address+"/docs", "shared")
 	p.Stdout = nil
 	in, err := p.StdinPipe()
 	l.must(err)
@@ -90,7 +90,7 @@ func (l *agentLab) startCounterStore() (service func(port string) []string) {
 	l.command("redis", "redis-server", "--port", "0", "--unixsocket", "redis.sock", "--save", "").start()
 	l.await("Redis", func() error { _, err := os.Stat(l.path("redis.sock")); return err })
 	return func(port string) []string { // Debian's Python, which has Debian's packages
-		return []string{"/usr/bin/python3", "-B", repoPath("lookupclient/examples/counter/counter.py"), "--port", port, "--redis", "unix://" + l.path("redis.sock")}
+		return []string{"/usr/bin/python3", "-B", repoPath("examples/counter/counter.py"), "--port", port, "--redis", "unix://" + l.path("redis.sock")}
 	}
 }
 

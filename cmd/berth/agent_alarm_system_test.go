@@ -22,7 +22,7 @@ func TestAgent_AlarmSurvivesAllServers(t *testing.T) {
 	l := newAgentLab(t)
 	servers := l.startServers(3)
 	service := func(port string) []string {
-		return []string{"node", repoPath("lookupclient/examples/rooms/auction.js"), port, l.path("auctions"), "5"}
+		return []string{"node", repoPath("examples/rooms/auction.js"), port, l.path("auctions"), "5"}
 	}
 	a := l.startAgents(1, service, "--route=auction=/auctions/{key}", "--hooks=/berth", "--alarms", "--idle-timeout=1s", "--health-interval=10s")[0]
 

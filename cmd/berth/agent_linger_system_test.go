@@ -24,7 +24,7 @@ import (
 
 // roomService is the Node.js game of the example.
 func roomService(port string) []string {
-	return []string{"node", repoPath("lookupclient/examples/rooms/server.js"), "game", port}
+	return []string{"node", repoPath("examples/rooms/server.js"), "game", port}
 }
 
 func roomFlags(linger time.Duration) []string {

@@ -16,7 +16,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-const servicesDir = ".ci/js/services/"
+const servicesDir = "test/agent/services/"
 
 // TestAgent_Recipes runs each recipe of the manual behind three agents and nginx. The service's users
 // check their data all the time, and a visit may fail only during the crash.

@@ -1,6 +1,6 @@
 // The example is a separate module so that programs which import berth do not depend on the
 // database drivers. go.work builds it with the enclosing berth.
-module github.com/berth/berth/lookupclient/examples/cart
+module github.com/berth/berth/examples/cart
 
 go 1.26.0
 

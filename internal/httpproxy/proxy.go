@@ -1,9 +1,9 @@
-// Package relay is the HTTP forwarder of the router and the agent. It knows nothing of identities.
+// Package httpproxy is the HTTP forwarder of the router and the agent. It knows nothing of identities.
 //
 // A [Proxy] carries one request over one hop, in full duplex, with its flushes, trailers and
 // protocol upgrades. The caller's transport chooses the destination, and does any retries. The
-// suite in cmd/differential checks that applications cannot tell the difference.
-package relay
+// suite in test/differential checks that applications cannot tell the difference.
+package httpproxy
 
 import (
 	"net/http"

@@ -1,14 +1,14 @@
-package typed
+package parse
 
 import (
 	"fmt"
 	"strings"
 )
 
-// ParseAddress removes the surrounding spaces from an address, and an http:// or https:// prefix
+// Address removes the surrounding spaces from an address, and an http:// or https:// prefix
 // with its trailing slash. It does not validate the host or the port. If secure is true, the prefix
 // was https://, and the caller must either use TLS or fail.
-func ParseAddress(s string) (address string, secure bool, err error) {
+func Address(s string) (address string, secure bool, err error) {
 	s = strings.TrimSpace(s)
 	scheme, rest, ok := strings.Cut(s, "://")
 	if !ok {

@@ -1,9 +1,9 @@
-// Package typed parses values in the forms that people type, for flags, environment variables and
+// Package parse parses values in the forms that people type, for flags, environment variables and
 // HTTP requests: durations, enum names, comma-separated lists and addresses.
 //
 // Each parser accepts everything that its strict counterpart accepts, with the same result. It
 // rejects a value that has two plausible meanings, and the error says what to write instead.
-package typed
+package parse
 
 import (
 	"fmt"
@@ -26,10 +26,10 @@ var unitSymbols = map[string]string{
 	"week": "w", "weeks": "w",
 }
 
-// ParseDuration parses what [time.ParseDuration] does, and also days (24 hours), weeks, spaces and
+// Duration parses what [time.ParseDuration] does, and also days (24 hours), weeks, spaces and
 // units that are spelled out or in upper case: "1d", "1h 30m", "10 Minutes". It rejects a number
 // without a unit, except 0, and the unit "M", which means months in many programs.
-func ParseDuration(s string) (time.Duration, error) {
+func Duration(s string) (time.Duration, error) {
 	months := false
 	compact := durationUnit.ReplaceAllStringFunc(strings.TrimSpace(s), func(match string) string {
 		unit := strings.TrimSpace(match[1:])

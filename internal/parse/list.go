@@ -1,4 +1,4 @@
-package typed
+package parse
 
 import (
 	"encoding/csv"
@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// ParseList splits s at commas and line breaks. It drops the spaces around items, and empty items.
+// List splits s at commas and line breaks. It drops the spaces around items, and empty items.
 // As in CSV, an item in double quotes can contain commas.
 //
 // The empty string is the empty list. Any other string without an item is an error: "," is usually
 // what remains of "$A,$B" if both variables are unset, and must not select a default.
-func ParseList(s string) ([]string, error) {
+func List(s string) ([]string, error) {
 	r := csv.NewReader(strings.NewReader(s))
 	r.TrimLeadingSpace, r.FieldsPerRecord = true, -1
 	lines, err := r.ReadAll()

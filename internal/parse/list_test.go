@@ -1,4 +1,4 @@
-package typed_test
+package parse_test
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 	"testing"
 	"unicode"
 
-	"github.com/berth/berth/internal/typed"
+	"github.com/berth/berth/internal/parse"
 )
 
 func TestParseList(t *testing.T) {
@@ -16,13 +16,13 @@ func TestParseList(t *testing.T) {
 		"": nil, "a": {"a"}, "a,b,": {"a", "b"}, " a , b ,, c d": {"a", "b", "c d"},
 		"a,\r\nb\nc\n": {"a", "b", "c"}, `a, "b,c"`: {"a", "b,c"},
 	} {
-		if got, err := typed.ParseList(in); !slices.Equal(got, want) || err != nil {
-			t.Errorf("ParseList(%q) = %q, %v, want %q", in, got, err, want)
+		if got, err := parse.List(in); !slices.Equal(got, want) || err != nil {
+			t.Errorf("List(%q) = %q, %v, want %q", in, got, err, want)
 		}
 	}
 	for _, in := range []string{",", " ", " , \n", `a,"b`} {
-		if got, err := typed.ParseList(in); err == nil {
-			t.Errorf("ParseList(%q) = %q, want an error", in, got)
+		if got, err := parse.List(in); err == nil {
+			t.Errorf("List(%q) = %q, want an error", in, got)
 		}
 	}
 }
@@ -35,13 +35,13 @@ func TestParseAddress(t *testing.T) {
 		{"", "", false}, {" a:1 ", "a:1", false}, {":7420", ":7420", false}, {"https:1", "https:1", false},
 		{"http://a:1", "a:1", false}, {"HTTPS://A:1/", "A:1", true}, {"https://[::1]:1", "[::1]:1", true},
 	} {
-		if got, secure, err := typed.ParseAddress(tt.in); got != tt.want || secure != tt.secure || err != nil {
-			t.Errorf("ParseAddress(%q) = %q, %t, %v, want %q, %t", tt.in, got, secure, err, tt.want, tt.secure)
+		if got, secure, err := parse.Address(tt.in); got != tt.want || secure != tt.secure || err != nil {
+			t.Errorf("Address(%q) = %q, %t, %v, want %q, %t", tt.in, got, secure, err, tt.want, tt.secure)
 		}
 	}
 	for _, in := range []string{"http://", "grpcs://a:1", "http://a:1/v1", "http://u:p@a:1", "http://https://a:1"} {
-		if got, _, err := typed.ParseAddress(in); err == nil {
-			t.Errorf("ParseAddress(%q) = %q, want an error", in, got)
+		if got, _, err := parse.Address(in); err == nil {
+			t.Errorf("Address(%q) = %q, want an error", in, got)
 		}
 	}
 }
@@ -72,9 +72,9 @@ func TestAddressList_Spellings(t *testing.T) {
 			in += pick("", " ", "\t") + text + pick(",", " ,", ",,", "\n", ",\r\n")
 			want = append(want, fmt.Sprint(address, scheme == "https"))
 		}
-		items, err := typed.ParseList(in)
+		items, err := parse.List(in)
 		for _, item := range items {
-			address, secure, err := typed.ParseAddress(item)
+			address, secure, err := parse.Address(item)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -92,10 +92,10 @@ func TestEnum_Spellings(t *testing.T) {
 	for range 1000 {
 		want := names[r.IntN(len(names))]
 		in := mixCase(r, strings.Replace(want, "-", "_", r.IntN(3))) + strings.Repeat(" ", r.IntN(2))
-		if got, _ := typed.Enum(in, names...); got != want {
+		if got, _ := parse.Enum(in, names...); got != want {
 			t.Fatalf("Enum(%q) = %q, want %q", in, got, want)
 		}
-		if got, ok := typed.Enum(in+"x", names...); ok {
+		if got, ok := parse.Enum(in+"x", names...); ok {
 			t.Fatalf("Enum(%q) = %q, want no match", in+"x", got)
 		}
 	}

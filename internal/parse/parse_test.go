@@ -1,4 +1,4 @@
-package typed_test
+package parse_test
 
 import (
 	"fmt"
@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/typed"
+	"github.com/berth/berth/internal/parse"
 )
 
 const day = 24 * time.Hour
@@ -19,13 +19,13 @@ func TestParseDuration(t *testing.T) {
 		" 1h 30m ": 90 * time.Minute, "10 Minutes": 10 * time.Minute, "1D12H": 36 * time.Hour,
 		"30sec": 30 * time.Second, "250MS": 250 * time.Millisecond,
 	} {
-		if got, err := typed.ParseDuration(in); got != want || err != nil {
-			t.Errorf("ParseDuration(%q) = %v, %v, want %v", in, got, err, want)
+		if got, err := parse.Duration(in); got != want || err != nil {
+			t.Errorf("Duration(%q) = %v, %v, want %v", in, got, err, want)
 		}
 	}
 	for _, in := range []string{"", "30", "d", "1M", "1H30M", "1y", "1 30m", "1,5h", "1h-5m", "1m s", "20000w"} {
-		if got, err := typed.ParseDuration(in); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%q", in)) {
-			t.Errorf("ParseDuration(%q) = %v, %v, want an error with the value", in, got, err)
+		if got, err := parse.Duration(in); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%q", in)) {
+			t.Errorf("Duration(%q) = %v, %v, want an error with the value", in, got, err)
 		}
 	}
 }
@@ -48,8 +48,8 @@ func TestParseDuration_Superset(t *testing.T) {
 			continue
 		}
 		accepted++
-		if got, err := typed.ParseDuration(in); got != want || err != nil {
-			t.Fatalf("ParseDuration(%q) = %v, %v, want %v", in, got, err, want)
+		if got, err := parse.Duration(in); got != want || err != nil {
+			t.Fatalf("Duration(%q) = %v, %v, want %v", in, got, err, want)
 		}
 	}
 	if accepted < 5000 {
@@ -74,8 +74,8 @@ func TestParseDuration_Spellings(t *testing.T) {
 			in += fmt.Sprint(part.n) + pick("", " ") + part.unit + pick("", " ", "\t")
 		}
 		want := time.Duration((((w*7+d)*24+h)*60+m)*60+s) * time.Second
-		if got, err := typed.ParseDuration(in); got != want || err != nil {
-			t.Fatalf("ParseDuration(%q) = %v, %v, want %v", in, got, err, want)
+		if got, err := parse.Duration(in); got != want || err != nil {
+			t.Fatalf("Duration(%q) = %v, %v, want %v", in, got, err, want)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func TestEnum(t *testing.T) {
 		"least-loaded": "least-loaded", "LEAST_LOADED": "least-loaded", " Least-Loaded ": "least-loaded",
 		"leader": "leader", "Leader": "LEADER", "least": "", "": "",
 	} {
-		if got, ok := typed.Enum(in, names...); got != want || ok != (want != "") {
+		if got, ok := parse.Enum(in, names...); got != want || ok != (want != "") {
 			t.Errorf("Enum(%q) = %q, %t, want %q", in, got, ok, want)
 		}
 	}

@@ -14,12 +14,12 @@ func apiMutants() []Mutant {
 		{
 			Name: "revealed-early", About: "a member's release is acknowledged before all servers see it (S7)", Checkers: staleRead,
 			Package: "raftnode", Test: "TestReadLease_ReleaseWaitsForHolders",
-			patches: []patch{{"raftnode/internal/memberstream/reports.go", "group.Complete(m.Group.View(), removed)", "true"}},
+			patches: []patch{{"raftnode/internal/memberstream/reports.go", "raftgroup.Complete(m.Group.View(), removed)", "true"}},
 			Gap:     "in the simulation, a member never passes that acknowledgment on to a client",
 		},
 		{
 			Name: "keepalive-without-pulse", About: "the leader renews member leases without confirming its leadership (M2)", Checkers: twoOwners,
-			patches: []patch{{"raftnode/internal/leader/driver.go", "	p, err := d.group.CheckLeadership(ctx, maxDelay)\n", "	p, err := group.LeadershipCheck{T0: d.config.Now(), Tenure: d.tenure}, error(nil)\n"}},
+			patches: []patch{{"raftnode/internal/leader/driver.go", "	p, err := d.group.CheckLeadership(ctx, maxDelay)\n", "	p, err := raftgroup.LeadershipCheck{T0: d.config.Now(), Tenure: d.tenure}, error(nil)\n"}},
 		},
 		{
 			Name: "ack-before-commit", About: "a removal is acknowledged when it is proposed, not when it is committed", Checkers: append([]string{"order", "linearizable"}, twoOwners...),
@@ -29,7 +29,7 @@ func apiMutants() []Mutant {
 		{
 			Name: "session-without-pulse", About: "the leader renews lock sessions without confirming its leadership", Checkers: twoHolders,
 			Seeds:   300, // about one seed in fifty detects it
-			patches: []patch{{"raftnode/internal/leader/locks.go", "	p, err := d.group.CheckLeadership(ctx, d.config.BatchDelay)\n", "	p, err := group.LeadershipCheck{T0: d.config.Now(), Tenure: d.tenure}, error(nil)\n"}},
+			patches: []patch{{"raftnode/internal/leader/locks.go", "	p, err := d.group.CheckLeadership(ctx, d.config.BatchDelay)\n", "	p, err := raftgroup.LeadershipCheck{T0: d.config.Now(), Tenure: d.tenure}, error(nil)\n"}},
 		},
 		{
 			Name: "refusal-of-what-was-done", About: "some moves are reported as rejected although they were applied", Checkers: wrongResult,

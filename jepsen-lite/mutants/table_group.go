@@ -6,7 +6,7 @@ func groupMutants() []Mutant {
 		{
 			Name: "own-lease-from-the-proof", About: "the leader counts its own read lease from the commit of a pulse instead of its proposal (S8)", Checkers: staleRead,
 			Package: "raftnode", Test: "TestReadLease_MeasuredFromRequest",
-			patches: []patch{{"raftnode/internal/group/readlease.go", "own, ok := p.Tenure.ownLease(p.T0)", "own, ok := p.Tenure.ownLease(g.config.Now())"}},
+			patches: []patch{{"raftnode/internal/raftgroup/readlease.go", "own, ok := p.Tenure.ownLease(p.T0)", "own, ok := p.Tenure.ownLease(g.config.Now())"}},
 			Gap:     "an acknowledgment must be delayed for longer than an election takes, and by then the followers have started one",
 		},
 		{
@@ -15,23 +15,23 @@ func groupMutants() []Mutant {
 		},
 		{
 			Name: "leader-believed", About: "hashicorp/raft's VerifyLeader replaces the pulse (S2)", Checkers: append([]string{"owner", "lock", "fence"}, staleRead...),
-			Package: "raftnode/internal/group", Test: "TestFault_StaleVerifyLeader",
-			patches: []patch{{"raftnode/internal/group/group.go", "	return g.batcher.checkLeadership(ctx, delay)\n", "	t := g.Tenure()\n	if t == nil || g.raft.VerifyLeader().Error() != nil {\n		return LeadershipCheck{}, ErrNotLeader\n	}\n	return LeadershipCheck{T0: g.config.Now(), Index: g.View().Index, Tenure: t}, nil\n"}},
+			Package: "raftnode/internal/raftgroup", Test: "TestFault_StaleVerifyLeader",
+			patches: []patch{{"raftnode/internal/raftgroup/group.go", "	return g.batcher.checkLeadership(ctx, delay)\n", "	t := g.Tenure()\n	if t == nil || g.raft.VerifyLeader().Error() != nil {\n		return LeadershipCheck{}, ErrNotLeader\n	}\n	return LeadershipCheck{T0: g.config.Now(), Index: g.View().Index, Tenure: t}, nil\n"}},
 			Gap:     "an acknowledgment must be delayed for longer than an election takes; the model checker detects it, as rule S2 sound",
 		},
 		{
 			Name: "restore-merges", About: "restoring a snapshot keeps placements that are not in it", Checkers: divergence,
-			patches: []patch{{"raftnode/internal/group/machine.go", "	m.fsm = fsm.New(v)\n",
+			patches: []patch{{"raftnode/internal/raftgroup/machine.go", "	m.fsm = fsm.New(v)\n",
 				"	e := snapshot.NewEditor(v)\n	for p := range m.view.Load().Placements() {\n		if p.Owner != nil && v.Incarnation(p.Owner.Incarnation) != nil && e.Seek(p.Identity).Phase == 0 {\n			e.Put(p.Entry)\n		}\n	}\n	v = e.Publish()\n	m.fsm = fsm.New(v)\n"}},
 		},
 		{
 			Name: "unknown-is-refused", About: "an unknown outcome is reported as a rejection", Checkers: wrongResult,
-			patches: []patch{{"raftnode/internal/group/batch.go", "unknown := &UnknownError{Term: next.tenure.Term, Err: err}", "unknown := ErrNotLeader"}},
+			patches: []patch{{"raftnode/internal/raftgroup/batch.go", "unknown := &UnknownError{Term: next.tenure.Term, Err: err}", "unknown := ErrNotLeader"}},
 		},
 		{
 			Name: "epochs-by-the-clock", About: "epochs come from the leader's clock instead of the log index", Checkers: []string{"owner", "lock", "fence"},
 			patches: []patch{
-				{"raftnode/internal/group/batch.go", "Time: next.tenure.Time(v)}", "Time: uint64(b.now() / 1e6)}"},
+				{"raftnode/internal/raftgroup/batch.go", "Time: next.tenure.Time(v)}", "Time: uint64(b.now() / 1e6)}"},
 				{"fsm/machine.go", "v.Index-v.Cluster.EpochBase, m.position", "m.entry.batch.Time%placement.GenerationIndexes, m.position"},
 			},
 		},

@@ -9,7 +9,7 @@ func nodeMutants() []Mutant {
 	return []Mutant{
 		{
 			Name: "stale-reads", About: "servers serve reads from their local state without a read index", Checkers: staleRead,
-			patches: []patch{{readIndex, "	lastErr := error(group.ErrNotLeader)\n	for {\n", "	lastErr := error(group.ErrNotLeader)\n	for {\n		if g := b.group(); g != nil {\n			return g.View(), nil\n		}\n"}},
+			patches: []patch{{readIndex, "	lastErr := error(raftgroup.ErrNotLeader)\n	for {\n", "	lastErr := error(raftgroup.ErrNotLeader)\n	for {\n		if g := b.group(); g != nil {\n			return g.View(), nil\n		}\n"}},
 		},
 		{
 			Name: "no-pulse-for-reads", About: "the leader serves reads without confirming its leadership", Checkers: staleRead,

@@ -2,25 +2,25 @@ package mutants
 
 // offerMutants returns the mutants that break the rules of offers.
 func offerMutants() []Mutant {
-	const book, offers = "raftnode/internal/leader/offer/book.go", "raftnode/internal/leader/offer"
-	const tenureLog, groups = "raftnode/internal/group/tenurelog.go", "raftnode/internal/group"
+	const tracker, offers = "raftnode/internal/leader/offer/tracker.go", "raftnode/internal/leader/offer"
+	const tenureLog, groups = "raftnode/internal/raftgroup/tenurelog.go", "raftnode/internal/raftgroup"
 	const propose = "raftnode/internal/leader/offer/propose.go"
 	const overtaken = "another placement has to start and end between an offer and its commit"
 	return []Mutant{
 		{
 			Name: "place-overtakes-offer", About: "a Place does not wait for the offer of its identity (O1)", Checkers: wrongResult,
 			Package: offers, Test: "TestPlace_WaitsForOffer", Gap: overtaken,
-			patches: []patch{{book, "			o.waiters = append(o.waiters, it)\n			it.wait()\n", "			ready = append(ready, i)\n"}},
+			patches: []patch{{tracker, "			o.waiters = append(o.waiters, it)\n			it.wait()\n", "			ready = append(ready, i)\n"}},
 		},
 		{
 			Name: "offer-overtakes-place", About: "an offer starts while a Place is in flight (O1)", Checkers: wrongResult,
 			Package: offers, Test: "TestPlace_InFlight", Gap: overtaken,
-			patches: []patch{{book, "mayOffer && b.commands[id] == 0 && ", "mayOffer && "}},
+			patches: []patch{{tracker, "mayOffer && b.commands[id] == 0 && ", "mayOffer && "}},
 		},
 		{
 			Name: "offer-after-unknown", About: "an offer starts after a Place whose outcome is unknown (O1)", Checkers: wrongResult,
 			Package: offers, Test: "TestPlace_UnknownOutcome", Gap: overtaken,
-			patches: []patch{{book, "	if unknown := asUnknown(err); unknown != nil {\n", "	if unknown := asUnknown(nil); unknown != nil {\n"}},
+			patches: []patch{{tracker, "	if unknown := asUnknown(err); unknown != nil {\n", "	if unknown := asUnknown(nil); unknown != nil {\n"}},
 		},
 		{
 			Name: "offer-outlives-tenure", About: "an offer can be committed in the server's next tenure (O2)", Checkers: wrongResult,

@@ -2,7 +2,7 @@ package mutants
 
 // wakeMutants returns the mutants with which a member or an application loses a deadline.
 func wakeMutants() []Mutant {
-	const book = "lookupclient/internal/alarms/book.go"
+	const tracker = "lookupclient/internal/alarms/tracker.go"
 	list := []Mutant{
 		{
 			Name: "deadline-before-alarm", About: "an application stores a deadline before it sets the alarm",
@@ -20,12 +20,12 @@ func wakeMutants() []Mutant {
 		{
 			Name: "alarm-ends-own-set", About: "the result of an alarm callback omits a time that was set during the call (W1)",
 			Package: "lookupclient", Test: "TestAlarm_CallbackSetsNext",
-			patches: []patch{{book, "nextMs = earliest(nextMs, c.nextMs)", ""}},
+			patches: []patch{{tracker, "nextMs = earliest(nextMs, c.nextMs)", ""}},
 		},
 		{
 			Name: "set-skipped-after-alarm", About: "a member skips a WakeBy because of an alarm that has been called since (W2)",
 			Package: "lookupclient", Test: "TestAlarm_DueDuringWrite",
-			patches: []patch{{book, "bound.atMs.Store(0)", ""}},
+			patches: []patch{{tracker, "bound.atMs.Store(0)", ""}},
 		},
 	}
 	for i := range list {

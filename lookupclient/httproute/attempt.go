@@ -16,7 +16,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
@@ -65,7 +65,7 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	a.header[0], a.id = a.buffer.Encode(p.Identity, p.Epoch, hops, route.Chain(ctx)...)
 
 	t, plain := a.transport.(*http.Transport)
-	_, ofAgent := a.transport.(*relay.Transport)
+	_, ofAgent := a.transport.(*httpproxy.Transport)
 	a.stock = plain || ofAgent
 	if !a.stock || a.url.Scheme != "http" || plain && t.Protocols != nil && t.Protocols.UnencryptedHTTP2() {
 		ctx, a.cancel = context.WithCancelCause(ctx)

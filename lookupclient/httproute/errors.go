@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/internal/throttle"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
@@ -19,7 +19,7 @@ func reject(w http.ResponseWriter, req *http.Request, attempt string, err error)
 		status = http.StatusMisdirectedRequest
 	}
 	if urgent := gone || req.ContentLength < 0; urgent && req.ProtoMajor == 1 && req.ContentLength != 0 {
-		relay.CloseAfterResponse(w) // or net/http would wait for the body before it responds
+		httpproxy.CloseAfterResponse(w) // or net/http would wait for the body before it responds
 	}
 	w.Header().Set(headerNotHandled, attempt)
 	w.Header().Set("Cache-Control", "no-store")
@@ -69,7 +69,7 @@ func Status(err error) int {
 	switch {
 	case errors.As(err, new(*http.MaxBytesError)):
 		return http.StatusRequestEntityTooLarge
-	case errors.Is(err, relay.ErrBadBody):
+	case errors.Is(err, httpproxy.ErrBadBody):
 		return http.StatusBadRequest
 	case errors.Is(err, ErrOutcomeUnknown):
 		return http.StatusBadGateway

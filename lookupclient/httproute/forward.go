@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
@@ -52,7 +52,7 @@ func (fw *forwarder) forward(w http.ResponseWriter, req *http.Request, id placem
 	if f.subscriber {
 		f.beginStream()
 	}
-	proxy := relay.Proxy{Transport: f, Rewrite: f.rewrite, Inspect: f.inspect, Fail: f.fail, SameMiddleware: f.peer}
+	proxy := httpproxy.Proxy{Transport: f, Rewrite: f.rewrite, Inspect: f.inspect, Fail: f.fail, SameMiddleware: f.peer}
 	proxy.ServeHTTP(w, f.in)
 }
 
@@ -143,7 +143,7 @@ func (f *forwarding) End() {
 
 func (f *forwarding) finish() {
 	if f.isStream {
-		if t := relay.TunnelOf(f.in.Context()); t.IsOpen() {
+		if t := httpproxy.TunnelOf(f.in.Context()); t.IsOpen() {
 			streams := f.streams
 			streams.add(t)
 			t.AfterClose(func() { streams.remove(t) })

@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
@@ -201,7 +201,7 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 		}
 		x.run(ctx, a, h.subscriber, h.handler)
 		if x.hijacked {
-			holdForTunnel(h.host, a, relay.TunnelOf(req.Context()))
+			holdForTunnel(h.host, a, httpproxy.TunnelOf(req.Context()))
 		}
 		if x.status >= http.StatusInternalServerError {
 			return route.ErrHandlerFailed

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 )
 
 // passedBytesMax is how much of a response net/http buffers, so that a write cannot block.
@@ -138,7 +138,7 @@ func (o *output) send() (err error) {
 func keepUndeclaredTrailers(w http.ResponseWriter) {
 	for name := range w.Header() {
 		if strings.HasPrefix(name, http.TrailerPrefix) {
-			_ = relay.Flush(w)
+			_ = httpproxy.Flush(w)
 			return
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"sync/atomic"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
 
@@ -89,7 +89,7 @@ func (t *tunnel) Write(p []byte) (int, error) {
 
 func (t *tunnel) explain(err error) error {
 	if err != nil && t.aborted.Load() {
-		return fmt.Errorf("%w: %w", relay.ErrServerGone, err)
+		return fmt.Errorf("%w: %w", httpproxy.ErrServerGone, err)
 	}
 	return err
 }
@@ -103,4 +103,4 @@ func (t *tunnel) Close() error {
 }
 
 // CloseWrite lets a forwarder pass on a half-close.
-func (t *tunnel) CloseWrite() error { return relay.CloseWrite(t.ReadWriteCloser) }
+func (t *tunnel) CloseWrite() error { return httpproxy.CloseWrite(t.ReadWriteCloser) }

@@ -7,7 +7,7 @@ import (
 	"time"
 	"weak"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 )
@@ -16,7 +16,7 @@ import (
 func TestTunnel_OutlivesItsRequest(t *testing.T) {
 	t.Parallel()
 	app := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveStreams(w, r, nil) }), false)
-	proxy := &relay.Proxy{
+	proxy := &httpproxy.Proxy{
 		Transport: app.Client().Transport,
 		Rewrite:   func(out *http.Request) { out.URL.Scheme, out.URL.Host = "http", app.Listener.Addr().String() },
 		Fail:      func(_ http.ResponseWriter, _ *http.Request, err error) { t.Error(err) },
@@ -24,7 +24,7 @@ func TestTunnel_OutlivesItsRequest(t *testing.T) {
 	requests := make(chan weak.Pointer[http.Request], 100)
 	detach := func(next http.Handler) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
-			next.ServeHTTP(w, r.WithContext(relay.WithTunnel(r.Context(), &relay.Tunnel{})))
+			next.ServeHTTP(w, r.WithContext(httpproxy.WithTunnel(r.Context(), &httpproxy.Tunnel{})))
 			requests <- weak.Make(r)
 		}
 	}

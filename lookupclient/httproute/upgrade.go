@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
@@ -28,7 +28,7 @@ type upgradedConn struct {
 // newUpgradedConn wraps conn, and makes buffers use the result.
 func newUpgradedConn(x *exchange, conn net.Conn, buffers *bufio.ReadWriter) *upgradedConn {
 	c := &upgradedConn{raw: conn, activation: x.activation, closed: make(chan struct{})}
-	c.Conn = relay.WithRestartCode(conn, x.in, c.isStopping)
+	c.Conn = httpproxy.WithRestartCode(conn, x.in, c.isStopping)
 	c.unmarked.Store(x.marked)
 	pending, _ := buffers.Peek(buffers.Reader.Buffered())
 	buffers.Reader.Reset(io.MultiReader(bytes.NewReader(slices.Clone(pending)), c))
@@ -36,7 +36,7 @@ func newUpgradedConn(x *exchange, conn net.Conn, buffers *bufio.ReadWriter) *upg
 	_ = buffers.Flush()
 	buffers.Writer.Reset(c)
 	cancel := x.cancelHandler
-	if t := relay.TunnelOf(x.in.Context()); t != nil {
+	if t := httpproxy.TunnelOf(x.in.Context()); t != nil {
 		cancel = t.End // which does not retain the request
 	}
 	go func() {
@@ -49,7 +49,7 @@ func newUpgradedConn(x *exchange, conn net.Conn, buffers *bufio.ReadWriter) *upg
 }
 
 // holdForTunnel keeps a in use until t has closed. t may be nil.
-func holdForTunnel(host route.Host, a *lookupclient.Activation, t *relay.Tunnel) {
+func holdForTunnel(host route.Host, a *lookupclient.Activation, t *httpproxy.Tunnel) {
 	if !t.IsOpen() {
 		return
 	}
@@ -105,7 +105,7 @@ func (c *upgradedConn) Close() error {
 }
 
 // CloseWrite lets a handler that is itself a proxy pass on a half-close.
-func (c *upgradedConn) CloseWrite() error { return relay.CloseWrite(c.Conn) }
+func (c *upgradedConn) CloseWrite() error { return httpproxy.CloseWrite(c.Conn) }
 
 // NetConn returns the underlying connection, as the method of a tls.Conn does.
 func (c *upgradedConn) NetConn() net.Conn { return c.raw }

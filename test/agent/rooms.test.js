@@ -1,11 +1,11 @@
-// Runs the example lookupclient/examples/rooms as its README does, and plays it in Chromium.
+// Runs the example examples/rooms as its README does, and plays it in Chromium.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { Sandbox, until } from "./console/harness.js";
+import { Sandbox, until } from "../console/harness.js";
 
 /** @param {string} name */
 const repoPath = (name) => fileURLToPath(new URL(`../../${name}`, import.meta.url));
@@ -14,7 +14,7 @@ test("a room outlasts a deployment, and starts again after a crash", async (t) =
   const sandbox = new Sandbox();
   t.after(() => sandbox.close());
   const env = { ...process.env, BERTH: repoPath("bin/berth"), PORT: "0" };
-  const demo = spawn(process.execPath, [repoPath("lookupclient/examples/rooms/demo.js")], { env, stdio: ["pipe", "pipe", "inherit"] });
+  const demo = spawn(process.execPath, [repoPath("examples/rooms/demo.js")], { env, stdio: ["pipe", "pipe", "inherit"] });
   const exit = once(demo, "exit");
   t.after(async () => {
     demo.kill("SIGINT");

@@ -1,4 +1,4 @@
-// Package houserules contains only tests. They check rules that the compiler does not: which
+// Package architecture contains only tests. They check rules that the compiler does not: which
 // packages may import which, that the packages that replicas run are pure, and that every package
 // has a substantial doc comment.
 //
@@ -15,4 +15,4 @@
 //
 // A pure package uses no clock, network, disk, goroutines or floating point. It uses randomness
 // only for the shape of snapshot's trees, and no result depends on map iteration order.
-package houserules
+package architecture

@@ -1,4 +1,4 @@
-package houserules
+package architecture
 
 import (
 	"go/ast"

@@ -1,4 +1,4 @@
-package houserules
+package architecture
 
 import (
 	"encoding/json"

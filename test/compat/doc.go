@@ -2,7 +2,7 @@
 // docs/upgrading.md#what-keeps-working promises. It holds only tests, which `make compat` runs. They
 // need Go, git and the full history. To run one check:
 //
-//	go -C .ci/compat test -v -run 'Compat/(build|data)'
+//	go -C test/compat test -v -run 'Compat/(build|data)'
 //
 // The tests import nothing from berth. They build both versions and observe them from outside.
 // Most checks turn a version into a set of facts, such as "berth lookup takes -o", and fail if the

@@ -1,6 +1,6 @@
 // The checks behind `make compat`. They are a module of their own, so that the root module gains no
 // dependency and `go test ./...` does not run them.
-module github.com/berth/berth/compat
+module github.com/berth/berth/test/compat
 
 go 1.26.0
 

@@ -17,7 +17,7 @@ import (
 
 const (
 	repository = "../.."
-	binDir     = "../cache/compat"
+	binDir     = "../../.ci/cache/compat"
 	treeName   = "tree"
 )
 

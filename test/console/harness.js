@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 
-const binary = fileURLToPath(new URL("../../../bin/berth", import.meta.url));
+const binary = fileURLToPath(new URL("../../bin/berth", import.meta.url));
 const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(BERTH|OTEL)_/.test(name)));
 const timeoutMs = 60_000;
 

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

@@ -1,6 +1,6 @@
 // The differential suite is a separate module, so that berth does not depend on web frameworks.
 // go.work builds it with the enclosing berth.
-module github.com/berth/berth/cmd/differential
+module github.com/berth/berth/test/differential
 
 go 1.26.0
 

@@ -1,6 +1,6 @@
 // Tests of package fence against real databases. They are a separate module so that programs which
 // import berth do not depend on the database drivers. go.work builds them with the enclosing berth.
-module github.com/berth/berth/lookupclient/fence/drivers
+module github.com/berth/berth/test/fence
 
 go 1.26.0
 

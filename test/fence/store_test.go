@@ -1,4 +1,4 @@
-package drivers
+package fence
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 
 // text returns the SQL or Lua source under test.
 func text(name string) string {
-	b, err := os.ReadFile(filepath.Join("..", name))
+	b, err := os.ReadFile(filepath.Join("../../lookupclient/fence", name))
 	if err != nil {
 		panic(err)
 	}

@@ -1,6 +1,6 @@
 // The benchmarks that compare berth with other systems. They are a separate module so that programs
 // which import berth do not depend on those systems. go.work builds them with the enclosing berth.
-module github.com/berth/berth/cmd/peers
+module github.com/berth/berth/test/peers
 
 go 1.26.0
 

@@ -10,11 +10,11 @@ import (
 
 // sources are the files from which the manual may take Go code. CI compiles all of them.
 var sources = []string{
-	"cmd/internal/samples/samples.go",
-	"cmd/differential/sample_test.go",
+	"test/samples/samples.go",
+	"test/differential/sample_test.go",
 	"lookupclient/example_test.go",
-	"lookupclient/examples/cart/*.go",
-	"lookupclient/fence/drivers/pgx_test.go",
+	"examples/cart/*.go",
+	"test/fence/pgx_test.go",
 }
 
 var (
@@ -44,7 +44,7 @@ func TestManual_GoCodeIsCompiled(t *testing.T) {
 // readFiles returns the repository's matching files by name, without indentation.
 func readFiles(t *testing.T, patterns ...string) map[string]string {
 	t.Helper()
-	repo := os.DirFS("../../..")
+	repo := os.DirFS("../..")
 	files := map[string]string{}
 	for _, pattern := range patterns {
 		names, err := fs.Glob(repo, pattern)

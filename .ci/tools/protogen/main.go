@@ -75,7 +75,7 @@ func main() {
 			log.Fatalf("%s: %v", j.file, err)
 		}
 	}
-	if err := copyProto(root, "lookupclient/apiv1/berth.proto", "lookupclient/examples/node/berth.proto"); err != nil {
+	if err := copyProto(root, "lookupclient/apiv1/berth.proto", "examples/node/berth.proto"); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 )
 
 // statusClientGone is logged, as by nginx, if the client went away before the response.
@@ -20,9 +20,9 @@ type access struct {
 	report    *reporter
 	req       *http.Request
 	target    target
-	fromAgent bool          // another agent has forwarded the request, and measures it
-	tunnel    *relay.Tunnel // nil unless the request is for a WebSocket with a key
-	poll      *poll         // nil unless the request may be a long poll
+	fromAgent bool              // another agent has forwarded the request, and measures it
+	tunnel    *httpproxy.Tunnel // nil unless the request is for a WebSocket with a key
+	poll      *poll             // nil unless the request may be a long poll
 
 	begin    time.Time
 	wait     time.Duration // until the response's headers

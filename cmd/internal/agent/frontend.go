@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/busiest"
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/peertls"
@@ -33,8 +33,8 @@ const ownerWaitMin, ownerWaitMax = 15 * time.Second, 2 * time.Minute
 type frontend struct {
 	table     *routeTable
 	report    *reporter
-	router    httproute.Router // without a member
-	transport *relay.Transport // of router
+	router    httproute.Router     // without a member
+	transport *httpproxy.Transport // of router
 	peers     *peerList
 	polls     *pollMover
 	usage     *usageTable
@@ -56,7 +56,7 @@ type backend struct {
 }
 
 func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, trust *peertls.Trust, report *reporter) *frontend {
-	transport := &relay.Transport{Base: trust.Transport()}
+	transport := &httpproxy.Transport{Base: trust.Transport()}
 	transport.Base.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
 	f := &frontend{table: table, transport: transport, trust: trust, report: report, accessLog: c.AccessLog}
 	f.peers = newPeerList(c, client, report)

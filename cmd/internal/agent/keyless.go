@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/placement"
@@ -41,7 +41,7 @@ func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to tar
 		w.Header().Set("Cache-Control", "no-store")
 		w.WriteHeader(http.StatusMisdirectedRequest)
 	default:
-		proxy := relay.Proxy{
+		proxy := httpproxy.Proxy{
 			Transport: anyCopyTransport{f.transport, f.peers, to.id.Kind},
 			Rewrite:   func(out *http.Request) { out.URL.Scheme = f.router.Scheme },
 			Fail:      f.report.routingError,
@@ -69,7 +69,7 @@ func (f *frontend) tryLocally(w http.ResponseWriter, req *http.Request, to targe
 
 // anyCopyTransport sends a request to the first of the other agents that takes it.
 type anyCopyTransport struct {
-	transport *relay.Transport
+	transport *httpproxy.Transport
 	peers     *peerList
 	kind      string
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -144,7 +144,7 @@ func (m *pollMover) wrap(keyed http.Handler) http.Handler {
 }
 
 // serve passes the request to the service through proxy, unless it holds up its key's stop.
-func (p *poll) serve(proxy relay.Proxy, r *runningRequest) {
+func (p *poll) serve(proxy httpproxy.Proxy, r *runningRequest) {
 	ctx := r.req.Context()
 	watch := time.AfterFunc(pollWatchDelay, func() {
 		if p.awaitLockout(ctx, r.activation) && !p.decided.Swap(true) {

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/internal/throttle"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
@@ -105,11 +105,11 @@ func (r *reporter) respond(w http.ResponseWriter, status int, text string) {
 
 // rejectBadBody responds and returns true if the request's body has caused err.
 func (r *reporter) rejectBadBody(w http.ResponseWriter, req *http.Request, err error) bool {
-	bad := errors.Is(err, relay.ErrBadBody)
+	bad := errors.Is(err, httpproxy.ErrBadBody)
 	if bad && clientIsGone(req) {
 		w.WriteHeader(http.StatusBadRequest) // a canceled upload does not count as an error
 	} else if bad {
-		r.respond(w, http.StatusBadRequest, relay.ErrBadBody.Error())
+		r.respond(w, http.StatusBadRequest, httpproxy.ErrBadBody.Error())
 	}
 	return bad
 }

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 )
 
 // responseSource is the part of a response that holds a key which the service has generated.
@@ -76,7 +76,7 @@ func (s location) key(resp *http.Response) (string, error) {
 
 // splitPath returns the decoded segments of an absolute path.
 func splitPath(u *url.URL) []string {
-	segments := strings.Split(strings.TrimPrefix(relay.RawPath(u), "/"), "/")
+	segments := strings.Split(strings.TrimPrefix(httpproxy.RawPath(u), "/"), "/")
 	for i, s := range segments {
 		segments[i], _ = url.PathUnescape(s) // RawPath returns a valid encoding
 	}

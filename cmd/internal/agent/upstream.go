@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/connpool"
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 )
@@ -96,7 +96,7 @@ func (p *serviceProxy) serveInspected(w http.ResponseWriter, req *http.Request, 
 		p.requests.add(running)
 		defer p.requests.remove(running)
 	}
-	proxy := relay.Proxy{
+	proxy := httpproxy.Proxy{
 		Transport: p.pool,
 		Rewrite: func(out *http.Request) {
 			p.rewrite(out, a)

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/berth/berth/internal/typed"
+	"github.com/berth/berth/internal/parse"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -95,7 +95,7 @@ var leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*(\d)`)
 func (v *lenientValue) rewrite(s string) (string, error) {
 	switch kind := v.Type(); {
 	case kind == "duration":
-		d, err := typed.ParseDuration(s)
+		d, err := parse.Duration(s)
 		return d.String(), err
 	case kind == "bool":
 		return rewriteBool(s), nil
@@ -112,7 +112,7 @@ func (v *lenientValue) rewrite(s string) (string, error) {
 // rewriteItem rewrites a string flag, or one item of a list. It leaves free text alone.
 func (v *lenientValue) rewriteItem(s string) (string, error) {
 	values := v.flag.Annotations[string(enum)]
-	if name, ok := typed.Enum(s, values...); ok {
+	if name, ok := parse.Enum(s, values...); ok {
 		return name, nil
 	}
 	if slices.Equal(values, []string{"on", "off"}) { // YAML 1.1 tools, such as Helm, rewrite off as false
@@ -123,7 +123,7 @@ func (v *lenientValue) rewriteItem(s string) (string, error) {
 	if !v.has(Address) && !v.has(Host) {
 		return s, nil
 	}
-	address, secure, err := typed.ParseAddress(s)
+	address, secure, err := parse.Address(s)
 	v.https = v.https || secure
 	if v.has(Host) && strings.HasPrefix(address, "[") && strings.HasSuffix(address, "]") {
 		address = address[1 : len(address)-1]
@@ -132,7 +132,7 @@ func (v *lenientValue) rewriteItem(s string) (string, error) {
 }
 
 func (v *lenientValue) rewriteList(s string) (string, error) {
-	items, err := typed.ParseList(s)
+	items, err := parse.List(s)
 	if err != nil {
 		return "", err
 	}
@@ -152,7 +152,7 @@ func rewritePairs(s string) (string, error) {
 	if strings.Count(s, "=") < 2 {
 		return TrimPair(strings.TrimRight(s, ", \t\r\n")), nil
 	}
-	pairs, err := typed.ParseList(s)
+	pairs, err := parse.List(s)
 	if err != nil {
 		return "", err
 	}

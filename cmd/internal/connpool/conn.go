@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 )
 
 var (
@@ -165,4 +165,4 @@ func (c *upgradedConn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (c *upgradedConn) CloseWrite() error { return relay.CloseWrite(c.Conn) }
+func (c *upgradedConn) CloseWrite() error { return httpproxy.CloseWrite(c.Conn) }

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 )
 
 const (
@@ -66,7 +66,7 @@ func (p *Pool) probe(c *conn, budget *probeBudget) {
 		time.Sleep(idleTimeout) // the handler gets as long to finish as on an idle connection
 		p.Backlog.claimTurn(time.Now())
 	}
-	if relay.CloseWrite(c.socket) == nil { // this frees the service's thread
+	if httpproxy.CloseWrite(c.socket) == nil { // this frees the service's thread
 		_ = c.socket.SetReadDeadline(time.Now().Add(probeTimeout))
 		_, _ = c.in.Peek(1)
 	}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/relay"
+	"github.com/berth/berth/internal/httpproxy"
 )
 
 // Both are the values of [http.DefaultTransport].
@@ -105,7 +105,7 @@ func (u *upload) Read(p []byte) (int, error) {
 		return 0, errDeclined
 	}
 	n, err := u.ReadCloser.Read(p)
-	isLong := u.conn.writer.bytes.Load()+int64(n) > relay.ShortBodyBytes
+	isLong := u.conn.writer.bytes.Load()+int64(n) > httpproxy.ShortBodyBytes
 	if !u.watched && (isLong || time.Since(u.conn.sent) >= watchInterval) {
 		u.watched = true
 		go u.watchBuffers()

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/berth/berth/cmd/internal/cli"
-	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/cmd/internal/telemetry"
+	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 )

@@ -12,7 +12,7 @@ import (
 
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
-	"github.com/berth/berth/internal/typed"
+	"github.com/berth/berth/internal/parse"
 )
 
 // export is the configuration of one signal: traces or metrics.
@@ -123,7 +123,7 @@ func (s *settings) enumList(variable string, supported ...string) (names []strin
 
 // match returns the supported spelling of a value, or the empty string.
 func (s *settings) match(variable, value string, supported []string) string {
-	name, ok := typed.Enum(value, supported...)
+	name, ok := parse.Enum(value, supported...)
 	value = strings.TrimSpace(value)
 	if !ok && value != "" {
 		s.warn("ignoring %.80q in %s: berth supports only %s", value, variable, strings.Join(supported, " and "))

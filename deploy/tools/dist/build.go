@@ -43,7 +43,7 @@ func clone(repository, dir string) error {
 // tagReleases adds the tags of the releases to a clone, so that Go's version of a later commit sorts
 // after them even if the repository has no tags.
 func tagReleases(dir string) error {
-	releases, err := os.ReadFile(filepath.Join(dir, ".ci", "compat", "releases.txt"))
+	releases, err := os.ReadFile(filepath.Join(dir, "test", "compat", "releases.txt"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // an old commit
 	}

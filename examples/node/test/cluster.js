@@ -11,7 +11,7 @@ import { Client } from "../client.js";
 
 /** @import { AddressInfo, Server, Socket } from "node:net" */
 
-const berth = process.env.BERTH_BINARY ?? fileURLToPath(new URL("../../../../bin/berth", import.meta.url));
+const berth = process.env.BERTH_BINARY ?? fileURLToPath(new URL("../../../bin/berth", import.meta.url));
 
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1)); // which kills the servers
 

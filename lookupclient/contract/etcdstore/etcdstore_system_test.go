@@ -22,11 +22,11 @@ import (
 	"github.com/berth/berth/placement/placementtest"
 )
 
-// startEtcd builds the etcd that cmd/peers pins, starts it, and returns its client URL.
+// startEtcd builds the etcd that test/peers pins, starts it, and returns its client URL.
 func startEtcd(t *testing.T) string {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "etcd")
-	if out, err := exec.Command("go", "-C", "../../../cmd/peers", "build", "-o", program, "go.etcd.io/etcd/server/v3").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "-C", "../../../test/peers", "build", "-o", program, "go.etcd.io/etcd/server/v3").CombinedOutput(); err != nil {
 		t.Fatalf("build etcd: %v\n%s", err, out)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")

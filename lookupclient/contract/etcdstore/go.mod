@@ -1,5 +1,5 @@
 // The store is a separate module so that programs which import berth do not depend on etcd. It
-// shares its versions, and so its builds, with cmd/peers.
+// shares its versions, and so its builds, with test/peers.
 module github.com/berth/berth/lookupclient/contract/etcdstore
 
 go 1.26.0

@@ -37,17 +37,17 @@ type call struct {
 	nextMs  int64
 }
 
-// Book is the state of one incarnation's alarms. It is not safe for concurrent use.
-type Book struct {
+// Tracker is the state of one incarnation's alarms. It is not safe for concurrent use.
+type Tracker struct {
 	calls   map[reports.Key]*call
 	sets    map[reports.Key][]*Set // those that wait for an outcome
 	results map[reports.Key]int    // how many results of callbacks wait for an outcome
 	outbox  outbox
 }
 
-// NewBook returns an empty book.
-func NewBook() *Book {
-	return &Book{
+// NewTracker returns an empty tracker.
+func NewTracker() *Tracker {
+	return &Tracker{
 		calls:   map[reports.Key]*call{},
 		sets:    map[reports.Key][]*Set{},
 		results: map[reports.Key]int{},
@@ -56,14 +56,14 @@ func NewBook() *Book {
 }
 
 // Add queues a set.
-func (b *Book) Add(s *Set) {
+func (b *Tracker) Add(s *Set) {
 	s.report = &report{kind: apiv1.AlarmReport_SET, key: s.Key, atMs: s.AtMs, set: s}
 	b.sets[s.Key] = append(b.sets[s.Key], s)
 	b.outbox.add(s.report)
 }
 
-// Remove discards a set, if the book has it. The leader may still apply it.
-func (b *Book) Remove(s *Set) {
+// Remove discards a set, if the tracker has it. The leader may still apply it.
+func (b *Tracker) Remove(s *Set) {
 	i := slices.Index(b.sets[s.Key], s)
 	if i < 0 {
 		return
@@ -77,7 +77,7 @@ func (b *Book) Remove(s *Set) {
 
 // Begin records the start of a callback, which End or Fail must follow. It returns false if one is
 // running already. bound is nil if the activation has yet to start.
-func (b *Book) Begin(key reports.Key, version uint64, bound *Bound) bool {
+func (b *Tracker) Begin(key reports.Key, version uint64, bound *Bound) bool {
 	if b.calls[key] != nil {
 		return false
 	}
@@ -89,7 +89,7 @@ func (b *Book) Begin(key reports.Key, version uint64, bound *Bound) bool {
 }
 
 // End queues the result of a callback that has succeeded. nextMs is zero if no deadline remains.
-func (b *Book) End(key reports.Key, nextMs int64) {
+func (b *Tracker) End(key reports.Key, nextMs int64) {
 	c := b.calls[key]
 	nextMs = earliest(nextMs, c.nextMs) // W1
 	// Outcomes arrive in any order, so the version may already include a set that still waits.
@@ -100,22 +100,22 @@ func (b *Book) End(key reports.Key, nextMs int64) {
 }
 
 // Fail queues the result of a callback that has failed, or could not start.
-func (b *Book) Fail(key reports.Key, failure string) {
+func (b *Tracker) Fail(key reports.Key, failure string) {
 	failure = placement.FitText(failure, placement.ReasonBytesMax)
 	b.addResult(&report{kind: apiv1.AlarmReport_FAIL, key: key, failure: failure})
 }
 
-func (b *Book) addResult(r *report) {
+func (b *Tracker) addResult(r *report) {
 	delete(b.calls, r.key)
 	b.results[r.key]++
 	b.outbox.add(r)
 }
 
 // HasOpenResult reports whether the result of a callback waits for its outcome.
-func (b *Book) HasOpenResult(key reports.Key) bool { return b.results[key] > 0 }
+func (b *Tracker) HasOpenResult(key reports.Key) bool { return b.results[key] > 0 }
 
 // HandleOutcome handles the leader's response to a report.
-func (b *Book) HandleOutcome(o *apiv1.AlarmOutcome) {
+func (b *Tracker) HandleOutcome(o *apiv1.AlarmOutcome) {
 	r := b.outbox.acknowledge(o.GetNonce())
 	switch {
 	case r == nil:
@@ -128,7 +128,7 @@ func (b *Book) HandleOutcome(o *apiv1.AlarmOutcome) {
 	}
 }
 
-func (b *Book) finishSet(s *Set, o *apiv1.AlarmOutcome) {
+func (b *Tracker) finishSet(s *Set, o *apiv1.AlarmOutcome) {
 	b.Remove(s)
 	if o.Reason == "" {
 		s.Bound.atMs.Store(earliest(s.Bound.atMs.Load(), s.AtMs))
@@ -141,12 +141,12 @@ func (b *Book) finishSet(s *Set, o *apiv1.AlarmOutcome) {
 }
 
 // NextReports returns the reports for the next message to the leader, or nil.
-func (b *Book) NextReports(clock func() time.Duration) []*apiv1.AlarmReport {
+func (b *Tracker) NextReports(clock func() time.Duration) []*apiv1.AlarmReport {
 	return b.outbox.take(clock)
 }
 
 // RequeueIfSentBy queues the reports again that were sent at or before a time, and have no outcome.
-func (b *Book) RequeueIfSentBy(at time.Duration) { b.outbox.requeueIfSentBy(at) }
+func (b *Tracker) RequeueIfSentBy(at time.Duration) { b.outbox.requeueIfSentBy(at) }
 
 // earliest returns the earlier of two times, where zero means never.
 func earliest(a, b int64) int64 {

@@ -10,13 +10,13 @@ import (
 
 var key = reports.Key{Epoch: 1}
 
-// testBook is a book with one activation. It sends all reports at the time 1s.
-type testBook struct {
-	*Book
+// testTracker is a tracker with one activation. It sends all reports at the time 1s.
+type testTracker struct {
+	*Tracker
 	bound Bound
 }
 
-func (b *testBook) drain() (all []*apiv1.AlarmReport) {
+func (b *testTracker) drain() (all []*apiv1.AlarmReport) {
 	for {
 		batch := b.NextReports(func() time.Duration { return time.Second })
 		if batch == nil {
@@ -26,19 +26,19 @@ func (b *testBook) drain() (all []*apiv1.AlarmReport) {
 	}
 }
 
-func (b *testBook) add(atMs int64) *Set {
+func (b *testTracker) add(atMs int64) *Set {
 	s := &Set{Key: key, AtMs: atMs, Bound: &b.bound, Outcome: make(chan *apiv1.AlarmOutcome, 1)}
 	b.Add(s)
 	return s
 }
 
-func (b *testBook) accept(r *apiv1.AlarmReport, version uint64) {
+func (b *testTracker) accept(r *apiv1.AlarmReport, version uint64) {
 	b.HandleOutcome(&apiv1.AlarmOutcome{Nonce: r.Held.Nonce, Version: version})
 }
 
 // The later of two sets gets its outcome first, so the result has a version that includes both.
-func TestBook_ResultIncludesWaitingSet(t *testing.T) {
-	b := &testBook{Book: NewBook()}
+func TestTracker_ResultIncludesWaitingSet(t *testing.T) {
+	b := &testTracker{Tracker: NewTracker()}
 	b.Begin(key, 5, &b.bound)
 	if b.Begin(key, 5, &b.bound) {
 		t.Error("a second callback began")
@@ -53,8 +53,8 @@ func TestBook_ResultIncludesWaitingSet(t *testing.T) {
 }
 
 // A callback may end the alarm of an abandoned set before its outcome arrives.
-func TestBook_OnlySuccessCovers(t *testing.T) {
-	b := &testBook{Book: NewBook()}
+func TestTracker_OnlySuccessCovers(t *testing.T) {
+	b := &testTracker{Tracker: NewTracker()}
 	abandoned := b.add(100)
 	b.add(200)
 	b.add(300)
@@ -68,8 +68,8 @@ func TestBook_OnlySuccessCovers(t *testing.T) {
 	}
 }
 
-func TestBook_WindowAndRepeats(t *testing.T) {
-	b := &testBook{Book: NewBook()}
+func TestTracker_WindowAndRepeats(t *testing.T) {
+	b := &testTracker{Tracker: NewTracker()}
 	first := b.add(100)
 	for range window {
 		b.add(100)

@@ -11,8 +11,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
@@ -184,7 +184,7 @@ func (a *acquireOp) awaitPreviousHolders(ctx context.Context) (free bool, err er
 		case <-ctx.Done():
 			timedOut = true
 		case <-a.Driver.Tenure().Context().Done():
-			return false, apimsg.OutcomeError(group.ErrNotLeader)
+			return false, apimsg.OutcomeError(raftgroup.ErrNotLeader)
 		}
 	}
 }
@@ -232,7 +232,7 @@ func (a *acquireOp) await(ctx context.Context, r *fsm.Result) (held bool, err er
 				return a.awaitRetry(ctx, w)
 			}
 		case <-a.Driver.Tenure().Context().Done():
-			return false, apimsg.OutcomeError(group.ErrNotLeader)
+			return false, apimsg.OutcomeError(raftgroup.ErrNotLeader)
 		}
 		if a.keepQueued {
 			return false, nil
@@ -264,7 +264,7 @@ func (a *acquireOp) awaitRetry(ctx context.Context, w *locktimer.ClaimWatch) (he
 	select {
 	case <-t.C:
 	case <-a.Driver.Tenure().Context().Done():
-		return false, apimsg.OutcomeError(group.ErrNotLeader)
+		return false, apimsg.OutcomeError(raftgroup.ErrNotLeader)
 	}
 	if a.Driver.Locks.UnwatchClaim(w) {
 		return false, a.yieldClaim()

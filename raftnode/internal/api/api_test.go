@@ -15,8 +15,8 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -28,7 +28,7 @@ func reasonOf(err error) apiv1.Reason {
 
 // A rejected retry has an unknown outcome, because an earlier attempt may have placed the identity.
 func TestPlace_RejectedRetryIsUnknown(t *testing.T) {
-	for _, err := range []error{context.DeadlineExceeded, group.ErrQueueFull, group.ErrNotLeader} {
+	for _, err := range []error{context.DeadlineExceeded, raftgroup.ErrQueueFull, raftgroup.ErrNotLeader} {
 		first, again := placeOp{}, placeOp{command: fsm.Command{Again: true}}
 		if r := reasonOf(first.handleResult(fsm.Result{}, err)); r == apiv1.ReasonOutcomeUnknown {
 			t.Errorf("%v at first: %s", err, r)
@@ -47,7 +47,7 @@ type follower struct {
 
 func (f *follower) Self() serving.Self              { return serving.Self{Name: "s1"} }
 func (f *follower) Cluster() string                 { return "c" }
-func (f *follower) Group() *group.Group             { return nil }
+func (f *follower) Group() *raftgroup.Group         { return nil }
 func (f *follower) Driver() *leader.Driver          { return nil }
 func (f *follower) Quorum(ctx context.Context) bool { return f.quorum }
 func (f *follower) ReadView(ctx context.Context) (*snapshot.View, error) {

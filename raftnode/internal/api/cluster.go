@@ -21,10 +21,10 @@ import (
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/diagnosis"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/levels"
 	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -82,7 +82,7 @@ func (s *clusterService) ping(ctx context.Context, server string) (*peerv1.Progr
 
 // serverInfos queries the progress of all servers concurrently. It also returns the problems that
 // they report, and their reports by name. own is this server's role.
-func (s *clusterService) serverInfos(ctx context.Context, g *group.Group, v *snapshot.View, own apiv1.Role_Name) (list []*apiv1.ServerInfo, problems []string, reports map[string]*peerv1.Report) {
+func (s *clusterService) serverInfos(ctx context.Context, g *raftgroup.Group, v *snapshot.View, own apiv1.Role_Name) (list []*apiv1.ServerInfo, problems []string, reports map[string]*peerv1.Report) {
 	var tasks sync.WaitGroup
 	servers := g.Servers()
 	progress := make([]*peerv1.ProgressResponse, len(servers))
@@ -152,7 +152,7 @@ func dialCause(err error) string {
 }
 
 // assessHealth reports whether a majority of the voters is reachable, and lists any problems.
-func assessHealth(list []*apiv1.ServerInfo, servers []group.Server) (healthy bool, problems []string) {
+func assessHealth(list []*apiv1.ServerInfo, servers []raftgroup.Server) (healthy bool, problems []string) {
 	voters, up := 0, 0
 	for _, x := range servers {
 		if x.Voter {
@@ -211,7 +211,7 @@ func (s *clusterService) ServerStatus(ctx context.Context, req *apiv1.ServerStat
 // setLeaderStatus makes resp consistent with the tenure t, which is nil on a follower. Raft may
 // already know a later term while the tenure has not ended yet. The response must not present this
 // server as the leader of that term.
-func setLeaderStatus(resp *apiv1.ServerStatusResponse, t *group.Tenure) {
+func setLeaderStatus(resp *apiv1.ServerStatusResponse, t *raftgroup.Tenure) {
 	switch {
 	case t != nil:
 		resp.Role, resp.Leader, resp.Term = apiv1.Role_LEADER, resp.Name, t.Term
@@ -235,16 +235,16 @@ func (s *clusterService) RemoveServer(ctx context.Context, req *apiv1.RemoveServ
 		return nil, err
 	}
 	_, registered := v.Server(req.Name)
-	if !registered && !slices.ContainsFunc(t.Group.Servers(), func(x group.Server) bool { return x.Name == req.Name }) {
+	if !registered && !slices.ContainsFunc(t.Group.Servers(), func(x raftgroup.Server) bool { return x.Name == req.Name }) {
 		return nil, apimsg.Invalid("there is no server %.80q", req.Name)
 	}
 	if req.Name == s.Backend.Self().Name {
 		_, err := s.Backend.Transfer(ctx, "")
-		var unknown *group.UnknownError // only the transfer is in doubt: the removal has not started
+		var unknown *raftgroup.UnknownError // only the transfer is in doubt: the removal has not started
 		if err != nil && !errors.As(err, &unknown) {
 			return nil, transferError(req.Name, err)
 		}
-		return nil, apimsg.OutcomeError(group.ErrNotLeader) // the next leader performs the removal
+		return nil, apimsg.OutcomeError(raftgroup.ErrNotLeader) // the next leader performs the removal
 	}
 	err = s.Backend.RemoveServer(ctx, req.Name)
 	if errors.Is(err, membership.ErrNeeded) {
@@ -277,9 +277,9 @@ func (s *clusterService) TransferLeadership(ctx context.Context, req *apiv1.Tran
 
 // transferError returns the API error for a failed leadership transfer.
 func transferError(leader string, err error) error {
-	var unknown *group.UnknownError
+	var unknown *raftgroup.UnknownError
 	switch {
-	case errors.As(err, &unknown), errors.Is(err, group.ErrNotLeader), errors.Is(err, group.ErrQueueFull), errors.Is(err, group.ErrClosed),
+	case errors.As(err, &unknown), errors.Is(err, raftgroup.ErrNotLeader), errors.Is(err, raftgroup.ErrQueueFull), errors.Is(err, raftgroup.ErrClosed),
 		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return apimsg.OutcomeError(err)
 	}
@@ -314,7 +314,7 @@ func (s *clusterService) WatchLeader(_ *apiv1.WatchLeaderRequest, stream grpc.Se
 		select {
 		case <-outdated:
 		case <-s.Stopping:
-			return apimsg.OutcomeError(group.ErrClosed)
+			return apimsg.OutcomeError(raftgroup.ErrClosed)
 		case <-stream.Context().Done():
 			return apimsg.AsStatus(stream.Context().Err())
 		}

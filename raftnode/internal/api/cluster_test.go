@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // A leader that does not know yet that it was deposed reports its own term, not the later one that
@@ -14,14 +14,14 @@ func TestServerStatus_ReportsTermOfTenure(t *testing.T) {
 		name   string
 		role   apiv1.Role_Name
 		leader string
-		tenure *group.Tenure
+		tenure *raftgroup.Tenure
 		want   apiv1.Role_Name
 		term   uint64
 		knows  string
 	}{
-		{"it leads", apiv1.Role_LEADER, "s2", &group.Tenure{Term: 7}, apiv1.Role_LEADER, 7, "s2"},
-		{"it is deposed, and does not know it", apiv1.Role_LEADER, "s5", &group.Tenure{Term: 6}, apiv1.Role_LEADER, 6, "s2"},
-		{"it begins to lead", apiv1.Role_FOLLOWER, "", &group.Tenure{Term: 7}, apiv1.Role_LEADER, 7, "s2"},
+		{"it leads", apiv1.Role_LEADER, "s2", &raftgroup.Tenure{Term: 7}, apiv1.Role_LEADER, 7, "s2"},
+		{"it is deposed, and does not know it", apiv1.Role_LEADER, "s5", &raftgroup.Tenure{Term: 6}, apiv1.Role_LEADER, 6, "s2"},
+		{"it begins to lead", apiv1.Role_FOLLOWER, "", &raftgroup.Tenure{Term: 7}, apiv1.Role_LEADER, 7, "s2"},
 		{"it ends to lead", apiv1.Role_LEADER, "s5", nil, apiv1.Role_FOLLOWER, 7, "s5"},
 		{"it follows", apiv1.Role_FOLLOWER, "s5", nil, apiv1.Role_FOLLOWER, 7, "s5"},
 		{"it has no vote", apiv1.Role_NONVOTER, "s5", nil, apiv1.Role_NONVOTER, 7, "s5"},

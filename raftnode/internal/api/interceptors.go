@@ -10,7 +10,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/forward"
-	"github.com/berth/berth/raftnode/internal/intake"
+	"github.com/berth/berth/raftnode/internal/requestlimit"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
@@ -20,7 +20,7 @@ func (s *Server) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if err := s.exchangeClusterID(ctx, func(md metadata.MD) error { return grpc.SetHeader(ctx, md) }); err != nil {
 		return nil, err
 	}
-	if err := intake.RejectionOf(ctx); err != nil {
+	if err := requestlimit.RejectionOf(ctx); err != nil {
 		return nil, err
 	}
 	return s.route(ctx, info.FullMethod, req, handler)

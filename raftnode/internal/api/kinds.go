@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/internal/typed"
+	"github.com/berth/berth/internal/parse"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
@@ -55,8 +55,8 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 		return nil, apimsg.Invalid("invalid attempts %d: must be 1 to %d", req.Attempts, placement.AttemptsMax)
 	}
 	c := &fsm.SetKind{Kind: req.Name}
-	strategy, _ := typed.Enum(req.Strategy, placement.StrategyNames()...)
-	settle, _ := typed.Enum(req.Settle, placement.SettleOnConfirm.String(), placement.SettleOnPlace.String())
+	strategy, _ := parse.Enum(req.Strategy, placement.StrategyNames()...)
+	settle, _ := parse.Enum(req.Settle, placement.SettleOnConfirm.String(), placement.SettleOnPlace.String())
 	c.Settings.Strategy = cmp.Or(strategy, req.Strategy) // the state machine rejects an unknown one
 	c.Settings.Attempts, c.Settings.Settle = uint8(req.Attempts), placement.SettleModeNamed(settle)
 	if req.Settle != "" && c.Settings.Settle == 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -112,12 +112,12 @@ func (s *memberService) ExpireMember(ctx context.Context, req *apiv1.ExpireMembe
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	v, err = t.Group.Await(waiting, func(v *snapshot.View) bool {
-		return len(liveIncarnations(v, name, resp.Incarnations)) == 0 && group.Complete(v, lastEndIndex(v, name, resp.Incarnations))
+		return len(liveIncarnations(v, name, resp.Incarnations)) == 0 && raftgroup.Complete(v, lastEndIndex(v, name, resp.Incarnations))
 	})
 	resp.Done = err == nil
 	if !resp.Done {
 		v = t.Group.View()
-		if index := lastEndIndex(v, name, resp.Incarnations); !group.Complete(v, index) && len(liveIncarnations(v, name, resp.Incarnations)) == 0 {
+		if index := lastEndIndex(v, name, resp.Incarnations); !raftgroup.Complete(v, index) && len(liveIncarnations(v, name, resp.Incarnations)) == 0 {
 			resp.WaitsFor, resp.Read = describeBarrierWait(t.Driver.Tenure().Hold(v), index), s.ReadInfo(ctx, v)
 			return resp, nil
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/memberstream"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
@@ -45,11 +45,11 @@ func (s *memberService) ListMembers(ctx context.Context, req *apiv1.ListMembersR
 		}
 	}
 	slices.SortFunc(members, compareMembers)
-	resp := &apiv1.ListMembersResponse{Read: s.ReadInfo(ctx, v), CompleteIndex: group.CompleteIndex(v), Name: req.Name}
+	resp := &apiv1.ListMembersResponse{Read: s.ReadInfo(ctx, v), CompleteIndex: raftgroup.CompleteIndex(v), Name: req.Name}
 	paged, size, bytes := req.PageSize != 0 || req.PageToken != "", apimsg.PageSize(req.PageSize, apimsg.PageMax), 0
 	for i, m := range members {
 		out := apimsg.Member(m, v.MemberLoad(m.Incarnation))
-		if !group.Complete(v, m.Ended) {
+		if !raftgroup.Complete(v, m.Ended) {
 			out.State = apiv1.Member_ENDING // a server with a read lease may still report it as an owner
 		}
 		if m.State.Alive() {

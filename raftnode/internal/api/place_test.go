@@ -10,7 +10,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -186,14 +186,14 @@ func TestPlace_UnknownAfterLostLeadership(t *testing.T) {
 		err     error
 		want    apiv1.Reason
 	}{
-		{"it was placed by the request", []fsm.Result{done}, group.ErrNotLeader, apiv1.ReasonOutcomeUnknown},
-		{"it was placed by the request, removed, and is to be placed again", []fsm.Result{done, removed}, group.ErrNotLeader, apiv1.ReasonOutcomeUnknown},
-		{"it was placed by the request, and the queue is full", []fsm.Result{done}, group.ErrQueueFull, apiv1.ReasonOutcomeUnknown},
+		{"it was placed by the request", []fsm.Result{done}, raftgroup.ErrNotLeader, apiv1.ReasonOutcomeUnknown},
+		{"it was placed by the request, removed, and is to be placed again", []fsm.Result{done, removed}, raftgroup.ErrNotLeader, apiv1.ReasonOutcomeUnknown},
+		{"it was placed by the request, and the queue is full", []fsm.Result{done}, raftgroup.ErrQueueFull, apiv1.ReasonOutcomeUnknown},
 		{"it was placed by the request, and the caller went away", []fsm.Result{done}, context.Canceled, apiv1.ReasonOutcomeUnknown},
-		{"it was placed by a former attempt", []fsm.Result{{Verdict: placement.Done, Remembered: true}}, group.ErrNotLeader, apiv1.ReasonOutcomeUnknown},
-		{"somebody else had placed it", []fsm.Result{arrived}, group.ErrNotLeader, apiv1.ReasonNoLeader},
-		{"a removal was in the way", []fsm.Result{removed}, group.ErrNotLeader, apiv1.ReasonNoLeader},
-		{"nothing was proposed", nil, group.ErrQueueFull, apiv1.ReasonOverloaded},
+		{"it was placed by a former attempt", []fsm.Result{{Verdict: placement.Done, Remembered: true}}, raftgroup.ErrNotLeader, apiv1.ReasonOutcomeUnknown},
+		{"somebody else had placed it", []fsm.Result{arrived}, raftgroup.ErrNotLeader, apiv1.ReasonNoLeader},
+		{"a removal was in the way", []fsm.Result{removed}, raftgroup.ErrNotLeader, apiv1.ReasonNoLeader},
+		{"nothing was proposed", nil, raftgroup.ErrQueueFull, apiv1.ReasonOverloaded},
 	} {
 		p := &placeOp{}
 		for _, r := range tt.results {

@@ -8,8 +8,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -116,7 +116,7 @@ func (p *placeOp) propose(ctx context.Context) error {
 	if err := p.checkProposal(); err != nil {
 		return err
 	}
-	done := make(chan group.Outcome, 1)
+	done := make(chan raftgroup.Outcome, 1)
 	p.Driver.Offers.Place(ctx, []fsm.Command{p.command}, func(results []offer.Result) { done <- results[0].Outcome })
 	o := <-done
 	return p.handleResult(o.Result, o.Err)
@@ -276,7 +276,7 @@ func (p *placeOp) awaitChange(ctx context.Context, o *observation) error {
 	case <-w.C:
 		return nil
 	case <-p.Driver.Tenure().Context().Done():
-		return p.failed(group.ErrNotLeader)
+		return p.failed(raftgroup.ErrNotLeader)
 	case <-ctx.Done():
 	}
 	if err := context.Cause(ctx); !errors.Is(err, context.DeadlineExceeded) {

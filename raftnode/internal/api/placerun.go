@@ -10,9 +10,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/admission"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -177,7 +177,7 @@ func mayBeApplied(o offer.Result) bool {
 	if o.Err == nil {
 		return true
 	}
-	_, unknown := errors.AsType[*group.UnknownError](o.Err)
+	_, unknown := errors.AsType[*raftgroup.UnknownError](o.Err)
 	return unknown
 }
 

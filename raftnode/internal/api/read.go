@@ -11,7 +11,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
@@ -56,9 +56,9 @@ func readOptionsOf(req readRequest) (readOptions, error) {
 type readResult struct {
 	view     *snapshot.View
 	level    apiv1.Level_Name
-	lease    *group.ReadLease // for LEASED
-	now      lease.Instant    // when the lease was checked
-	age      time.Duration    // for STALE, if ageKnown
+	lease    *raftgroup.ReadLease // for LEASED
+	now      lease.Instant        // when the lease was checked
+	age      time.Duration        // for STALE, if ageKnown
 	ageKnown bool
 }
 
@@ -177,7 +177,7 @@ func (s *Server) lookupReadInfo(ctx context.Context, a readResult) *apiv1.Read {
 }
 
 // holdMessage describes what holds back the barrier. It returns nil on a follower.
-func holdMessage(g *group.Group, v *snapshot.View) *apiv1.Hold {
+func holdMessage(g *raftgroup.Group, v *snapshot.View) *apiv1.Hold {
 	t := g.Tenure()
 	if t == nil {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
@@ -112,7 +112,7 @@ func (s *Server) awaitRemoval(ctx context.Context, t serving.Leader, id placemen
 }
 
 // describeBarrierWait describes what keeps the removal at the given index from completing.
-func describeBarrierWait(h group.Hold, removed uint64) string {
+func describeBarrierWait(h raftgroup.Hold, removed uint64) string {
 	left := func(d time.Duration) time.Duration { return d.Round(10 * time.Millisecond) }
 	switch {
 	case h.Former > 0:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/admission"
-	"github.com/berth/berth/raftnode/internal/intake"
+	"github.com/berth/berth/raftnode/internal/requestlimit"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/internal/stoplog"
 	"github.com/berth/berth/raftnode/internal/watch"
@@ -24,12 +24,12 @@ type Server struct {
 	// Stops holds older events for History. It may be nil, and must be set before the first call.
 	Stops *stoplog.Log
 
-	locks     lockService        // also serves the lock calls of pipelines
-	pins      listPins           // the views of lists that are being read
-	watching  *watch.Service     // serves Watch
-	memory    intake.Memory      // the budget for requests in flight, over gRPC and HTTP
-	admission *admission.Control // shared with locks
-	stop      func()             // closes Stopping
+	locks     lockService         // also serves the lock calls of pipelines
+	pins      listPins            // the views of lists that are being read
+	watching  *watch.Service      // serves Watch
+	memory    requestlimit.Memory // the budget for requests in flight, over gRPC and HTTP
+	admission *admission.Control  // shared with locks
+	stop      func()              // closes Stopping
 }
 
 // New returns the API server for b. t creates spans for the waits within a call, and may be nil.
@@ -51,10 +51,10 @@ func (s *Server) Stop() {
 	s.pins.close()
 }
 
-// Register adds the services to a gRPC server. That server must use [intake.Codec] and accept messages of
-// [intake.ReceiveBytesMax].
+// Register adds the services to a gRPC server. That server must use [requestlimit.Codec] and accept messages of
+// [requestlimit.ReceiveBytesMax].
 func (s *Server) Register(to grpc.ServiceRegistrar) {
-	g := intake.Registrar{ServiceRegistrar: to, Memory: &s.memory}
+	g := requestlimit.Registrar{ServiceRegistrar: to, Memory: &s.memory}
 	apiv1.RegisterPlacementsServer(g, s)
 	apiv1.RegisterMembersServer(g, &s.memberService)
 	apiv1.RegisterKindsServer(g, &kindService{Base: s.Base})
@@ -67,6 +67,6 @@ func (s *Server) Register(to grpc.ServiceRegistrar) {
 }
 
 // Reserve returns an empty reservation for a request of a client.
-func (s *Server) Reserve(client string) *intake.Reservation {
+func (s *Server) Reserve(client string) *requestlimit.Reservation {
 	return s.memory.Reserve(client)
 }

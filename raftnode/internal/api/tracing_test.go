@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
@@ -13,8 +13,8 @@ import (
 // leaseholder is a Backend with a valid read lease.
 type leaseholder struct{ holder }
 
-func (h *leaseholder) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
-	return h.view, &group.ReadLease{Lease: lease.Lease{Expiry: 2}}, 1
+func (h *leaseholder) Leased() (*snapshot.View, *raftgroup.ReadLease, lease.Instant) {
+	return h.view, &raftgroup.ReadLease{Lease: lease.Lease{Expiry: 2}}, 1
 }
 func (h *leaseholder) CountLookup(serving.Path) {}
 

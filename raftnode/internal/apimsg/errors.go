@@ -15,22 +15,22 @@ import (
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
 // OutcomeError converts the error of a proposal to an API error. It returns OUTCOME_UNKNOWN if and
 // only if the proposal may have been applied.
 func OutcomeError(err error) error {
-	var unknown *group.UnknownError
+	var unknown *raftgroup.UnknownError
 	switch {
 	case errors.As(err, &unknown):
 		return Errorf(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown: the change was proposed in term %d: %v", unknown.Term, unknown.Err)
-	case errors.Is(err, group.ErrNotLeader):
+	case errors.Is(err, raftgroup.ErrNotLeader):
 		return Errorf(apiv1.ReasonNoLeader, nil, "this server is not the leader; nothing was changed")
-	case errors.Is(err, group.ErrQueueFull):
+	case errors.Is(err, raftgroup.ErrQueueFull):
 		return Errorf(apiv1.ReasonOverloaded, nil, "%v; nothing was changed", err)
-	case errors.Is(err, group.ErrClosed):
+	case errors.Is(err, raftgroup.ErrClosed):
 		return Errorf(apiv1.ReasonNoLeader, nil, "the server is stopping; nothing was changed")
 	case errors.Is(err, context.DeadlineExceeded):
 		return Errorf(apiv1.ReasonOverloaded, nil, "deadline exceeded before the change was proposed; nothing was changed")
@@ -83,7 +83,7 @@ func VerdictError(id placement.Identity, r *fsm.Result) error {
 	case placement.LevelNotReached:
 		return Errorf(apiv1.ReasonUnsupportedVersion, nil, "not all servers support this operation yet: finish upgrading the servers")
 	case placement.WrongTerm:
-		return OutcomeError(group.ErrNotLeader)
+		return OutcomeError(raftgroup.ErrNotLeader)
 	}
 	return Errorf(apiv1.ReasonInternal, nil, "unexpected verdict from the state machine: %v", r.Verdict)
 }
@@ -151,7 +151,7 @@ func AsStatus(err error) error {
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return status.FromContextError(err).Err()
-	case errors.Is(err, group.ErrNotLeader), errors.Is(err, group.ErrClosed):
+	case errors.Is(err, raftgroup.ErrNotLeader), errors.Is(err, raftgroup.ErrClosed):
 		return OutcomeError(err)
 	}
 	return Errorf(apiv1.ReasonInternal, nil, "%v", err)

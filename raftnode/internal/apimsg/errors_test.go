@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // The three outcomes of a proposal map to distinct errors.
@@ -23,12 +23,12 @@ func TestOutcomeError_Reasons(t *testing.T) {
 		want apiv1.Reason
 		code codes.Code
 	}{
-		{&group.UnknownError{Term: 3, Err: context.DeadlineExceeded}, apiv1.ReasonOutcomeUnknown, codes.Unknown},
-		{fmt.Errorf("x: %w", &group.UnknownError{Term: 3, Err: group.ErrNotLeader}), apiv1.ReasonOutcomeUnknown, codes.Unknown},
-		{group.ErrNotLeader, apiv1.ReasonNoLeader, codes.Unavailable},
-		{fmt.Errorf("x: %w", group.ErrNotLeader), apiv1.ReasonNoLeader, codes.Unavailable},
-		{group.ErrQueueFull, apiv1.ReasonOverloaded, codes.ResourceExhausted},
-		{group.ErrClosed, apiv1.ReasonNoLeader, codes.Unavailable},
+		{&raftgroup.UnknownError{Term: 3, Err: context.DeadlineExceeded}, apiv1.ReasonOutcomeUnknown, codes.Unknown},
+		{fmt.Errorf("x: %w", &raftgroup.UnknownError{Term: 3, Err: raftgroup.ErrNotLeader}), apiv1.ReasonOutcomeUnknown, codes.Unknown},
+		{raftgroup.ErrNotLeader, apiv1.ReasonNoLeader, codes.Unavailable},
+		{fmt.Errorf("x: %w", raftgroup.ErrNotLeader), apiv1.ReasonNoLeader, codes.Unavailable},
+		{raftgroup.ErrQueueFull, apiv1.ReasonOverloaded, codes.ResourceExhausted},
+		{raftgroup.ErrClosed, apiv1.ReasonNoLeader, codes.Unavailable},
 		{context.DeadlineExceeded, apiv1.ReasonOverloaded, codes.ResourceExhausted},
 		{context.Canceled, "", codes.Canceled},
 		{errors.New("x"), apiv1.ReasonInternal, codes.Internal},

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -14,8 +14,8 @@ const advertisedServersMax = 16
 
 // Servers returns the gRPC addresses of servers: voters first, then by name. It omits
 // servers that have not registered an address.
-func Servers(servers []group.Server, v *snapshot.View) *apiv1.Servers {
-	slices.SortFunc(servers, func(a, b group.Server) int {
+func Servers(servers []raftgroup.Server, v *snapshot.View) *apiv1.Servers {
+	slices.SortFunc(servers, func(a, b raftgroup.Server) int {
 		return cmp.Or(cmp.Compare(voterRank(a), voterRank(b)), cmp.Compare(a.Name, b.Name))
 	})
 	m := &apiv1.Servers{Index: v.Index}
@@ -28,7 +28,7 @@ func Servers(servers []group.Server, v *snapshot.View) *apiv1.Servers {
 }
 
 // voterRank sorts voters first.
-func voterRank(s group.Server) int {
+func voterRank(s raftgroup.Server) int {
 	if s.Voter {
 		return 0
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -13,7 +13,7 @@ import (
 // bounded.
 func TestServers_OrderAndLimit(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
-	var servers []group.Server
+	var servers []raftgroup.Server
 	for i := range 30 {
 		name := fmt.Sprintf("s%02d", i)
 		address := name + ":7420"
@@ -24,11 +24,11 @@ func TestServers_OrderAndLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i != 5 {
-			servers = append(servers, group.Server{Name: name, Voter: i%10 == 3 || i == 29 || i == 5})
+			servers = append(servers, raftgroup.Server{Name: name, Voter: i%10 == 3 || i == 29 || i == 5})
 		}
 	}
 	slices.Reverse(servers)
-	m := Servers(append(servers, group.Server{Name: "unknown", Voter: true}), e.Publish())
+	m := Servers(append(servers, raftgroup.Server{Name: "unknown", Voter: true}), e.Publish())
 	want := []string{"s13:7420", "s23:7420", "s29:7420", "s00:7420", "s01:7420", "s02:7420", "s04:7420"}
 	if len(m.Addresses) != advertisedServersMax || !slices.Equal(m.Addresses[:len(want)], want) {
 		t.Errorf("told of %d servers: %v, want first %v", len(m.Addresses), m.Addresses, want)

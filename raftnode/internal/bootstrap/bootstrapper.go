@@ -20,8 +20,8 @@ import (
 
 	"github.com/berth/berth/internal/dnsname"
 	"github.com/berth/berth/internal/throttle"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/port"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
@@ -41,14 +41,14 @@ type Server interface {
 	// SaveAddresses stores the Raft addresses of the other servers, by name, for the next start.
 	SaveAddresses(map[string]string) error
 	// Group returns the Raft group, or nil if it is not open yet.
-	Group() *group.Group
+	Group() *raftgroup.Group
 	// IsLeader reports whether the server has a tenure.
 	IsLeader() bool
 	// Stop begins to shut the server down because of err. It does not wait.
 	Stop(err error)
 }
 
-// Config configures an [Agent].
+// Config configures a [Bootstrapper].
 type Config struct {
 	// Name is the server's name.
 	Name string
@@ -77,9 +77,9 @@ type Config struct {
 	Logger hclog.Logger
 }
 
-// Agent runs discovery, bootstrap and registration for one server. It is also the [port.Host] of
+// Bootstrapper runs discovery, bootstrap and registration for one server. It is also the [port.Host] of
 // the server's Raft port.
-type Agent struct {
+type Bootstrapper struct {
 	config Config
 	server Server
 
@@ -92,20 +92,20 @@ type Agent struct {
 	formedAlone atomic.Bool // this process formed a single-server cluster
 }
 
-// New returns an Agent for server. The caller must call [Agent.Bind] before any other method.
-func New(server Server, c Config) *Agent {
-	return &Agent{config: c, server: server, peers: newPeerTable(c.SavedAddresses), warnings: throttle.New[string](warnInterval)}
+// New returns a Bootstrapper for server. The caller must call [Bootstrapper.Bind] before any other method.
+func New(server Server, c Config) *Bootstrapper {
+	return &Bootstrapper{config: c, server: server, peers: newPeerTable(c.SavedAddresses), warnings: throttle.New[string](warnInterval)}
 }
 
-// Bind gives the Agent its Raft port and the address that it advertises. It is separate from [New]
-// because the port needs the Agent as its host. The port must not be started yet.
-func (a *Agent) Bind(p *port.Port, address string) { a.port, a.address = p, address }
+// Bind gives the Bootstrapper its Raft port and the address that it advertises. It is separate from [New]
+// because the port needs the Bootstrapper as its host. The port must not be started yet.
+func (a *Bootstrapper) Bind(p *port.Port, address string) { a.port, a.address = p, address }
 
 // cluster returns the ID of the server's cluster, or "" if it has none yet.
-func (a *Agent) cluster() string { return a.server.Identity().Cluster }
+func (a *Bootstrapper) cluster() string { return a.server.Identity().Cluster }
 
 // warn logs a warning about an address, at most once per warnInterval.
-func (a *Agent) warn(address, message string, args ...any) {
+func (a *Bootstrapper) warn(address, message string, args ...any) {
 	if a.warnings.Allow(address + " " + message) {
 		a.config.Logger.Warn(message, append([]any{"address", address}, args...)...)
 	}

@@ -30,7 +30,7 @@ const (
 
 // Discover exchanges hellos with every possible peer until ctx is canceled. It continues after the
 // cluster has formed: if all servers move, it is the only way for them to learn the new addresses.
-func (a *Agent) Discover(ctx context.Context) {
+func (a *Bootstrapper) Discover(ctx context.Context) {
 	var foreign foreignClusterTimer
 	for {
 		var tasks sync.WaitGroup
@@ -54,7 +54,7 @@ func (a *Agent) Discover(ctx context.Context) {
 //
 // A joining server uses only --join and the addresses that peers report for themselves. Its list of
 // bootstrap servers includes removed ones, and its state may be very old until it finds itself in it.
-func (a *Agent) candidateAddresses() []string {
+func (a *Bootstrapper) candidateAddresses() []string {
 	all := append([]string(nil), a.config.Join...)
 	id, removed := a.server.Identity(), map[string]bool{}
 	if g := a.server.Group(); g != nil {
@@ -89,7 +89,7 @@ func (a *Agent) candidateAddresses() []string {
 
 // probeAll exchanges hellos with the server at address. A host name in --join is resolved again,
 // and stands for all of its IP addresses.
-func (a *Agent) probeAll(ctx context.Context, address string) {
+func (a *Bootstrapper) probeAll(ctx context.Context, address string) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout) // slow DNS must not prolong the round
 	defer cancel()
 	endpoints := []string{address}
@@ -107,7 +107,7 @@ func (a *Agent) probeAll(ctx context.Context, address string) {
 }
 
 // probe exchanges hellos with the server at address, which may be pinned to an IP address.
-func (a *Agent) probe(ctx context.Context, address string) {
+func (a *Bootstrapper) probe(ctx context.Context, address string) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	reply, err := a.port.Hello(ctx, address, a.encodeHello(false))
@@ -140,7 +140,7 @@ func (a *Agent) probe(ctx context.Context, address string) {
 
 // observe handles a handshake from another server, and stops this server if the handshake shows
 // that it must not run. inJoin indicates that the sender was reached at a --join address.
-func (a *Agent) observe(g *port.Greeting, inJoin bool) {
+func (a *Bootstrapper) observe(g *port.Greeting, inJoin bool) {
 	if a.isSelf(g) { // a clone, or this server under another address
 		var clone hello
 		if a.isClone(g) && json.Unmarshal(g.Hello, &clone) == nil && clone.Uptime > 0 && clone.Uptime+helloTimeout >= time.Since(a.config.Started) {
@@ -179,13 +179,13 @@ func (a *Agent) observe(g *port.Greeting, inJoin bool) {
 }
 
 // isSelf reports whether a handshake carries this server's name and incarnation.
-func (a *Agent) isSelf(g *port.Greeting) bool {
+func (a *Bootstrapper) isSelf(g *port.Greeting) bool {
 	return g.Server == a.config.Name && g.Incarnation == a.server.Identity().Incarnation
 }
 
 // isClone reports whether a handshake comes from another process with this server's name and
 // incarnation. One of the two then runs on a copy of the other's data directory.
-func (a *Agent) isClone(g *port.Greeting) bool { return a.isSelf(g) && g.Address != a.address }
+func (a *Bootstrapper) isClone(g *port.Greeting) bool { return a.isSelf(g) && g.Address != a.address }
 
 // foreignClusterTimer is the state that checkForeignCluster keeps between rounds of hellos.
 type foreignClusterTimer struct {
@@ -199,7 +199,7 @@ type foreignClusterTimer struct {
 // clusters. It waits for foreignClusterTimeout, because the server's real peers may still be
 // starting. It counts only rounds in which the other cluster responded, so time spent partitioned
 // or paused does not count.
-func (a *Agent) checkForeignCluster(t *foreignClusterTimer) {
+func (a *Bootstrapper) checkForeignCluster(t *foreignClusterTimer) {
 	heardOwn := a.peers.heardSince(t.lastRound)
 	o, found := a.foreignPeer()
 	now := time.Now()
@@ -218,7 +218,7 @@ func (a *Agent) checkForeignCluster(t *foreignClusterTimer) {
 // least two of its servers, at half or more of the --join addresses (one of which is usually this
 // server's own). Fewer matches may be addresses that were reassigned. So may all of them, if this
 // server leads a cluster that is not accidental.
-func (a *Agent) foreignPeer() (_ observation, found bool) {
+func (a *Bootstrapper) foreignPeer() (_ observation, found bool) {
 	own := a.cluster()
 	if own == "" || a.server.IsLeader() && !a.mayBeAccidentalCluster() {
 		return observation{}, false
@@ -240,7 +240,7 @@ func (a *Agent) foreignPeer() (_ observation, found bool) {
 // mayBeAccidentalCluster reports whether no other server ever joined the cluster and it was not
 // restored. A server that is mistakenly started without its disk, or without --join, forms such a
 // cluster. The cluster may still be in use, because clients know the address.
-func (a *Agent) mayBeAccidentalCluster() bool {
+func (a *Bootstrapper) mayBeAccidentalCluster() bool {
 	v := a.server.Group().View()
 	return v.ServerCount() <= 1 && v.Cluster.Generation == 0
 }

@@ -35,7 +35,7 @@ func newError(err error, hintFormat string, args ...any) error {
 
 // secondClusterError is for a server that lost its disk and formed a single-server cluster while
 // its original cluster was down.
-func (a *Agent) secondClusterError(leader, cluster string) error {
+func (a *Bootstrapper) secondClusterError(leader, cluster string) error {
 	name := a.config.Name
 	return newError(fmt.Errorf("%w: %s leads cluster %s and is looking for %s, which has formed its own cluster %s", ErrOtherDisk, leader, cluster, name, a.cluster()),
 		"run: berth server remove %s --server ADDRESS, with an address of %s; "+
@@ -45,7 +45,7 @@ func (a *Agent) secondClusterError(leader, cluster string) error {
 }
 
 // foreignClusterError is for a server whose data directory and --join belong to different clusters.
-func (a *Agent) foreignClusterError(server, address, cluster string) error {
+func (a *Bootstrapper) foreignClusterError(server, address, cluster string) error {
 	return newError(fmt.Errorf("%w: %s belongs to cluster %s, but server %s at %s belongs to cluster %s", ErrForeignCluster, a.config.DataDir, a.cluster(), server, address, cluster),
 		"check --data-dir and --join: they refer to different clusters; "+
 			"to join the running cluster, start with an empty --data-dir, and keep %s: "+
@@ -56,7 +56,7 @@ func (a *Agent) foreignClusterError(server, address, cluster string) error {
 // otherDiskError is for a server whose disk was wiped. The server has lost its votes and the
 // entries that it acknowledged. If it took part under the same name, it could vote twice in a term
 // or lose committed entries.
-func (a *Agent) otherDiskError(source string) error {
+func (a *Bootstrapper) otherDiskError(source string) error {
 	name, join := a.config.Name, ""
 	if len(a.config.Join) == 0 { // without --join it would form its own cluster
 		join = " with --join and the Raft addresses of the others,"
@@ -70,13 +70,13 @@ func (a *Agent) otherDiskError(source string) error {
 // would acknowledge entries that the other lacks. The process that started last stops, because it
 // runs on a copy or on the directory that a move left behind. If they started within a second of
 // each other, both stop.
-func (a *Agent) copiedDataDirError(address string) error {
+func (a *Bootstrapper) copiedDataDirError(address string) error {
 	return newError(fmt.Errorf("%w: %s is already running at %s, with a copy of %s", ErrDataDir, a.config.Name, address, a.config.DataDir),
 		"start this server with an empty --data-dir under a new --name; "+
 			"to move a server, stop it, then copy its directory, and start only the copy")
 }
 
 // removedError is for a server that was removed from its cluster.
-func (a *Agent) removedError(source string) error {
+func (a *Bootstrapper) removedError(source string) error {
 	return newError(fmt.Errorf("%w, according to %s", ErrRemoved, source), "to rejoin, start with an empty --data-dir under a new --name")
 }

@@ -33,9 +33,9 @@ const (
 var errTooManyServers = fmt.Errorf("%w: too many servers", ErrForming)
 
 // FindCluster blocks until the server's identity names a cluster. If the data directory does not
-// name one yet, FindCluster forms or joins one, based on what [Agent.Discover] finds. The Raft port
+// name one yet, FindCluster forms or joins one, based on what [Bootstrapper.Discover] finds. The Raft port
 // must already accept connections.
-func (a *Agent) FindCluster(ctx context.Context) error {
+func (a *Bootstrapper) FindCluster(ctx context.Context) error {
 	reachable := time.Now()
 	var logged, tooManySince time.Time
 	for a.cluster() == "" {
@@ -65,7 +65,7 @@ func (a *Agent) FindCluster(ctx context.Context) error {
 }
 
 // logWaiting logs what the server is waiting for.
-func (a *Agent) logWaiting() {
+func (a *Bootstrapper) logWaiting() {
 	seen := serverNames(a.formingServers())
 	args := []any{"join", a.config.Join}
 	if failures := a.peers.joinFailures(); len(failures) > 0 {
@@ -83,7 +83,7 @@ func (a *Agent) logWaiting() {
 
 // formOrJoin forms or joins a cluster if the recent observations allow it. delayOver indicates that
 // the server has been reachable for formDelayElections.
-func (a *Agent) formOrJoin(delayOver bool) (done bool, err error) {
+func (a *Bootstrapper) formOrJoin(delayOver bool) (done bool, err error) {
 	peers := a.withoutOtherClusters(a.peers.recent())
 	for _, o := range peers {
 		if o.handshake.Server == a.config.Name {
@@ -121,7 +121,7 @@ func (a *Agent) formOrJoin(delayOver bool) (done bool, err error) {
 
 // join makes the server part of the cluster that via belongs to, unless one of peers shows that it
 // must not join.
-func (a *Agent) join(via observation, peers []observation) (done bool, err error) {
+func (a *Bootstrapper) join(via observation, peers []observation) (done bool, err error) {
 	id := a.server.Identity()
 	cluster := via.hello.Cluster
 	for _, o := range peers {
@@ -158,7 +158,7 @@ func (a *Agent) join(via observation, peers []observation) (done bool, err error
 
 // formWithPeers forms a new cluster if exactly the expected number of servers see each other. It
 // returns errTooManyServers if there are more.
-func (a *Agent) formWithPeers(peers []observation, delayOver bool) (done bool, err error) {
+func (a *Bootstrapper) formWithPeers(peers []observation, delayOver bool) (done bool, err error) {
 	bootstrapServers := a.formingServers()
 	if len(bootstrapServers) > a.config.Expect {
 		return false, newError(fmt.Errorf("%w: found %d with empty disks (%s), expected %d", errTooManyServers, len(bootstrapServers), strings.Join(serverNames(bootstrapServers), ", "), a.config.Expect),
@@ -184,7 +184,7 @@ func (a *Agent) formWithPeers(peers []observation, delayOver bool) (done bool, e
 // formAlone forms a single-server cluster, regardless of servers that wait to join it. mayForm is
 // false while an existing cluster may still claim this server. Without that wait, a server that has
 // lost its disk would start a second cluster at an address that clients know.
-func (a *Agent) formAlone(mayForm bool) (done bool, err error) {
+func (a *Bootstrapper) formAlone(mayForm bool) (done bool, err error) {
 	if by := a.probes.lastSender(); by != "" && a.config.Slot == "" {
 		return false, a.otherDiskError(by)
 	}
@@ -198,7 +198,7 @@ func (a *Agent) formAlone(mayForm bool) (done bool, err error) {
 }
 
 // form records a new cluster with these bootstrap servers in the server's identity.
-func (a *Agent) form(bootstrapServers []storage.BootstrapServer) error {
+func (a *Bootstrapper) form(bootstrapServers []storage.BootstrapServer) error {
 	id := a.server.Identity()
 	id.Cluster, id.BootstrapServers = ClusterID(bootstrapServers), bootstrapServers
 	a.config.Logger.Info("forming cluster", "cluster", id.Cluster, "servers", len(bootstrapServers))

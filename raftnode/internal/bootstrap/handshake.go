@@ -10,17 +10,17 @@ import (
 	"github.com/berth/berth/raftnode/internal/port"
 )
 
-var _ port.Host = (*Agent)(nil)
+var _ port.Host = (*Bootstrapper)(nil)
 
 // Self returns this server's side of a handshake.
-func (a *Agent) Self() port.Greeting {
+func (a *Bootstrapper) Self() port.Greeting {
 	id := a.server.Identity()
 	return port.Greeting{Cluster: id.Cluster, Server: a.config.Name, Incarnation: id.Incarnation, Address: a.address}
 }
 
 // Greet returns the reply to the handshake of an incoming connection. It accepts a hello from any
 // server, but other connections only from servers of this cluster.
-func (a *Agent) Greet(kind port.Kind, from *port.Greeting) port.Greeting {
+func (a *Bootstrapper) Greet(kind port.Kind, from *port.Greeting) port.Greeting {
 	name, reply := a.config.Name, a.Self()
 	if kind == port.KindHello {
 		a.observe(from, false)
@@ -57,7 +57,7 @@ func (a *Agent) Greet(kind port.Kind, from *port.Greeting) port.Greeting {
 }
 
 // lookupServer finds a server in the replicated state or, failing that, among the bootstrap servers.
-func (a *Agent) lookupServer(name string) (incarnation string, known, removed bool) {
+func (a *Bootstrapper) lookupServer(name string) (incarnation string, known, removed bool) {
 	if g := a.server.Group(); g != nil {
 		if s, ok := g.View().Server(name); ok {
 			return s.Incarnation, true, s.Removed
@@ -72,14 +72,14 @@ func (a *Agent) lookupServer(name string) (incarnation string, known, removed bo
 }
 
 // IsKnown reports whether a server is a bootstrap server or is in the replicated state, even as removed.
-func (a *Agent) IsKnown(name string) bool {
+func (a *Bootstrapper) IsKnown(name string) bool {
 	_, known, _ := a.lookupServer(name)
 	return known
 }
 
 // Resolve returns a server's Raft address. It prefers the address at which the server was last
 // seen, then the one that it registered, then the one that it had as a bootstrap server.
-func (a *Agent) Resolve(server string) (string, error) {
+func (a *Bootstrapper) Resolve(server string) (string, error) {
 	if address := a.peers.address(server); address != "" {
 		return address, nil
 	}
@@ -98,7 +98,7 @@ func (a *Agent) Resolve(server string) (string, error) {
 
 // Refused handles the rejection of an outgoing connection. It stops the server if the peer reports
 // that it no longer belongs to the cluster.
-func (a *Agent) Refused(err *port.RefusedError) {
+func (a *Bootstrapper) Refused(err *port.RefusedError) {
 	switch err.Reason {
 	case port.ReasonRemoved:
 		a.server.Stop(a.removedError(err.By))
@@ -108,7 +108,7 @@ func (a *Agent) Refused(err *port.RefusedError) {
 }
 
 // Garbage counts and logs a connection that did not come from a server.
-func (a *Agent) Garbage(from net.Addr, err error) {
+func (a *Bootstrapper) Garbage(from net.Addr, err error) {
 	a.config.OnGarbage()
 	if errors.Is(err, port.ErrNotBerth) {
 		a.config.Logger.Warn("rejected a connection to the Raft port: not a berth server", "from", from, "error", err)

@@ -57,7 +57,7 @@ func (h *hello) hasSlot(slot string) bool {
 func (h *hello) isForming() bool { return h.Cluster == "" && !h.JoinOnly }
 
 // encodeHello returns this server's hello. toClone indicates that the receiver is a clone.
-func (a *Agent) encodeHello(toClone bool) []byte {
+func (a *Bootstrapper) encodeHello(toClone bool) []byte {
 	h := hello{Forming: a.formingServers(), JoinOnly: a.config.Expect == 0}
 	if id := a.server.Identity(); id.Cluster != "" {
 		h = hello{Cluster: id.Cluster, IsLeader: a.server.IsLeader(), BootstrapServers: id.BootstrapServers, Servers: map[string]string{}}
@@ -87,7 +87,7 @@ func (a *Agent) encodeHello(toClone bool) []byte {
 
 // formingServers returns this server and the peers that are currently forming a cluster, sorted by
 // name.
-func (a *Agent) formingServers() []storage.BootstrapServer {
+func (a *Bootstrapper) formingServers() []storage.BootstrapServer {
 	list := []storage.BootstrapServer{a.asBootstrapServer()}
 	for _, o := range a.peers.recent() {
 		if o.hello.isForming() {
@@ -101,6 +101,6 @@ func (a *Agent) formingServers() []storage.BootstrapServer {
 }
 
 // asBootstrapServer describes this server as a bootstrap server.
-func (a *Agent) asBootstrapServer() storage.BootstrapServer {
+func (a *Bootstrapper) asBootstrapServer() storage.BootstrapServer {
 	return storage.BootstrapServer{Server: a.config.Name, Incarnation: a.server.Identity().Incarnation, Address: a.address}
 }

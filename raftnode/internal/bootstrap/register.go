@@ -14,9 +14,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/snapshot"
 )
@@ -39,7 +39,7 @@ type Registration struct {
 
 // IsRegistered reports whether the replicated state holds exactly this record, and Raft's
 // configuration includes the server.
-func IsRegistered(g *group.Group, record snapshot.Server) bool {
+func IsRegistered(g *raftgroup.Group, record snapshot.Server) bool {
 	s, ok := g.View().Server(record.Name)
 	return ok && s == record && membership.InConfiguration(g, record.Name)
 }
@@ -47,7 +47,7 @@ func IsRegistered(g *group.Group, record snapshot.Server) bool {
 // KeepRegistered keeps the server's record in the replicated state up to date, which also adds a
 // new server to the cluster. It returns nil when ctx is canceled, or an error if the server must
 // stop.
-func (a *Agent) KeepRegistered(ctx context.Context, g *group.Group, r Registration) error {
+func (a *Bootstrapper) KeepRegistered(ctx context.Context, g *raftgroup.Group, r Registration) error {
 	saved := map[string]string{}
 	for {
 		interval := registerCheckInterval
@@ -77,7 +77,7 @@ func (a *Agent) KeepRegistered(ctx context.Context, g *group.Group, r Registrati
 
 // register sends the server's record to the leader. A new server does not know the leader, so it
 // tries every peer, and the peer forwards the request.
-func (a *Agent) register(ctx context.Context, g *group.Group, r Registration) error {
+func (a *Bootstrapper) register(ctx context.Context, g *raftgroup.Group, r Registration) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 	s := r.Record
@@ -90,7 +90,7 @@ func (a *Agent) register(ctx context.Context, g *group.Group, r Registration) er
 		return err
 	}
 	leader, _ := g.Leader()
-	lastErr := error(group.ErrNotLeader)
+	lastErr := error(raftgroup.ErrNotLeader)
 	for _, name := range a.knownServers(leader) {
 		conn, err := r.Conn(name)
 		if err != nil {
@@ -112,7 +112,7 @@ func isTooOld(err error) bool {
 
 // knownServers returns the leader, if it is known, followed by the other recently seen servers of
 // this cluster.
-func (a *Agent) knownServers(leader string) []string {
+func (a *Bootstrapper) knownServers(leader string) []string {
 	var names []string
 	if leader != "" && leader != a.config.Name {
 		names = append(names, leader)
@@ -128,11 +128,11 @@ func (a *Agent) knownServers(leader string) []string {
 // finishJoin clears the Joining flag once the replicated state maps the server's name to this
 // incarnation. Until then the server does not vote. It returns an error if the name belongs to
 // another incarnation.
-func (a *Agent) finishJoin(g *group.Group) error {
+func (a *Bootstrapper) finishJoin(g *raftgroup.Group) error {
 	id := a.server.Identity()
 	s, ok := g.View().Server(id.Server)
 	switch {
-	case !ok && id.Joining && slices.Contains(g.Servers(), group.Server{Name: id.Server, Voter: true}):
+	case !ok && id.Joining && slices.Contains(g.Servers(), raftgroup.Server{Name: id.Server, Voter: true}):
 		// The leader never promotes a joining server, so an earlier incarnation was the voter.
 		return a.otherDiskError("the cluster's log")
 	case !ok || s.Incarnation == id.Incarnation && !id.Joining:
@@ -157,7 +157,7 @@ func (a *Agent) finishJoin(g *group.Group) error {
 // The replicated state has the addresses too, but a restarted server applies its log only after it
 // has found a leader. If its peers have moved since the cluster formed and --join is unchanged, it
 // would never find one.
-func (a *Agent) saveAddresses(g *group.Group, saved map[string]string) map[string]string {
+func (a *Bootstrapper) saveAddresses(g *raftgroup.Group, saved map[string]string) map[string]string {
 	current := map[string]string{}
 	for s := range g.View().Servers() {
 		if address, err := a.Resolve(s.Name); err == nil && !membership.WasRemoved(g, s) && s.Name != a.config.Name {

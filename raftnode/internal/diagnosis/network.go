@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 
 // Network checks the leader's links to the other servers, and the settings that must suit them.
 type Network struct {
-	Timing    group.Timing
+	Timing    raftgroup.Timing
 	MemberTTL time.Duration
 	// Ping requests a server's progress, without waiting for an index.
 	Ping func(ctx context.Context, server string) (*peerv1.ProgressResponse, error)

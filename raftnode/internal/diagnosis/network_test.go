@@ -8,25 +8,25 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 func TestNetwork_Warnings(t *testing.T) {
 	const ms = time.Millisecond
 	for name, tt := range map[string]struct {
-		timing            group.Timing
+		timing            raftgroup.Timing
 		first, rest, skew time.Duration // the first round trip, the others, and the server's clock
 		old               bool          // the server sends no clock
 		want              string
 	}{
-		"healthy":          {timing: group.LAN, skew: 900 * ms},
-		"one slow ping":    {timing: group.LAN, first: 1500 * ms},
-		"old server":       {timing: group.LAN, old: true},
-		"distant":          {timing: group.LAN, first: 80 * ms, rest: 80 * ms, want: "SLOW_NETWORK"},
-		"distant with wan": {timing: group.WAN, first: 80 * ms, rest: 80 * ms, want: "SHORT_LEASE"},
-		"clock ahead":      {timing: group.LAN, skew: 2 * time.Second, want: "CLOCK_SKEW"},
-		"clock behind":     {timing: group.LAN, skew: -2 * time.Second, want: "CLOCK_SKEW"},
+		"healthy":          {timing: raftgroup.LAN, skew: 900 * ms},
+		"one slow ping":    {timing: raftgroup.LAN, first: 1500 * ms},
+		"old server":       {timing: raftgroup.LAN, old: true},
+		"distant":          {timing: raftgroup.LAN, first: 80 * ms, rest: 80 * ms, want: "SLOW_NETWORK"},
+		"distant with wan": {timing: raftgroup.WAN, first: 80 * ms, rest: 80 * ms, want: "SHORT_LEASE"},
+		"clock ahead":      {timing: raftgroup.LAN, skew: 2 * time.Second, want: "CLOCK_SKEW"},
+		"clock behind":     {timing: raftgroup.LAN, skew: -2 * time.Second, want: "CLOCK_SKEW"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			delay := tt.first

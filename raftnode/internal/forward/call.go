@@ -21,8 +21,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/backlog"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/leaderwait"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
@@ -72,7 +72,7 @@ func (c *Call) Retry(ctx context.Context, try func(context.Context) (any, error)
 }
 
 // queue returns the queue in which the call waits between attempts.
-func (c *Call) queue() *backlog.Queue {
+func (c *Call) queue() *leaderwait.Queue {
 	if c.Method == apiv1.Sessions_KeepSession_FullMethodName {
 		return &c.Server.Renewals
 	}
@@ -105,7 +105,7 @@ func (c *Call) waitError(ctx context.Context, last, err error) error {
 	if r, _, _ := apiv1.ReasonOf(last); r != apiv1.ReasonNoLeader {
 		return last
 	}
-	if errors.Is(err, backlog.ErrFull) {
+	if errors.Is(err, leaderwait.ErrFull) {
 		return apimsg.Errorf(apiv1.ReasonNoLeader, nil, "%v; nothing was changed", err)
 	}
 	if errors.Is(err, context.Canceled) {
@@ -126,7 +126,7 @@ func (c *Call) Attempt(ctx context.Context) (any, error) {
 	}
 	name, _ := g.Leader()
 	if name == "" || name == c.Server.Backend.Self().Name {
-		return nil, apimsg.OutcomeError(group.ErrNotLeader)
+		return nil, apimsg.OutcomeError(raftgroup.ErrNotLeader)
 	}
 	v := g.View()
 	if err := checkLeaderVersion(v, name, c.Request); err != nil {

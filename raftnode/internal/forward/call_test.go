@@ -15,7 +15,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
@@ -23,7 +23,7 @@ import (
 // stays unknown unless the state machine returns the request's result.
 func TestCall_Retries(t *testing.T) {
 	unknown := apimsg.Errorf(apiv1.ReasonOutcomeUnknown, nil, "x")
-	noLeader := apimsg.OutcomeError(group.ErrNotLeader)
+	noLeader := apimsg.OutcomeError(raftgroup.ErrNotLeader)
 	for _, tt := range []struct {
 		name     string
 		req      proto.Message
@@ -38,13 +38,13 @@ func TestCall_Retries(t *testing.T) {
 		{"no leader for long", &apiv1.PlaceRequest{}, []error{noLeader}, apiv1.ReasonNoLeader, 0},
 		{"unknown, then no leader for long", &apiv1.PlaceRequest{}, []error{unknown, noLeader}, apiv1.ReasonOutcomeUnknown, 0},
 		{"no leader, then unknown, then no leader", &apiv1.PlaceRequest{}, []error{noLeader, unknown, noLeader}, apiv1.ReasonOutcomeUnknown, 0},
-		{"overloaded", &apiv1.PlaceRequest{}, []error{apimsg.OutcomeError(group.ErrQueueFull)}, apiv1.ReasonOverloaded, 1},
-		{"unknown, then overloaded", &apiv1.PlaceRequest{}, []error{unknown, apimsg.OutcomeError(group.ErrQueueFull)}, apiv1.ReasonOutcomeUnknown, 2},
+		{"overloaded", &apiv1.PlaceRequest{}, []error{apimsg.OutcomeError(raftgroup.ErrQueueFull)}, apiv1.ReasonOverloaded, 1},
+		{"unknown, then overloaded", &apiv1.PlaceRequest{}, []error{unknown, apimsg.OutcomeError(raftgroup.ErrQueueFull)}, apiv1.ReasonOutcomeUnknown, 2},
 		{"unknown, then no time", &apiv1.PlaceRequest{}, []error{unknown, apimsg.OutcomeError(context.DeadlineExceeded)}, apiv1.ReasonOutcomeUnknown, 2},
 		{"unknown, then given up", &apiv1.PlaceRequest{}, []error{unknown, apimsg.OutcomeError(context.Canceled)}, apiv1.ReasonOutcomeUnknown, 2},
 		{"unknown, then a mistake", &apiv1.PlaceRequest{}, []error{unknown, apimsg.OutcomeError(errors.New("x"))}, apiv1.ReasonOutcomeUnknown, 2},
 		{"unknown, then decided", &apiv1.PlaceRequest{}, []error{unknown, apimsg.Errorf(apiv1.ReasonNoEligibleMember, nil, "x")}, apiv1.ReasonNoEligibleMember, 2},
-		{"no leader, then overloaded", &apiv1.PlaceRequest{}, []error{noLeader, apimsg.OutcomeError(group.ErrQueueFull)}, apiv1.ReasonOverloaded, 2},
+		{"no leader, then overloaded", &apiv1.PlaceRequest{}, []error{noLeader, apimsg.OutcomeError(raftgroup.ErrQueueFull)}, apiv1.ReasonOverloaded, 2},
 		{"forgotten", &apiv1.PlaceRequest{}, []error{apimsg.Errorf(apiv1.ReasonOutcomeUnknown, map[string]string{"forgotten": "true"}, "x")}, apiv1.ReasonOutcomeUnknown, 1},
 		{"a server's removal", &apiv1.RemoveServerRequest{}, []error{unknown}, apiv1.ReasonOutcomeUnknown, 1},
 	} {
@@ -120,8 +120,8 @@ func TestNewResponse(t *testing.T) {
 // groupless is a server whose Raft group has not started.
 type groupless struct{ serving.Backend }
 
-func (groupless) Self() serving.Self  { return serving.Self{Name: "s1"} }
-func (groupless) Group() *group.Group { return nil }
+func (groupless) Self() serving.Self      { return serving.Self{Name: "s1"} }
+func (groupless) Group() *raftgroup.Group { return nil }
 
 func reasonOf(err error) apiv1.Reason {
 	r, _, _ := apiv1.ReasonOf(err)

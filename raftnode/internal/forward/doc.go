@@ -6,7 +6,7 @@
 // if it is retried after an unknown outcome. RemoveServer, TransferLeadership and ExpireMember have
 // no request ID and are not retried after an unknown outcome, except for an ExpireMember that lists
 // incarnations. FinalizeUpgrade needs none, because it is idempotent. Between attempts, a call
-// waits in a queue of package backlog.
+// waits in a queue of package leaderwait.
 //
 // A follower forwards BatchPlace over a separate connection, so that read leases, session keepalives
 // and single calls do not wait behind batches. Relayed member streams have their own connection too.

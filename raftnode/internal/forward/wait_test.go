@@ -8,18 +8,18 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/forward"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
 // follower is a server that has only a Raft group.
 type follower struct {
 	serving.Backend
-	group *group.Group
+	group *raftgroup.Group
 }
 
-func (f follower) Group() *group.Group { return f.group }
+func (f follower) Group() *raftgroup.Group { return f.group }
 
 func TestCall_MakesNoAttemptsWithoutLeader(t *testing.T) {
 	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
@@ -32,7 +32,7 @@ func TestCall_MakesNoAttemptsWithoutLeader(t *testing.T) {
 		_, err := call.Retry(t.Context(), func(context.Context) (any, error) {
 			attempts++
 			if leader, _ := n.Group.Leader(); leader == "" {
-				return nil, apimsg.OutcomeError(group.ErrNotLeader)
+				return nil, apimsg.OutcomeError(raftgroup.ErrNotLeader)
 			}
 			return "done", nil
 		})

@@ -16,8 +16,8 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/port"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/raftnode/raftnodetest"
@@ -28,9 +28,9 @@ import (
 type Cluster struct {
 	t       testing.TB
 	Net     *raftnodetest.Network
-	Timing  group.Timing
+	Timing  raftgroup.Timing
 	Nodes   []*Node
-	change  func(*group.Config)
+	change  func(*raftgroup.Config)
 	Before  func(what string) error // storage.Guard.Before; may be nil
 	Rules   Rules
 	Address map[string]string
@@ -48,7 +48,7 @@ type Node struct {
 	port    *port.Port
 	data    *storage.Dir
 	Stores  *storage.Stores
-	Group   *group.Group
+	Group   *raftgroup.Group
 	mu      sync.Mutex
 	stopped []error
 	reopen  []error
@@ -60,14 +60,14 @@ type Node struct {
 type Option func(*Cluster)
 
 // WithConfig changes a server's configuration each time it starts.
-func WithConfig(f func(*group.Config)) Option {
+func WithConfig(f func(*raftgroup.Config)) Option {
 	return func(c *Cluster) { c.change = f }
 }
 
 // NewCluster starts n servers. The caller must close the cluster.
 func NewCluster(t testing.TB, n int, options ...Option) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, Net: raftnodetest.NewNetwork(), Timing: group.LAN, change: func(*group.Config) {}, Address: map[string]string{}}
+	c := &Cluster{t: t, Net: raftnodetest.NewNetwork(), Timing: raftgroup.LAN, change: func(*raftgroup.Config) {}, Address: map[string]string{}}
 	for _, o := range options {
 		o(c)
 	}
@@ -112,14 +112,14 @@ func (n *Node) Start() {
 		t.Fatal(err)
 	}
 	n.Stores.Log = storage.NewLog(n.Disk, func() error { return nil }, "memory", guard)
-	config := group.Config{
+	config := raftgroup.Config{
 		Server: n.Name, Cluster: "C", Seed: 1, BootstrapServers: n.c.names(), Timing: n.c.Timing, MemberTTL: 5 * time.Second,
 		Stores: n.Stores, Stream: n.port.Raft(), CloseStreams: n.port.CloseStreams,
 		Now: func() lease.Instant { return lease.Instant(time.Since(ClockStart)) }, OnTenure: n.onTenure, Stop: n.stop, Reopen: n.onReopen,
 		Intercept: n.intercept, Logger: hclog.NewNullLogger(),
 	}
 	n.c.change(&config)
-	if n.Group, err = group.Open(config); err != nil {
+	if n.Group, err = raftgroup.Open(config); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -181,7 +181,7 @@ func (n *Node) onReopen(err error) {
 	n.reopen = append(n.reopen, err)
 }
 
-func (n *Node) onTenure(_ *group.Group, t *group.Tenure, f *group.Feed) {
+func (n *Node) onTenure(_ *raftgroup.Group, t *raftgroup.Tenure, f *raftgroup.Feed) {
 	_, first, _, _ := f.Next(t.Context())
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -220,7 +220,7 @@ func (h *testHost) Resolve(server string) (string, error)         { return h.n.c
 func (h *testHost) Refused(*port.RefusedError)                    {}
 func (h *testHost) Garbage(net.Addr, error)                       {}
 
-func (n *Node) intercept(to string, m group.Message, answered bool) error {
+func (n *Node) intercept(to string, m raftgroup.Message, answered bool) error {
 	return n.c.Rules.pass(n.Name, to, m, answered)
 }
 
@@ -351,7 +351,7 @@ func Percentile(d []time.Duration, p int) time.Duration {
 	return d[(len(d)-1)*p/100]
 }
 
-// Progress returns the server's published index, for [group.Group.Transfer].
+// Progress returns the server's published index, for [raftgroup.Group.Transfer].
 func (n *Node) Progress(context.Context) (uint64, error) { return n.Group.View().Index, nil }
 
 // Fill places many identities.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
@@ -23,7 +23,7 @@ type Rules struct {
 // Rule selects messages to block or drop.
 type Rule struct {
 	From, To string // empty matches any server
-	Kinds    []group.Message
+	Kinds    []raftgroup.Message
 	Answers  bool // match the response instead of the request
 	Drop     bool // fail immediately; otherwise block until the rule is removed
 }
@@ -61,7 +61,7 @@ func (r *Rules) Clear() {
 	r.changed = nil
 }
 
-func (r *Rules) match(from, to string, m group.Message, answered bool) (*Rule, chan struct{}) {
+func (r *Rules) match(from, to string, m raftgroup.Message, answered bool) (*Rule, chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, x := range r.list {
@@ -93,7 +93,7 @@ func (r *Rules) SentTo(server string) int {
 	return r.sent[server]
 }
 
-func (r *Rules) pass(from, to string, m group.Message, answered bool) error {
+func (r *Rules) pass(from, to string, m raftgroup.Message, answered bool) error {
 	if m == rafttransport.Snapshot && !answered {
 		r.Snapshots.Add(1)
 	}

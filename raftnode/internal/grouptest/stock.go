@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
@@ -78,7 +78,7 @@ type stockTransport struct {
 	Rules *Rules
 }
 
-func (t *stockTransport) call(id raft.ServerID, m group.Message, f func() error) error {
+func (t *stockTransport) call(id raft.ServerID, m raftgroup.Message, f func() error) error {
 	if err := t.Rules.pass(t.from, string(id), m, false); err != nil {
 		return err
 	}

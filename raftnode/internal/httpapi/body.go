@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/berth/berth/raftnode/internal/intake"
+	"github.com/berth/berth/raftnode/internal/requestlimit"
 )
 
 const (
@@ -47,7 +47,7 @@ func skipBody(w http.ResponseWriter, r *http.Request) {
 
 // bufferBody replaces the body of r with a copy in memory, which it charges to the byte budget.
 // The server's ReadTimeout bounds how long that takes.
-func bufferBody(w http.ResponseWriter, r *http.Request, memory *intake.Reservation) error {
+func bufferBody(w http.ResponseWriter, r *http.Request, memory *requestlimit.Reservation) error {
 	if r.ContentLength == 0 {
 		return nil
 	}
@@ -69,7 +69,7 @@ func bufferBody(w http.ResponseWriter, r *http.Request, memory *intake.Reservati
 }
 
 // readBody reserves each buffer before it allocates it.
-func readBody(r *http.Request, memory *intake.Reservation) ([]byte, error) {
+func readBody(r *http.Request, memory *requestlimit.Reservation) ([]byte, error) {
 	size := int64(bodyChunk)
 	if r.ContentLength > 0 {
 		size = r.ContentLength
@@ -132,7 +132,7 @@ func checkBodyItems(r *http.Request, m protoreflect.MessageDescriptor) error {
 			continue // null
 		}
 		for n := 1; d.More(); n++ {
-			if err := intake.CheckItems(field, n); err != nil {
+			if err := requestlimit.CheckItems(field, n); err != nil {
 				return err
 			}
 			if open == json.Delim('{') {

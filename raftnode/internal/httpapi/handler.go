@@ -24,7 +24,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/gateway"
-	"github.com/berth/berth/raftnode/internal/intake"
+	"github.com/berth/berth/raftnode/internal/requestlimit"
 )
 
 const (
@@ -36,7 +36,7 @@ const (
 
 // API is the part of [api.Server] that the handler calls directly instead of through gRPC.
 type API interface {
-	Reserve(client string) *intake.Reservation
+	Reserve(client string) *requestlimit.Reservation
 	CheckCluster(expected string) error
 	Export(ctx context.Context) (io.ReadCloser, error)
 	BackupSent()

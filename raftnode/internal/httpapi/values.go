@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/berth/berth/internal/typed"
+	"github.com/berth/berth/internal/parse"
 )
 
 // This file rewrites values as people type them (level=leader, "ttl":"1m") into the strict forms
@@ -37,7 +37,7 @@ func canonicalQuery(raw string, request protoreflect.MessageDescriptor) (string,
 		}
 		values := query[name]
 		if field.IsList() && field.Enum() != nil {
-			if values, err = typed.ParseList(strings.Join(values, ",") + ","); err != nil {
+			if values, err = parse.List(strings.Join(values, ",") + ","); err != nil {
 				return "", fmt.Errorf("%s: %w", name, err)
 			}
 		}
@@ -88,7 +88,7 @@ func canonicalParameter(field protoreflect.FieldDescriptor, value string) (strin
 		}
 		return enumName(field.Enum(), value)
 	case isDuration(field):
-		d, err := typed.ParseDuration(value)
+		d, err := parse.Duration(value)
 		return d.String(), err
 	case field.Kind() == protoreflect.BoolKind:
 		return strings.ToLower(value), nil
@@ -106,7 +106,7 @@ func enumName(enum protoreflect.EnumDescriptor, s string) (string, error) {
 	for i := range names {
 		names[i] = string(enum.Values().Get(i).Name())
 	}
-	if name, ok := typed.Enum(s, names...); ok {
+	if name, ok := parse.Enum(s, names...); ok {
 		return name, nil
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "UNSPECIFIED" })
@@ -159,7 +159,7 @@ func canonicalJSONValue(field protoreflect.FieldDescriptor, raw []byte) ([]byte,
 		return raw, nil // its range is larger than that of a time.Duration
 	} else {
 		var d time.Duration
-		if d, err = typed.ParseDuration(s); err == nil {
+		if d, err = parse.Duration(s); err == nil {
 			return protojson.Marshal(durationpb.New(d))
 		}
 	}

@@ -20,9 +20,9 @@ func newAlarms(c *Config, g Group, outages *outageDetector) *alarms.Dispatcher {
 	})
 }
 
-// alarmStep delivers the next due alarms. Its placements pass through the offer book (O1), but get no
+// alarmStep delivers the next due alarms. Its placements pass through the offer tracker (O1), but get no
 // offers, because the step would then wait for the activations of the slowest kind.
-func alarmStep(ctx context.Context, d *alarms.Dispatcher, b *offer.Book) {
+func alarmStep(ctx context.Context, d *alarms.Dispatcher, b *offer.Tracker) {
 	if absent := d.Step(); len(absent) > 0 {
 		// A later step retries any placement that is rejected or has an unknown outcome.
 		proposeEach(ctx, b, absent, func(id placement.Identity) fsm.Body { return &fsm.Place{Identity: id} })

@@ -8,8 +8,8 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -168,7 +168,7 @@ func TestDrain_ResumesInNextTenure(t *testing.T) {
 		s.do(&fsm.Drain{Incarnation: a})
 	})
 	s.step(d)
-	next := newDriver(&group.Tenure{Term: 1}, s, s, d.config)
+	next := newDriver(&raftgroup.Tenure{Term: 1}, s, s, d.config)
 	next.resync(s.view)
 	session, err := next.Attach(a)
 	if err != nil {
@@ -196,7 +196,7 @@ func TestDrain_RetriesFailedProposal(t *testing.T) {
 		s.settle(0, 5)
 		s.do(&fsm.Drain{Incarnation: a})
 	})
-	s.refuse = group.ErrQueueFull
+	s.refuse = raftgroup.ErrQueueFull
 	s.step(d)
 	s.step(d)
 	if s.asked < 2 {
@@ -435,7 +435,7 @@ func TestDrain_RespectsRate(t *testing.T) {
 	if got := run(d, time.Second); got > rate {
 		t.Errorf("after the clock went back: got %d evictions, want at most %d", got, rate)
 	}
-	next := newDriver(&group.Tenure{Term: 1}, s, s, d.config)
+	next := newDriver(&raftgroup.Tenure{Term: 1}, s, s, d.config)
 	next.resync(s.view)
 	if got := run(next, time.Second); got > rate || got == 0 {
 		t.Errorf("next tenure: got %d evictions, want 1 to %d", got, rate)

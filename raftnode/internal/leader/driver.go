@@ -12,12 +12,12 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/alarms"
 	"github.com/berth/berth/raftnode/internal/leader/isolation"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -48,7 +48,7 @@ type Logger interface {
 // Group is what a [Driver] needs from the Raft group. It cannot propose: [Driver.Offers] does that.
 type Group interface {
 	View() *snapshot.View
-	CheckLeadership(ctx context.Context, delay time.Duration) (group.LeadershipCheck, error)
+	CheckLeadership(ctx context.Context, delay time.Duration) (raftgroup.LeadershipCheck, error)
 }
 
 // Driver does the leader's background work for one tenure.
@@ -56,7 +56,7 @@ type Driver struct {
 	// Locks times lock sessions and claims.
 	Locks *locktimer.Timer
 	// Offers proposes the commands about identities, members' reports, and the driver's own commands.
-	Offers *offer.Book
+	Offers *offer.Tracker
 	// Watches wakes the calls that wait for identities.
 	Watches *Watches
 	// Unknown tells those calls that an identity does not exist.
@@ -69,7 +69,7 @@ type Driver struct {
 	Takeovers *Takeovers
 
 	config    Config
-	tenure    *group.Tenure
+	tenure    *raftgroup.Tenure
 	group     Group
 	startedAt lease.Instant  // the wait for leases of previous leaders counts from here
 	tasks     sync.WaitGroup // the goroutines that Run waits for
@@ -90,7 +90,7 @@ type Driver struct {
 		sync.Mutex
 		members     *lease.Members                            // when each lease expires
 		sessions    map[placement.Incarnation]*orders.Session // the members that are connected
-		orders      *orders.Book                              // activations that await confirmation
+		orders      *orders.Tracker                           // activations that await confirmation
 		faults      faultState                                // suspect identities and unhealthy members
 		failures    map[placement.Identity][]Failure          // the candidates that have recently failed
 		proposed    map[placement.Incarnation]bool            // incarnations whose end or reinstatement is in flight
@@ -107,20 +107,20 @@ type Failure struct {
 }
 
 // New returns the driver for a tenure. Call [Driver.Run] to start it.
-func New(t *group.Tenure, g Group, c Config) *Driver { return newDriver(t, t, g, c) }
+func New(t *raftgroup.Tenure, g Group, c Config) *Driver { return newDriver(t, t, g, c) }
 
 // newDriver is like New, but proposes to log.
-func newDriver(t *group.Tenure, log offer.Tenure, g Group, c Config) *Driver {
+func newDriver(t *raftgroup.Tenure, log offer.Tenure, g Group, c Config) *Driver {
 	d := &Driver{config: c, tenure: t, group: g, acked: make(chan struct{}, 1)}
 	d.mu.sessions = map[placement.Incarnation]*orders.Session{}
 	d.drain.windows = map[placement.Incarnation]*stopWindow{}
-	d.mu.orders = orders.NewBook()
+	d.mu.orders = orders.NewTracker()
 	d.keeper = newKeeper(&d.config, &d.outages)
 	d.Alarms = newAlarms(&d.config, g, &d.outages)
 	if c.Logger == nil {
 		d.config.Logger = slog.New(slog.DiscardHandler)
 	}
-	d.Offers = offer.NewBook(log, offerOrders{d}, c.PlacementsMax)
+	d.Offers = offer.NewTracker(log, offerOrders{d}, c.PlacementsMax)
 	d.Rebalancer = &Rebalancer{config: &d.config, group: g, offers: d.Offers, connected: d.Attached}
 	d.Takeovers = &Takeovers{driver: d, lost: map[placement.Incarnation]*lostStream{}}
 	d.Watches = newWatches(g.View)
@@ -143,10 +143,10 @@ func newDriver(t *group.Tenure, log offer.Tenure, g Group, c Config) *Driver {
 }
 
 // Tenure returns the driver's tenure.
-func (d *Driver) Tenure() *group.Tenure { return d.tenure }
+func (d *Driver) Tenure() *raftgroup.Tenure { return d.tenure }
 
 // Run processes the changes from feed until the tenure ends.
-func (d *Driver) Run(feed *group.Feed) {
+func (d *Driver) Run(feed *raftgroup.Feed) {
 	ctx := d.tenure.Context()
 	var clock sync.Once
 	for {
@@ -336,7 +336,7 @@ func (d *Driver) endSessions() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range d.mu.sessions {
-		s.End(group.ErrNotLeader)
+		s.End(raftgroup.ErrNotLeader)
 	}
 }
 
@@ -359,7 +359,7 @@ func (d *Driver) renewLease(ctx context.Context, inc placement.Incarnation, maxD
 		return 0, err
 	}
 	if p.Tenure != d.tenure {
-		return 0, group.ErrNotLeader // this driver's lease table belongs to another tenure
+		return 0, raftgroup.ErrNotLeader // this driver's lease table belongs to another tenure
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -24,7 +24,7 @@ type state struct {
 	view    *snapshot.View
 	index   uint64
 	now     lease.Instant
-	tenure  *group.Tenure
+	tenure  *raftgroup.Tenure
 	pulse   error
 	refuse  error // error that rejects proposals
 	lose    error // error in the outcome of each command
@@ -55,14 +55,14 @@ func (s *state) apply(data []byte) *fsm.Output {
 	return out
 }
 
-func (s *state) ProposeAll(_ context.Context, commands [][]byte) ([]group.Outcome, error) {
+func (s *state) ProposeAll(_ context.Context, commands [][]byte) ([]raftgroup.Outcome, error) {
 	s.proposing.Lock()
 	defer s.proposing.Unlock()
 	s.asked++
 	if s.refuse != nil {
 		return nil, s.refuse
 	}
-	outcomes := make([]group.Outcome, len(commands))
+	outcomes := make([]raftgroup.Outcome, len(commands))
 	if s.lose != nil {
 		for i := range outcomes {
 			outcomes[i].Err = s.lose
@@ -79,8 +79,8 @@ func (s *state) Context() context.Context { return s.t.Context() }
 
 func (s *state) UnusedEpochs() (v *snapshot.View, first, end placement.Epoch) { return s.view, 0, 0 }
 
-func (s *state) CheckLeadership(context.Context, time.Duration) (group.LeadershipCheck, error) {
-	return group.LeadershipCheck{T0: s.now, Index: s.index, Tenure: s.tenure}, s.pulse
+func (s *state) CheckLeadership(context.Context, time.Duration) (raftgroup.LeadershipCheck, error) {
+	return raftgroup.LeadershipCheck{T0: s.now, Index: s.index, Tenure: s.tenure}, s.pulse
 }
 
 func (s *state) do(body fsm.Body) fsm.Result {
@@ -115,7 +115,7 @@ func begun(t *testing.T, before func(*state)) (*state, *Driver) {
 		before(s)
 	}
 	s.changes = nil
-	s.tenure = &group.Tenure{Term: 1}
+	s.tenure = &raftgroup.Tenure{Term: 1}
 	d := newDriver(s.tenure, s, s, Config{MemberTTL: ttl, ActivationTimeout: activate, Now: func() lease.Instant { return s.now }})
 	d.resync(s.view)
 	return s, d
@@ -243,12 +243,12 @@ func TestKeepalive_NeedsOwnTenure(t *testing.T) {
 	if got := d.LeaseLeft(inc); got != full {
 		t.Errorf("the lease lasts for %v, want %v", got, full)
 	}
-	s.pulse = group.ErrNotLeader
-	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, group.ErrNotLeader) {
+	s.pulse = raftgroup.ErrNotLeader
+	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, raftgroup.ErrNotLeader) {
 		t.Errorf("after a failed leadership check: got %v, want ErrNotLeader", err)
 	}
-	s.pulse, s.tenure = nil, &group.Tenure{Term: 2}
-	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, group.ErrNotLeader) {
+	s.pulse, s.tenure = nil, &raftgroup.Tenure{Term: 2}
+	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, raftgroup.ErrNotLeader) {
 		t.Errorf("after another tenure's leadership check: got %v, want ErrNotLeader", err)
 	}
 }
@@ -262,8 +262,8 @@ func TestExpiry_RetriedUntilApplied(t *testing.T) {
 	}
 	s.now = s.now.Add(1)
 	for _, what := range []func(){
-		func() { s.refuse = group.ErrQueueFull },
-		func() { s.refuse, s.lose = nil, &group.UnknownError{Term: 1, Err: context.DeadlineExceeded} },
+		func() { s.refuse = raftgroup.ErrQueueFull },
+		func() { s.refuse, s.lose = nil, &raftgroup.UnknownError{Term: 1, Err: context.DeadlineExceeded} },
 		func() { s.lose = nil },
 	} {
 		what()
@@ -388,7 +388,7 @@ func TestOverdue_TriesNextCandidate(t *testing.T) {
 	if again := d.takeOverdue(s.now); len(again) != 0 {
 		t.Errorf("got %v again while its failure is in flight, want none", again)
 	}
-	s.refuse = group.ErrQueueFull
+	s.refuse = raftgroup.ErrQueueFull
 	d.proposeFailures(t.Context(), late)
 	s.refuse = nil
 	late = d.takeOverdue(s.now)
@@ -621,7 +621,7 @@ func TestDriver_LowersRecordedLeases(t *testing.T) {
 		if s.asked != 0 {
 			t.Errorf("%+v: the leases were lowered before the previous ones expired", previous)
 		}
-		s.refuse = group.ErrQueueFull
+		s.refuse = raftgroup.ErrQueueFull
 		update(over)
 		s.refuse = nil
 		update(over + recordCheckInterval)

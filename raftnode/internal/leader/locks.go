@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -18,7 +18,7 @@ func (g lockGroup) ConfirmLeadership(ctx context.Context) (lease.Instant, error)
 	d := g.driver
 	p, err := d.group.CheckLeadership(ctx, d.config.BatchDelay)
 	if err == nil && p.Tenure != d.tenure {
-		err = group.ErrNotLeader // the lease table belongs to another tenure
+		err = raftgroup.ErrNotLeader // the lease table belongs to another tenure
 	}
 	return p.T0, err
 }

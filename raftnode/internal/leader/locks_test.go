@@ -8,7 +8,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 func (s *state) open(ttl time.Duration) placement.SessionID {
@@ -19,8 +19,8 @@ func (s *state) open(ttl time.Duration) placement.SessionID {
 func TestKeepSession_OtherTenure(t *testing.T) {
 	s, d := begun(t, nil)
 	id := s.open(ttl)
-	s.tenure = &group.Tenure{Term: 2}
-	if _, _, err := d.Locks.KeepSession(t.Context(), id); !errors.Is(err, group.ErrNotLeader) {
+	s.tenure = &raftgroup.Tenure{Term: 2}
+	if _, _, err := d.Locks.KeepSession(t.Context(), id); !errors.Is(err, raftgroup.ErrNotLeader) {
 		t.Errorf("got %v, want ErrNotLeader", err)
 	}
 }
@@ -30,7 +30,7 @@ func TestSessionExpiry_Retried(t *testing.T) {
 	s.open(ttl)
 	s.feed(d)
 	s.now = s.now.Add(full)
-	for _, fault := range [][2]error{{group.ErrQueueFull, nil}, {nil, &group.UnknownError{Term: 1, Err: context.DeadlineExceeded}}, {}} {
+	for _, fault := range [][2]error{{raftgroup.ErrQueueFull, nil}, {nil, &raftgroup.UnknownError{Term: 1, Err: context.DeadlineExceeded}}, {}} {
 		s.refuse, s.lose = fault[0], fault[1]
 		d.Locks.Propose(t.Context(), d.Locks.TakeDue(s.now))
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// offerOrders keeps the orders of offers in the driver's order book. They therefore count in their
+// offerOrders keeps the orders of offers in the driver's order tracker. They therefore count in their
 // member's queue, are resent on a new stream, and are suspected if the member dies.
 type offerOrders struct{ driver *Driver }
 

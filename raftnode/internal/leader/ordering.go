@@ -55,7 +55,7 @@ func (d *Driver) cancelActivationLocked(id placement.Identity, owner placement.I
 	}
 }
 
-// DescribeQueues is [orders.Book.DescribeQueues] for an incarnation that is alive. Call it before
+// DescribeQueues is [orders.Tracker.DescribeQueues] for an incarnation that is alive. Call it before
 // [Driver.Attach].
 func (d *Driver) DescribeQueues(inc placement.Incarnation, limits map[string]uint32, reportsStarts bool) {
 	d.mu.Lock()

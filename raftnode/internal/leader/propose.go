@@ -4,14 +4,14 @@ import (
 	"context"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
-// The driver proposes only through its offer book, so that no command of its own overtakes an offer.
+// The driver proposes only through its offer tracker, so that no command of its own overtakes an offer.
 
 // proposeEach proposes one command for each item, and returns their outcomes.
-func proposeEach[T any](ctx context.Context, b *offer.Book, items []T, body func(T) fsm.Body) []group.Outcome {
+func proposeEach[T any](ctx context.Context, b *offer.Tracker, items []T, body func(T) fsm.Body) []raftgroup.Outcome {
 	commands := make([]fsm.Command, len(items))
 	for i, item := range items {
 		commands[i].Body = body(item)
@@ -20,6 +20,6 @@ func proposeEach[T any](ctx context.Context, b *offer.Book, items []T, body func
 }
 
 // proposeAll is like proposeEach for items that are commands.
-func proposeAll(ctx context.Context, b *offer.Book, commands ...fsm.Body) []group.Outcome {
+func proposeAll(ctx context.Context, b *offer.Tracker, commands ...fsm.Body) []raftgroup.Outcome {
 	return proposeEach(ctx, b, commands, func(body fsm.Body) fsm.Body { return body })
 }

@@ -25,7 +25,7 @@ const (
 type Rebalancer struct {
 	config    *Config
 	group     Group
-	offers    *offer.Book
+	offers    *offer.Tracker
 	connected func(placement.Incarnation) bool // reports whether a member has a stream
 
 	running atomic.Bool                      // a step is in progress

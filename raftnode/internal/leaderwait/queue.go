@@ -1,7 +1,7 @@
-// Package backlog holds the calls that wait for a leader, so that an outage does not prolong itself.
+// Package leaderwait holds the calls that wait for a leader, so that an outage does not prolong itself.
 // A waiting call uses no CPU, and a new leader gets the calls about as fast as it responds.
 // Each call takes a [Ticket] from a [Queue], and waits with it after every failed attempt.
-package backlog
+package leaderwait
 
 import (
 	"context"

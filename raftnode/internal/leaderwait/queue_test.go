@@ -1,4 +1,4 @@
-package backlog
+package leaderwait
 
 import (
 	"context"

@@ -9,7 +9,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -19,7 +19,7 @@ type Census map[string]uint32
 
 // Take returns the census of the servers that are registered in v or are in Raft's configuration.
 // That includes non-voters, because they also apply the log.
-func Take(v *snapshot.View, configuration []group.Server) Census {
+func Take(v *snapshot.View, configuration []raftgroup.Server) Census {
 	c := Census{}
 	for _, s := range configuration {
 		c[s.Name] = 0

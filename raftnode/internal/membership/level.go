@@ -7,8 +7,8 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/levels"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -25,7 +25,7 @@ func (m *Manager) MarkBootstrapServer() { m.bootstrapped.Store(true) }
 // RaiseLevel raises the cluster's feature level, and returns the level that it had. It does nothing
 // if the cluster has the level, and returns false if a server is not known to support it. cause is
 // for the log.
-func (m *Manager) RaiseLevel(ctx context.Context, g *group.Group, level uint32, cause string) (previous uint32, ok bool, err error) {
+func (m *Manager) RaiseLevel(ctx context.Context, g *raftgroup.Group, level uint32, cause string) (previous uint32, ok bool, err error) {
 	unlock, err := m.lock(ctx)
 	if err != nil {
 		return 0, false, err
@@ -61,9 +61,9 @@ func (m *Manager) checkLevel(v *snapshot.View, s snapshot.Server) error {
 
 // foundingLevel returns the level at which a new cluster starts, if s is the last of its bootstrap servers to
 // register. Otherwise it returns zero. Only a bootstrap server is a voter before it has registered.
-func (m *Manager) foundingLevel(v *snapshot.View, configuration []group.Server, s snapshot.Server) uint32 {
+func (m *Manager) foundingLevel(v *snapshot.View, configuration []raftgroup.Server, s snapshot.Server) uint32 {
 	_, registered := v.Server(s.Name)
-	if !m.bootstrapped.Load() || registered || !slices.Contains(configuration, group.Server{Name: s.Name, Voter: true}) {
+	if !m.bootstrapped.Load() || registered || !slices.Contains(configuration, raftgroup.Server{Name: s.Name, Voter: true}) {
 		return 0
 	}
 	census := levels.Take(v, configuration)
@@ -73,7 +73,7 @@ func (m *Manager) foundingLevel(v *snapshot.View, configuration []group.Server, 
 
 // currentView returns a view that includes every entry that this leader has proposed. A change that
 // timed out has released the lock, but may still be in flight.
-func currentView(ctx context.Context, g *group.Group) (*snapshot.View, error) {
+func currentView(ctx context.Context, g *raftgroup.Group) (*snapshot.View, error) {
 	p, err := g.CheckLeadership(ctx, 0)
 	if err != nil {
 		return nil, err

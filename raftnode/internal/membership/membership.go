@@ -23,8 +23,8 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/throttle"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -69,14 +69,14 @@ func New(c Config) *Manager {
 }
 
 // InConfiguration reports whether Raft's configuration includes a server.
-func InConfiguration(g *group.Group, name string) bool {
-	return slices.ContainsFunc(g.Servers(), func(s group.Server) bool { return s.Name == name })
+func InConfiguration(g *raftgroup.Group, name string) bool {
+	return slices.ContainsFunc(g.Servers(), func(s raftgroup.Server) bool { return s.Name == name })
 }
 
 // WasRemoved reports whether a server in the replicated state has been removed. It also checks
 // Raft's configuration, which may be newer: after a restart, the state is that of the last snapshot
 // until there is a leader.
-func WasRemoved(g *group.Group, s snapshot.Server) bool {
+func WasRemoved(g *raftgroup.Group, s snapshot.Server) bool {
 	return s.Removed || !InConfiguration(g, s.Name)
 }
 
@@ -94,7 +94,7 @@ func (m *Manager) lock(ctx context.Context) (unlock func(), err error) {
 // Admit records a server in the replicated state. If the server is new, Admit first adds it to
 // Raft's configuration as a non-voter. The error wraps [snapshot.ErrLimit] if the cluster has no
 // room for another name, and [fsm.ErrFeatureLevel] if the server is too old for it.
-func (m *Manager) Admit(ctx context.Context, g *group.Group, s snapshot.Server) error {
+func (m *Manager) Admit(ctx context.Context, g *raftgroup.Group, s snapshot.Server) error {
 	unlock, err := m.lock(ctx)
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (m *Manager) Admit(ctx context.Context, g *group.Group, s snapshot.Server) 
 }
 
 // propose proposes commands together, and returns their results or the first error.
-func propose(ctx context.Context, g *group.Group, bodies ...fsm.Body) (results []fsm.Result, err error) {
+func propose(ctx context.Context, g *raftgroup.Group, bodies ...fsm.Body) (results []fsm.Result, err error) {
 	commands := make([][]byte, len(bodies))
 	for i, body := range bodies {
 		if commands[i], err = fsm.Encode(fsm.Command{Body: body}); err != nil {
@@ -163,7 +163,7 @@ func propose(ctx context.Context, g *group.Group, bodies ...fsm.Body) (results [
 
 // Reconcile promotes servers that have caught up and finishes interrupted removals, until ctx is
 // canceled. The leader runs it for each tenure.
-func (m *Manager) Reconcile(ctx context.Context, g *group.Group) {
+func (m *Manager) Reconcile(ctx context.Context, g *raftgroup.Group) {
 	for {
 		select {
 		case <-time.After(reconcileInterval):
@@ -194,7 +194,7 @@ func (m *Manager) Reconcile(ctx context.Context, g *group.Group) {
 
 // finishRemovals retires the names of servers that are in the state but not in Raft's
 // configuration.
-func (m *Manager) finishRemovals(ctx context.Context, g *group.Group) {
+func (m *Manager) finishRemovals(ctx context.Context, g *raftgroup.Group) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	for s := range g.View().Servers() {
@@ -208,7 +208,7 @@ func (m *Manager) finishRemovals(ctx context.Context, g *group.Group) {
 }
 
 // promote makes a server a voter, unless it has been removed in the meantime.
-func (m *Manager) promote(ctx context.Context, g *group.Group, name string) error {
+func (m *Manager) promote(ctx context.Context, g *raftgroup.Group, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	unlock, err := m.lock(ctx)
@@ -242,8 +242,8 @@ func (m *Manager) progress(ctx context.Context, name string) (*peerv1.ProgressRe
 // order, the server would stop while it still counted as a voter.
 //
 // Remove returns [ErrNeeded] if the remaining servers would have no quorum. Once the server has
-// left the configuration, any error is a [*group.UnknownError].
-func (m *Manager) Remove(ctx context.Context, g *group.Group, name string) error {
+// left the configuration, any error is a [*raftgroup.UnknownError].
+func (m *Manager) Remove(ctx context.Context, g *raftgroup.Group, name string) error {
 	unlock, err := m.lock(ctx)
 	if err != nil {
 		return err
@@ -254,7 +254,7 @@ func (m *Manager) Remove(ctx context.Context, g *group.Group, name string) error
 	}
 	t := g.Tenure()
 	if t == nil {
-		return group.ErrNotLeader
+		return raftgroup.ErrNotLeader
 	}
 	if err := m.checkQuorumWithout(ctx, g, name); err != nil {
 		return err
@@ -263,7 +263,7 @@ func (m *Manager) Remove(ctx context.Context, g *group.Group, name string) error
 		return err
 	}
 	if err := retireName(ctx, g, name); err != nil {
-		return &group.UnknownError{Term: t.Term, Err: fmt.Errorf("%s has left the Raft configuration, but is not marked as removed yet: %w", name, err)}
+		return &raftgroup.UnknownError{Term: t.Term, Err: fmt.Errorf("%s has left the Raft configuration, but is not marked as removed yet: %w", name, err)}
 	}
 	return nil
 }
@@ -271,7 +271,7 @@ func (m *Manager) Remove(ctx context.Context, g *group.Group, name string) error
 // checkQuorumWithout returns [ErrNeeded] unless a majority of the other voters responds. Raft
 // uses a new configuration as soon as the leader has appended it. If too few of its voters are up,
 // no server can be elected again, under either configuration.
-func (m *Manager) checkQuorumWithout(ctx context.Context, g *group.Group, name string) error {
+func (m *Manager) checkQuorumWithout(ctx context.Context, g *raftgroup.Group, name string) error {
 	responsive, _ := m.responsiveVoters(ctx, g, "")
 	if ctx.Err() != nil {
 		// Some voters had no time to respond, and a removal that started now would still be
@@ -296,7 +296,7 @@ func (m *Manager) checkQuorumWithout(ctx context.Context, g *group.Group, name s
 }
 
 // retireName marks a server as removed in the replicated state, so that its name is never reused.
-func retireName(ctx context.Context, g *group.Group, name string) error {
+func retireName(ctx context.Context, g *raftgroup.Group, name string) error {
 	results, err := propose(ctx, g, &fsm.RemoveServer{Name: name})
 	if err != nil {
 		return err

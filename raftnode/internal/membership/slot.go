@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // A slot is a position in a cluster that outlives a data directory, such as the name of a pod. Each
@@ -36,7 +36,7 @@ func InSlot(name, slot string) bool {
 //
 // The removal comes before the promotion. In the opposite order, the slot would briefly have two
 // votes, and the loss of the new disk would cost the cluster both.
-func (m *Manager) vacateSlot(ctx context.Context, g *group.Group, successor, slot string) error {
+func (m *Manager) vacateSlot(ctx context.Context, g *raftgroup.Group, successor, slot string) error {
 	for _, s := range g.Servers() {
 		if s.Name == successor || !InSlot(s.Name, slot) {
 			continue
@@ -49,7 +49,7 @@ func (m *Manager) vacateSlot(ctx context.Context, g *group.Group, successor, slo
 	return nil
 }
 
-func (m *Manager) removePredecessor(ctx context.Context, g *group.Group, name string) error {
+func (m *Manager) removePredecessor(ctx context.Context, g *raftgroup.Group, name string) error {
 	if name == m.config.Name {
 		return errStillRunning
 	}

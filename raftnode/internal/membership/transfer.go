@@ -9,22 +9,22 @@ import (
 	"sync"
 	"time"
 
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // Transfer transfers leadership to the voter named to, and returns the name of the new leader. If
 // to is empty, it tries all responsive voters, the most up-to-date first. Once a transfer has
-// begun, the error is a [*group.UnknownError].
-func (m *Manager) Transfer(ctx context.Context, g *group.Group, to string) (string, error) {
+// begun, the error is a [*raftgroup.UnknownError].
+func (m *Manager) Transfer(ctx context.Context, g *raftgroup.Group, to string) (string, error) {
 	t := g.Tenure()
 	if t == nil {
-		return "", group.ErrNotLeader
+		return "", raftgroup.ErrNotLeader
 	}
 	targets, err := m.responsiveVoters(ctx, g, to)
 	if err != nil {
 		return "", err
 	}
-	var unknown *group.UnknownError
+	var unknown *raftgroup.UnknownError
 	for _, name := range targets {
 		err = g.Transfer(ctx, name, func(ctx context.Context) (uint64, error) { return m.publishedIndex(ctx, name) })
 		if err == nil {
@@ -47,26 +47,26 @@ func (m *Manager) Transfer(ctx context.Context, g *group.Group, to string) (stri
 }
 
 // awaitNewLeader waits for the successor of this server, which was the leader in term. It returns
-// [group.ErrNotLeader] if this server is elected again.
-func (m *Manager) awaitNewLeader(ctx context.Context, g *group.Group, term uint64) (string, error) {
+// [raftgroup.ErrNotLeader] if this server is elected again.
+func (m *Manager) awaitNewLeader(ctx context.Context, g *raftgroup.Group, term uint64) (string, error) {
 	for {
 		if name, _ := g.Leader(); name != "" && name != m.config.Name {
 			return name, nil
 		}
 		if t := g.Tenure(); t != nil && t.Term > term {
-			return "", fmt.Errorf("%w: stepped down in term %d, but was elected again in term %d", group.ErrNotLeader, term, t.Term)
+			return "", fmt.Errorf("%w: stepped down in term %d, but was elected again in term %d", raftgroup.ErrNotLeader, term, t.Term)
 		}
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():
-			return "", &group.UnknownError{Term: term, Err: fmt.Errorf("%w: no leader has been elected since the transfer", ctx.Err())}
+			return "", &raftgroup.UnknownError{Term: term, Err: fmt.Errorf("%w: no leader has been elected since the transfer", ctx.Err())}
 		}
 	}
 }
 
 // responsiveVoters returns the other voters that respond, sorted by descending log index. If only
 // is not empty, it considers only that server. It returns an error instead of an empty list.
-func (m *Manager) responsiveVoters(ctx context.Context, g *group.Group, only string) ([]string, error) {
+func (m *Manager) responsiveVoters(ctx context.Context, g *raftgroup.Group, only string) ([]string, error) {
 	type voter struct {
 		name  string
 		index uint64

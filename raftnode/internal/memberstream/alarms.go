@@ -11,8 +11,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -82,7 +82,7 @@ func (h *alarmHandler) process(list []*apiv1.AlarmReport, unsupported error) {
 		queued.held = append(queued.held, r.Held)
 		queued.commands = append(queued.commands, command)
 	}
-	queued.respond = func(results []group.Outcome) { h.handleResults(proposed, results) }
+	queued.respond = func(results []raftgroup.Outcome) { h.handleResults(proposed, results) }
 	if _, startWorker := h.reports.add(queued); startWorker {
 		h.tasks.Go(h.workOnReports)
 	}
@@ -123,7 +123,7 @@ func (h *alarmHandler) commandFor(r *apiv1.AlarmReport) (command fsm.Body, err e
 }
 
 // handleResults responds to reports whose commands were proposed.
-func (h *alarmHandler) handleResults(list []*apiv1.AlarmReport, results []group.Outcome) {
+func (h *alarmHandler) handleResults(list []*apiv1.AlarmReport, results []raftgroup.Outcome) {
 	var answered []*apiv1.AlarmReport
 	var outcomes []*apiv1.AlarmOutcome
 	for i, r := range list {
@@ -132,7 +132,7 @@ func (h *alarmHandler) handleResults(list []*apiv1.AlarmReport, results []group.
 			return
 		}
 		result := &results[i].Result
-		if !group.Complete(h.Group.View(), result.Entry.Removed) {
+		if !raftgroup.Complete(h.Group.View(), result.Entry.Removed) {
 			continue // the outcome would reveal a removal too early (S7); the member reports again
 		}
 		o := alarmOutcome(r, h.verdictError(h.ownerOf(r), result))

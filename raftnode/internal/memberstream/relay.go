@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
@@ -47,7 +47,7 @@ func relayOrRedirect(s *serving.Base, stream sessionStream, first *apiv1.FromMem
 	go func() {
 		select {
 		case <-s.Stopping:
-			cancel(group.ErrNotLeader)
+			cancel(raftgroup.ErrNotLeader)
 		case <-ctx.Done():
 		}
 	}()

@@ -6,7 +6,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // reportsWaitingMax is how many activations one member's queued reports may name. It is well above
@@ -19,7 +19,7 @@ type memberReport struct {
 
 	held     []*apiv1.Held
 	commands []fsm.Body
-	respond  func([]group.Outcome) // nil if the response is an Outcome
+	respond  func([]raftgroup.Outcome) // nil if the response is an Outcome
 }
 
 // reportQueue holds a member's reports until they are proposed. Adding never blocks, so the

@@ -13,10 +13,10 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // spawn runs f in a new goroutine. It blocks while requestsInFlight such goroutines are running.
@@ -171,7 +171,7 @@ func (m *memberStream) proposeReports(ctx context.Context, reports []memberRepor
 	}
 }
 
-func (m *memberStream) respondToReport(report memberReport, outcomes []group.Outcome) {
+func (m *memberStream) respondToReport(report memberReport, outcomes []raftgroup.Outcome) {
 	list, response := report.held, &apiv1.Outcome{}
 	removed := uint64(0)
 	for i := range outcomes {
@@ -193,7 +193,7 @@ func (m *memberStream) respondToReport(report memberReport, outcomes []group.Out
 		}
 		response.Outcomes = append(response.Outcomes, out)
 	}
-	if group.Complete(m.Group.View(), removed) {
+	if raftgroup.Complete(m.Group.View(), removed) {
 		m.sendOutcome(response)
 		return
 	}
@@ -233,10 +233,10 @@ func (m *memberStream) sendDeferredOutcomes() {
 // handleProposalError ends the stream after a failed proposal. The member then resumes and resends
 // its reports, which are idempotent.
 func (m *memberStream) handleProposalError(err error) {
-	if errors.Is(err, group.ErrQueueFull) {
+	if errors.Is(err, raftgroup.ErrQueueFull) {
 		return // the member resends a report that gets no response
 	}
-	m.endSession(group.ErrNotLeader)
+	m.endSession(raftgroup.ErrNotLeader)
 }
 
 // handleFailures records why activations failed, and proposes to pass them to their next

@@ -6,7 +6,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // sentServerList holds the server addresses last sent on a member stream. The zero value means that
@@ -18,7 +18,7 @@ type sentServerList struct {
 
 // update returns the server addresses if they have changed since the previous call, and otherwise
 // nil.
-func (t *sentServerList) update(g *group.Group) *apiv1.Servers {
+func (t *sentServerList) update(g *raftgroup.Group) *apiv1.Servers {
 	v := g.View()
 	m := apimsg.Servers(g.Servers(), v)
 	t.mu.Lock()

@@ -15,9 +15,9 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -63,7 +63,7 @@ func Serve(s *serving.Base, stream grpc.BidiStreamingServer[apiv1.FromMember, ap
 		}
 	}()
 	if err := m.handshake(first); err != nil {
-		if errors.Is(err, group.ErrNotLeader) {
+		if errors.Is(err, raftgroup.ErrNotLeader) {
 			return redirect(s, stream)
 		}
 		return err
@@ -265,7 +265,7 @@ func (m *memberStream) join(j *apiv1.Join) (placement.Incarnation, time.Duration
 
 // joinError is like apimsg.OutcomeError, but keeps ErrNotLeader, which redirects the member.
 func joinError(err error) error {
-	if errors.Is(err, group.ErrNotLeader) {
+	if errors.Is(err, raftgroup.ErrNotLeader) {
 		return err
 	}
 	return apimsg.OutcomeError(err)
@@ -278,7 +278,7 @@ func (m *memberStream) endSession(err error) {
 		if m.awaitEnd(m.session.Incarnation) == nil {
 			_ = m.sendGone(incarnationEnded)
 		}
-	case errors.Is(err, group.ErrNotLeader):
+	case errors.Is(err, raftgroup.ErrNotLeader):
 		_ = m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Redirect{Redirect: &apiv1.Redirect{}}}, true)
 	}
 	m.cancel()
@@ -292,7 +292,7 @@ func (m *memberStream) watchEnd() {
 	case <-m.ctx.Done():
 		return
 	}
-	m.endSession(group.ErrNotLeader)
+	m.endSession(raftgroup.ErrNotLeader)
 }
 
 // receive handles the member's messages until the stream ends.
@@ -368,7 +368,7 @@ func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 // isBarred reports whether a member is blocked in v and would still be blocked when an entry
 // proposed now is applied. An expired block is removed only by the next log entry. If it were
 // enough to reject a join without a proposal, the member could never join an idle cluster.
-func isBarred(t *group.Tenure, v *snapshot.View, id placement.MemberID) bool {
+func isBarred(t *raftgroup.Tenure, v *snapshot.View, id placement.MemberID) bool {
 	b, ok := v.Block(snapshot.Subject{Member: id})
 	return ok && (b.Until == 0 || t.Time(v) < b.Until)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // quorumResultAge is how long the result of a probe is reused. A probe of closed ports finishes
@@ -25,7 +25,7 @@ type quorumProbe struct {
 //
 // Concurrent callers share one probe. Without a leader every API call needs the result, and a
 // server limits how many handshakes it accepts concurrently.
-func (p *Pool) HasQuorum(ctx context.Context, g *group.Group) bool {
+func (p *Pool) HasQuorum(ctx context.Context, g *raftgroup.Group) bool {
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
@@ -45,7 +45,7 @@ func (p *Pool) HasQuorum(ctx context.Context, g *group.Group) bool {
 
 // startQuorumProbeLocked sends a handshake to every other voter. The probe clears p.quorum when its
 // result is outdated.
-func (p *Pool) startQuorumProbeLocked(g *group.Group) *quorumProbe {
+func (p *Pool) startQuorumProbeLocked(g *raftgroup.Group) *quorumProbe {
 	q := &quorumProbe{done: make(chan struct{})}
 	var handshakes sync.WaitGroup
 	ctx, cancel := context.WithTimeout(p.ctx, probeTimeout)

@@ -11,10 +11,10 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
 	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
@@ -33,7 +33,7 @@ var (
 // Server is the local server. Its methods must be safe for concurrent use.
 type Server interface {
 	// Group returns the Raft group, or nil if it is not open yet.
-	Group() *group.Group
+	Group() *raftgroup.Group
 	// Driver returns the driver of the current tenure, or nil if the server is not the leader.
 	Driver() *leader.Driver
 	// Identity returns the identity in the server's data directory.

@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/intake"
+	"github.com/berth/berth/raftnode/internal/requestlimit"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
@@ -47,7 +47,7 @@ var receivers = sync.Pool{New: func() any { return new(receiver) }}
 func (s *stream) receive() error {
 	for {
 		m := &apiv1.CallBatch{}
-		cost, err := intake.Receive(s.transport, m)
+		cost, err := requestlimit.Receive(s.transport, m)
 		if err != nil {
 			return err
 		}

@@ -23,7 +23,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/intake"
+	"github.com/berth/berth/raftnode/internal/requestlimit"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/internal/worker"
 	"github.com/berth/berth/snapshot"
@@ -49,7 +49,7 @@ type Observer func(method string, err error, took time.Duration, n int)
 type Config struct {
 	Server  *serving.Base
 	Handler Handler
-	Memory  *intake.Memory
+	Memory  *requestlimit.Memory
 	// Calls bypass the unary interceptors, so Guard is there to log their refusals, and Observe to
 	// count them.
 	Guard   *access.Guard
@@ -58,7 +58,7 @@ type Config struct {
 
 // Register adds the Pipeline service to a gRPC server for clients.
 func Register(to grpc.ServiceRegistrar, c Config) {
-	apiv1.RegisterPipelineServer(intake.Registrar{ServiceRegistrar: to, Memory: c.Memory}, &service{Config: c, workers: worker.NewPool(c.Server.Stopping)})
+	apiv1.RegisterPipelineServer(requestlimit.Registrar{ServiceRegistrar: to, Memory: c.Memory}, &service{Config: c, workers: worker.NewPool(c.Server.Stopping)})
 }
 
 type service struct {

@@ -10,7 +10,7 @@ import (
 	"github.com/berth/berth/internal/callgroup"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/intake"
+	"github.com/berth/berth/raftnode/internal/requestlimit"
 )
 
 const (
@@ -47,7 +47,7 @@ type startedGroup struct {
 
 // messageCharge is the part of the byte budget that a message holds until its last call finishes.
 type messageCharge struct {
-	intake.CallReservation
+	requestlimit.CallReservation
 	holders int // guarded by stream.mu
 }
 

@@ -1,4 +1,4 @@
-// Package group runs hashicorp/raft for one server, from an encoded proposal to the published view.
+// Package raftgroup runs hashicorp/raft for one server, from an encoded proposal to the published view.
 // Together with the packages rafttransport and storage, it works around that library's known
 // defects. docs/raft.md has an overview.
 //
@@ -76,4 +76,4 @@
 // The batcher's mutex may be held while acquiring that of a tenure or a call. The mutexes of the
 // feed and the view waiters are taken briefly on Raft's FSM goroutine. No mutex is held while
 // blocking.
-package group
+package raftgroup

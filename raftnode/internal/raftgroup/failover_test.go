@@ -1,4 +1,4 @@
-package group_test
+package raftgroup_test
 
 import (
 	"context"
@@ -9,8 +9,8 @@ import (
 	"time"
 
 	detection "github.com/berth/berth/raftnode/internal/failover"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // directPeers passes the failover calls to the other groups without a network.
@@ -25,7 +25,7 @@ func (p *directPeers) Opinion(ctx context.Context, server string, term uint64) (
 	if !ok {
 		return detection.Opinion{}, errUnsupported
 	}
-	return g.(*group.Group).Failover().Opinion(ctx, term)
+	return g.(*raftgroup.Group).Failover().Opinion(ctx, term)
 }
 
 func (p *directPeers) ProbeDisk(context.Context, string) error { return errUnsupported }
@@ -38,7 +38,7 @@ func (p *directPeers) support(nodes ...*grouptest.Node) {
 
 func newFailoverCluster(t *testing.T) (*grouptest.Cluster, *directPeers) {
 	peers := &directPeers{}
-	return grouptest.NewCluster(t, 3, grouptest.WithConfig(func(c *group.Config) { c.Peers = peers })), peers
+	return grouptest.NewCluster(t, 3, grouptest.WithConfig(func(c *raftgroup.Config) { c.Peers = peers })), peers
 }
 
 func TestFailover_OldServersUseTimers(t *testing.T) {
@@ -68,7 +68,7 @@ func TestFailover_DuringPreVote(t *testing.T) {
 		followers := c.Others(first)
 		peers.support(followers...)
 		c.Rules.Add(&grouptest.Rule{From: first.Name, To: followers[0].Name, Drop: true})
-		c.Rules.Add(&grouptest.Rule{Kinds: []group.Message{"prevote"}, Drop: true}) // Raft's timers elect no leader
+		c.Rules.Add(&grouptest.Rule{Kinds: []raftgroup.Message{"prevote"}, Drop: true}) // Raft's timers elect no leader
 		time.Sleep(4 * c.Timing.Election)
 		if first.Group.Tenure() == nil {
 			t.Fatal("one follower has deposed the leader")

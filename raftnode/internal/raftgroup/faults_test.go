@@ -1,4 +1,4 @@
-package group_test
+package raftgroup_test
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
@@ -31,7 +31,7 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 		s := grouptest.NewStock(t, func(*raft.Config) {})
 		l := s.Leader(nil)
 		stuck := s.Others(l)[0]
-		s.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []group.Message{rafttransport.Append}})
+		s.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []raftgroup.Message{rafttransport.Append}})
 		_ = l.Raft.Apply([]byte("x"), 0).Error()
 		for range 2 {
 			_ = l.Raft.LeadershipTransferToServer(raft.ServerID(stuck.Name), raft.ServerAddress(stuck.Name+":1")).Error()
@@ -50,7 +50,7 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 		l := c.Leader(nil)
 		l.MustPropose(grouptest.Join("m1"))
 		stuck, other := c.Others(l)[0], c.Others(l)[1]
-		c.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []group.Message{rafttransport.Append}})
+		c.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []raftgroup.Message{rafttransport.Append}})
 		l.MustPropose(grouptest.Place("0")) // never reaches the stuck server
 		for range 3 {
 			err := l.Group.Transfer(context.Background(), stuck.Name, stuck.Progress)
@@ -65,7 +65,7 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 		c.Agree()
 
 		// A server that has the log, but whose responses do not arrive, is tried once per term.
-		c.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []group.Message{rafttransport.Append}, Answers: true})
+		c.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []raftgroup.Message{rafttransport.Append}, Answers: true})
 		tenure := l.Group.Tenure()
 		caughtUp := func(context.Context) (uint64, error) { return l.Group.View().Index, nil }
 		for i := range 3 {
@@ -159,7 +159,7 @@ func snapshotOverLongerLog(t *testing.T, beyond uint64) {
 		if n := c.Rules.Snapshots.Load(); n > 20 {
 			t.Errorf("%d snapshots were sent, want at most 20", n)
 		}
-	}, grouptest.WithConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
+	}, grouptest.WithConfig(func(c *raftgroup.Config) { c.TrailingLogs = 1 }))
 }
 
 // VerifyLeader counts responses to requests that were sent before it was called. So it can verify a
@@ -173,11 +173,11 @@ func TestFault_StaleVerifyLeader(t *testing.T) {
 			old := s.Leader(nil)
 			time.Sleep(time.Second)
 			// Delay the responses to the old leader's requests, and then drop its later requests.
-			late := s.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Answers: true})
+			late := s.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []raftgroup.Message{rafttransport.Append, rafttransport.Heartbeat}, Answers: true})
 			time.Sleep(300 * time.Millisecond)
-			s.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Drop: true})
+			s.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []raftgroup.Message{rafttransport.Append, rafttransport.Heartbeat}, Drop: true})
 			next := s.Others(old)[0]
-			s.Rules.Add(&grouptest.Rule{To: old.Name, Kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
+			s.Rules.Add(&grouptest.Rule{To: old.Name, Kinds: []raftgroup.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
 			third := s.Others(old, next)[0]
 			_ = third.TimeoutNow(next.Name)
 			for next.Raft.State() != raft.Leader {
@@ -208,11 +208,11 @@ func TestFault_StaleVerifyLeader(t *testing.T) {
 		old := c.Leader(nil)
 		old.MustPropose(grouptest.Join("m1"))
 		time.Sleep(time.Second)
-		late := c.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Answers: true})
+		late := c.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []raftgroup.Message{rafttransport.Append, rafttransport.Heartbeat}, Answers: true})
 		time.Sleep(100 * time.Millisecond)
-		c.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Drop: true})
+		c.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []raftgroup.Message{rafttransport.Append, rafttransport.Heartbeat}, Drop: true})
 		next, third := c.Others(old)[0], c.Others(old)[1]
-		c.Rules.Add(&grouptest.Rule{To: old.Name, Kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
+		c.Rules.Add(&grouptest.Rule{To: old.Name, Kinds: []raftgroup.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
 		if err := third.TimeoutNow(next.Name); err != nil {
 			t.Fatal(err)
 		}
@@ -246,8 +246,8 @@ func TestRaft_CommitsOnlyOwnTerm(t *testing.T) {
 		next, third := s.Others(old)[0], s.Others(old)[1]
 		time.Sleep(time.Second)
 		// The entry reaches one follower, but the leader gets no acknowledgment.
-		s.Rules.Add(&grouptest.Rule{From: old.Name, To: third.Name, Kinds: []group.Message{rafttransport.Append}, Drop: true})
-		s.Rules.Add(&grouptest.Rule{From: old.Name, To: next.Name, Kinds: []group.Message{rafttransport.Append}, Answers: true, Drop: true})
+		s.Rules.Add(&grouptest.Rule{From: old.Name, To: third.Name, Kinds: []raftgroup.Message{rafttransport.Append}, Drop: true})
+		s.Rules.Add(&grouptest.Rule{From: old.Name, To: next.Name, Kinds: []raftgroup.Message{rafttransport.Append}, Answers: true, Drop: true})
 		begun, _ := next.Log.LastIndex()
 		_ = old.Raft.Apply([]byte("former"), 0)
 		time.Sleep(100 * time.Millisecond)
@@ -265,7 +265,7 @@ func TestRaft_CommitsOnlyOwnTerm(t *testing.T) {
 		for last := uint64(0); last != begun+1; last, _ = third.Log.LastIndex() {
 			time.Sleep(time.Millisecond)
 		}
-		rest := s.Rules.Add(&grouptest.Rule{From: next.Name, To: third.Name, Kinds: []group.Message{rafttransport.Append}})
+		rest := s.Rules.Add(&grouptest.Rule{From: next.Name, To: third.Name, Kinds: []raftgroup.Message{rafttransport.Append}})
 		time.Sleep(200 * time.Millisecond)
 		if last, _ := third.Log.LastIndex(); last != begun+1 || next.Raft.State() != raft.Leader {
 			t.Fatalf("%s is %v and the log of %s ends at %d, want Leader and %d", next.Name, next.Raft.State(), third.Name, last, begun+1)

@@ -1,4 +1,4 @@
-package group_test
+package raftgroup_test
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
@@ -33,10 +33,10 @@ func TestGroup_Replicates(t *testing.T) {
 			t.Errorf("the view has term %d, want the tenure's %d", v.Term, l.Group.Tenure().Term)
 		}
 		for _, n := range c.Others(l) {
-			if _, err := n.Propose(grouptest.Place("x")); !errors.Is(err, group.ErrNotLeader) {
+			if _, err := n.Propose(grouptest.Place("x")); !errors.Is(err, raftgroup.ErrNotLeader) {
 				t.Errorf("%s: propose: %v, want ErrNotLeader", n.Name, err)
 			}
-			if _, err := n.Group.CheckLeadership(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
+			if _, err := n.Group.CheckLeadership(context.Background(), 0); !errors.Is(err, raftgroup.ErrNotLeader) {
 				t.Errorf("%s: leadership check: %v, want ErrNotLeader", n.Name, err)
 			}
 			if leader, _ := n.Group.Leader(); leader != l.Name {
@@ -133,7 +133,7 @@ func TestBootstrap_SkipsLaterTerm(t *testing.T) {
 
 // withTerm starts each server's disk with the given term.
 func withTerm(t *testing.T, term uint64) grouptest.Option {
-	return grouptest.WithConfig(func(c *group.Config) {
+	return grouptest.WithConfig(func(c *raftgroup.Config) {
 		if err := c.Stores.Vote.SetUint64([]byte("CurrentTerm"), term); err != nil {
 			t.Fatal(err)
 		}
@@ -169,7 +169,7 @@ func TestGroup_StopsOnStalledDisk(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Join("m")))
-		var unknown *group.UnknownError
+		var unknown *raftgroup.UnknownError
 		if !errors.As(err, &unknown) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("proposal into a stalled disk: %v, want an UnknownError of the deadline", err)
 		}
@@ -182,8 +182,8 @@ func TestGroup_StopsOnStalledDisk(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		if took := time.Since(begin); took > group.LAN.Stall+time.Second {
-			t.Errorf("the server stopped after %v, want within a second of %v", took, group.LAN.Stall)
+		if took := time.Since(begin); took > raftgroup.LAN.Stall+time.Second {
+			t.Errorf("the server stopped after %v, want within a second of %v", took, raftgroup.LAN.Stall)
 		}
 		// Its process would have exited by now. The others continue.
 		c.Net.Reset(l.Name)
@@ -198,7 +198,7 @@ func TestGroup_StopsOnDiskError(t *testing.T) {
 		l := c.Leader(nil)
 		l.Disk.Fail(1)
 		_, err := l.Propose(grouptest.Join("m"))
-		var unknown *group.UnknownError
+		var unknown *raftgroup.UnknownError
 		if !errors.As(err, &unknown) {
 			t.Errorf("proposal into a failing disk: %v, want an UnknownError", err)
 		}
@@ -212,7 +212,7 @@ func TestGroup_StopsOnBadEntry(t *testing.T) {
 	grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
 		l := c.Leader(nil)
 		_, err := l.Group.Propose(context.Background(), []byte{0xff})
-		var unknown *group.UnknownError
+		var unknown *raftgroup.UnknownError
 		if !errors.As(err, &unknown) {
 			t.Errorf("undecodable command: got %v, want an UnknownError", err)
 		}
@@ -238,7 +238,7 @@ func TestPropose_FullQueue(t *testing.T) {
 			}()
 			time.Sleep(10 * time.Millisecond)
 		}
-		if _, err := l.Propose(grouptest.Place("1")); !errors.Is(err, group.ErrQueueFull) {
+		if _, err := l.Propose(grouptest.Place("1")); !errors.Is(err, raftgroup.ErrQueueFull) {
 			t.Errorf("Propose into a full queue = %v, want ErrQueueFull", err)
 		}
 		for range 2 {
@@ -268,7 +268,7 @@ func TestPropose_CanceledWhileQueued(t *testing.T) {
 		defer cancel()
 		before := l.Group.View().Index
 		_, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Join("late")))
-		var unknown *group.UnknownError
+		var unknown *raftgroup.UnknownError
 		if !errors.Is(err, context.DeadlineExceeded) || errors.As(err, &unknown) {
 			t.Errorf("queued command: got %v, want DeadlineExceeded and no UnknownError", err)
 		}
@@ -290,11 +290,11 @@ func TestPropose_DeposedLeader(t *testing.T) {
 		l.MustPropose(grouptest.Join("m1"))
 		c.Isolate(l, true)
 		_, err := l.Propose(grouptest.Place("1"))
-		var unknown *group.UnknownError
+		var unknown *raftgroup.UnknownError
 		if !errors.As(err, &unknown) {
 			t.Errorf("a proposal of an isolated leader: %v, want an UnknownError", err)
 		}
-		if _, err := l.Propose(grouptest.Place("2")); !errors.Is(err, group.ErrNotLeader) || errors.As(err, &unknown) {
+		if _, err := l.Propose(grouptest.Place("2")); !errors.Is(err, raftgroup.ErrNotLeader) || errors.As(err, &unknown) {
 			t.Errorf("after it stepped down: %v, want ErrNotLeader", err)
 		}
 		c.Leader(l)
@@ -439,7 +439,7 @@ func TestGroup_PromotesNonVoter(t *testing.T) {
 		out.Kill()
 		l.MustPropose(grouptest.Place("after"))
 		c.Agree()
-	}, grouptest.WithConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *raftgroup.Config) {
 		c.BootstrapServers = c.BootstrapServers[:3]
 		if c.Server == "s4" {
 			c.BootstrapServers = nil
@@ -463,7 +463,7 @@ func TestClose_AbortsSnapshot(t *testing.T) {
 	grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
 		l := c.Leader(nil)
 		l.MustPropose(grouptest.Join("m"))
-		go func(g *group.Group) { _ = g.TakeSnapshot() }(l.Group)
+		go func(g *raftgroup.Group) { _ = g.TakeSnapshot() }(l.Group)
 		time.Sleep(time.Second)
 		begin := time.Now()
 		l.Close() // with a timeout of ten seconds

@@ -1,4 +1,4 @@
-package group_test
+package raftgroup_test
 
 import (
 	"os"

@@ -1,4 +1,4 @@
-package group_test
+package raftgroup_test
 
 import (
 	"errors"
@@ -10,8 +10,8 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -36,7 +36,7 @@ func TestSnapshot_SentAfterCompaction(t *testing.T) {
 		behind.Kill()
 		behind.Start()
 		c.Agree()
-	}, grouptest.WithConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
+	}, grouptest.WithConfig(func(c *raftgroup.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
 }
 
 // A server of an older version receives a snapshot that it cannot restore. Until it stops, it
@@ -71,7 +71,7 @@ func TestSnapshot_UnrestorableBlocksAppends(t *testing.T) {
 		if last, _ := victim.Disk.LastIndex(); last >= first {
 			t.Errorf("the follower's log ends at %d, want before the leader's first index %d", last, first)
 		}
-	}, grouptest.WithConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *raftgroup.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 100, 10
 		c.FeatureLevel = later
 		if c.Server == old {
@@ -112,7 +112,7 @@ func TestSnapshot_ReplacedIfCorrupt(t *testing.T) {
 				if n := c.Rules.Snapshots.Load(); n > 5 { // each stale connection may cost one attempt
 					t.Errorf("%d snapshots were sent, want at most 5", n)
 				}
-			}, grouptest.WithConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
+			}, grouptest.WithConfig(func(c *raftgroup.Config) { c.TrailingLogs = 1 }))
 		})
 	}
 }

@@ -1,4 +1,4 @@
-package group_test
+package raftgroup_test
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 	"weak"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
@@ -62,9 +62,9 @@ func TestTransfer_FailureKeepsTenure(t *testing.T) {
 			if terms := l.Tenures(); len(terms) != 1 {
 				t.Errorf("got tenures in terms %v, want one", terms)
 			}
-		}, grouptest.WithConfig(func(c *group.Config) {
+		}, grouptest.WithConfig(func(c *raftgroup.Config) {
 			inner := c.Intercept
-			c.Intercept = func(to string, m group.Message, answered bool) error {
+			c.Intercept = func(to string, m raftgroup.Message, answered bool) error {
 				if m == rafttransport.TimeoutNow && !answered {
 					vanish()
 				}
@@ -79,7 +79,7 @@ func TestTransfer_RetrySucceeds(t *testing.T) {
 	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 		l := c.Leader(nil)
 		to := c.Others(l)[0]
-		c.Rules.Add(&grouptest.Rule{To: to.Name, Kinds: []group.Message{rafttransport.TimeoutNow}, Drop: true})
+		c.Rules.Add(&grouptest.Rule{To: to.Name, Kinds: []raftgroup.Message{rafttransport.TimeoutNow}, Drop: true})
 		for i := range 5 {
 			if err := l.Group.Transfer(t.Context(), to.Name, to.Progress); err == nil {
 				t.Fatal("Transfer succeeded without a TimeoutNow, want an error")
@@ -103,7 +103,7 @@ func TestTransfer_ConcurrentKeepsTenure(t *testing.T) {
 		l := c.Leader(nil)
 		l.MustPropose(grouptest.Join("m1"))
 		to := c.Others(l)[0]
-		c.Rules.Add(&grouptest.Rule{To: to.Name, Kinds: []group.Message{rafttransport.TimeoutNow}, Drop: true})
+		c.Rules.Add(&grouptest.Rule{To: to.Name, Kinds: []raftgroup.Message{rafttransport.TimeoutNow}, Drop: true})
 		var tasks sync.WaitGroup
 		for range 2 {
 			tasks.Go(func() {
@@ -128,7 +128,7 @@ func TestTransfer_ConcurrentKeepsTenure(t *testing.T) {
 // channel keeps only its newest value, which is true as before.
 func TestTenure_LostAndRegainedUnnoticed(t *testing.T) {
 	for _, proposes := range []bool{false, true} {
-		var first atomic.Pointer[group.Tenure]
+		var first atomic.Pointer[raftgroup.Tenure]
 		var free chan struct{}
 		grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 			l := c.Leader(nil)
@@ -155,10 +155,10 @@ func TestTenure_LostAndRegainedUnnoticed(t *testing.T) {
 			}
 			if proposes {
 				// A proposal in the old tenure detects its end and has no effect.
-				if r, err := l.Propose(grouptest.Join("m2")); !errors.Is(err, group.ErrNotLeader) {
+				if r, err := l.Propose(grouptest.Join("m2")); !errors.Is(err, raftgroup.ErrNotLeader) {
 					t.Errorf("Propose in the previous tenure = %+v, %v; want ErrNotLeader", r, err)
 				}
-				if p, err := l.Group.CheckLeadership(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
+				if p, err := l.Group.CheckLeadership(context.Background(), 0); !errors.Is(err, raftgroup.ErrNotLeader) {
 					t.Errorf("leadership check in the previous tenure = %+v, %v; want ErrNotLeader", p, err)
 				}
 			}
@@ -182,12 +182,12 @@ func TestTenure_LostAndRegainedUnnoticed(t *testing.T) {
 			if c.Agree().Roster.Find("m2") != nil {
 				t.Error("a command of the previous tenure was applied")
 			}
-		}, grouptest.WithConfig(func(c *group.Config) {
+		}, grouptest.WithConfig(func(c *raftgroup.Config) {
 			if free == nil {
 				free = make(chan struct{})
 			}
 			inner, wait := c.OnTenure, free
-			c.OnTenure = func(g *group.Group, t *group.Tenure, f *group.Feed) {
+			c.OnTenure = func(g *raftgroup.Group, t *raftgroup.Tenure, f *raftgroup.Feed) {
 				inner(g, t, f)
 				if first.CompareAndSwap(nil, t) {
 					<-wait // blocks the leadership monitor

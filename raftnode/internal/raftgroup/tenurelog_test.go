@@ -1,4 +1,4 @@
-package group_test
+package raftgroup_test
 
 import (
 	"context"
@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 func TestTenure_UnusedEpochs(t *testing.T) {
@@ -40,7 +40,7 @@ func TestTenure_Ended(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		l.MustPropose(grouptest.Join("m1"))
-		if _, err := old.ProposeAll(t.Context(), [][]byte{grouptest.Encode(t, grouptest.Place("1"))}); !errors.Is(err, group.ErrNotLeader) {
+		if _, err := old.ProposeAll(t.Context(), [][]byte{grouptest.Encode(t, grouptest.Place("1"))}); !errors.Is(err, raftgroup.ErrNotLeader) {
 			t.Errorf("ProposeAll = %v, want ErrNotLeader", err)
 		}
 		if _, first, end := old.UnusedEpochs(); first != end {
@@ -52,11 +52,11 @@ func TestTenure_Ended(t *testing.T) {
 func TestUnknownError_Resolved(t *testing.T) {
 	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 		l := c.Leader(nil)
-		abandon := func() *group.UnknownError {
+		abandon := func() *raftgroup.UnknownError {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 			defer cancel()
 			_, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Place("1")))
-			var unknown *group.UnknownError
+			var unknown *raftgroup.UnknownError
 			if !errors.As(err, &unknown) || unknown.Resolved() {
 				t.Fatalf("got %v, want an unknown outcome that is not resolved", err)
 			}

@@ -1,4 +1,4 @@
-package group
+package raftgroup
 
 import "github.com/berth/berth/raftnode/internal/rafttransport"
 

@@ -1,4 +1,4 @@
-package group_test
+package raftgroup_test
 
 import (
 	"context"
@@ -13,15 +13,15 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // recorded runs f with servers that record spans.
 func recorded(t *testing.T, f func(*testing.T, *grouptest.Cluster, *tracetest.SpanRecorder, trace.Tracer)) {
 	r := tracetest.NewSpanRecorder()
 	tracer := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(r)).Tracer("test")
-	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) { f(t, c, r, tracer) }, grouptest.WithConfig(func(c *group.Config) { c.Tracer = tracer }))
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) { f(t, c, r, tracer) }, grouptest.WithConfig(func(c *raftgroup.Config) { c.Tracer = tracer }))
 }
 
 func named(r *tracetest.SpanRecorder, name string) (list []sdktrace.ReadOnlySpan) {
@@ -112,7 +112,7 @@ func TestTracing_FailedCommit(t *testing.T) {
 		c.Isolate(l, true)
 		ctx, cancel := context.WithTimeout(within, 100*time.Millisecond)
 		defer cancel()
-		var unknown *group.UnknownError
+		var unknown *raftgroup.UnknownError
 		if _, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Place("1"))); !errors.As(err, &unknown) {
 			t.Fatal(err)
 		}
@@ -130,7 +130,7 @@ func TestTracing_FailedCommit(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond) // the call returns just before the tenure ends
 		r.Reset()
-		if _, err := l.Group.Propose(within, grouptest.Encode(t, grouptest.Place("3"))); !errors.Is(err, group.ErrNotLeader) {
+		if _, err := l.Group.Propose(within, grouptest.Encode(t, grouptest.Place("3"))); !errors.Is(err, raftgroup.ErrNotLeader) {
 			t.Fatal(err)
 		}
 		if list := named(r, "commit"); len(list) != 1 || list[0].Status().Code != codes.Error || len(r.Ended()) != 1 {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/raftnodetest"
@@ -50,7 +50,7 @@ func TestTimeoutNow_RetriedAfterPeerRestart(t *testing.T) {
 		peer := c.Others(l)[0]
 		c.Agree()
 		// Keep appends from using up the broken connections.
-		c.Rules.Add(&grouptest.Rule{To: peer.Name, Kinds: []group.Message{rafttransport.Append}})
+		c.Rules.Add(&grouptest.Rule{To: peer.Name, Kinds: []raftgroup.Message{rafttransport.Append}})
 		time.Sleep(c.Timing.Election)
 		peer.Kill()
 		peer.Start()
@@ -78,7 +78,7 @@ func TestTimeoutNow_LateArrivalIsIgnored(t *testing.T) {
 			}
 			return at, nil
 		})
-		var unknown *group.UnknownError
+		var unknown *raftgroup.UnknownError
 		if !errors.As(err, &unknown) {
 			t.Fatalf("Transfer = %v, want an UnknownError", err)
 		}
@@ -107,7 +107,7 @@ func TestTimeoutNow_IgnoredDuringStartup(t *testing.T) {
 		c.Agree()
 		tenure := l.Group.Tenure()
 		victim.Kill()
-		c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, Drop: true}) // so that nothing else arrives first
+		c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []raftgroup.Message{rafttransport.Heartbeat, rafttransport.Append}, Drop: true}) // so that nothing else arrives first
 		go func() {
 			time.Sleep(time.Millisecond)
 			for range 4 { // up to three pooled connections are broken
@@ -122,7 +122,7 @@ func TestTimeoutNow_IgnoredDuringStartup(t *testing.T) {
 		if l.Group.Tenure() != tenure {
 			t.Errorf("the tenure of %s ended and %s leads, want no change", l.Name, c.Leader(nil).Name)
 		}
-	}, grouptest.WithConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *raftgroup.Config) {
 		log = &slowReads{LogStore: c.Stores.Log, resume: make(chan struct{})}
 		last, _ := log.LastIndex()
 		log.index.Store(last) // zero except after a restart
@@ -143,11 +143,11 @@ func TestCommit_IgnoresWipedVoter(t *testing.T) {
 		wiped, n.Dir, n.Disk, n.Began = n.Name, t.TempDir(), raftnodetest.NewDisk(), false
 		n.Start()
 		l.MustPropose(grouptest.Place("whole"))
-		c.Rules.Add(&grouptest.Rule{From: l.Name, To: whole.Name, Kinds: []group.Message{rafttransport.Append}, Drop: true})
+		c.Rules.Add(&grouptest.Rule{From: l.Name, To: whole.Name, Kinds: []raftgroup.Message{rafttransport.Append}, Drop: true})
 		if r, err := l.Propose(grouptest.Place("lost")); err == nil {
 			t.Errorf("Propose = %v with only the leader and a wiped voter, want an error", r.Verdict)
 		}
-	}, grouptest.WithConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *raftgroup.Config) {
 		if c.Server == wiped {
 			c.BootstrapServers, c.Abstains = nil, func() bool { return true }
 		}

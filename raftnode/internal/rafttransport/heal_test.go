@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/longtest"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
@@ -92,7 +92,7 @@ func TestHeal_OtherOutages(t *testing.T) {
 				c.Agree()
 				took = append(took, time.Since(begin))
 			}
-		}, grouptest.WithConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
+		}, grouptest.WithConfig(func(c *raftgroup.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
 		p50, limit := grouptest.Percentile(took, 50), grouptest.Percentile(took, 100)
 		t.Logf("%s: caught up after %v, at most %v", name, p50, limit)
 		if limit > time.Second {
@@ -113,7 +113,7 @@ func TestHeal_SlowWithoutGate(t *testing.T) {
 			l := c.Leader(nil)
 			victim := c.Others(l)[0]
 			// Heartbeats pass, so the gate stays open, while appends fail and Raft backs off.
-			r := c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []group.Message{rafttransport.Append}, Drop: true})
+			r := c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []raftgroup.Message{rafttransport.Append}, Drop: true})
 			time.Sleep(65 * time.Second)
 			l.MustPropose(grouptest.Join("m"))
 			c.Rules.Remove(r)

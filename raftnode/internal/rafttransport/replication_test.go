@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
@@ -23,8 +23,8 @@ import (
 // deposeQuietly lets another server become the leader while old can learn of it only from
 // heartbeats: its own appends are blocked, and only the new leader's heartbeats reach it.
 func deposeQuietly(r *grouptest.Rules, old string, to string) {
-	r.Add(&grouptest.Rule{From: old, Kinds: []group.Message{rafttransport.Append}})
-	r.Add(&grouptest.Rule{From: to, To: old, Kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}})
+	r.Add(&grouptest.Rule{From: old, Kinds: []raftgroup.Message{rafttransport.Append}})
+	r.Add(&grouptest.Rule{From: to, To: old, Kinds: []raftgroup.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}})
 }
 
 // hashicorp/raft#695: if a heartbeat of a newer term is handled concurrently with a leader's write,
@@ -54,7 +54,7 @@ func deposedByHeartbeat(t *testing.T, c *grouptest.Cluster) {
 	time.Sleep(100 * time.Millisecond)
 	next, third := c.Others(old)[0], c.Others(old)[1]
 	deposeQuietly(&c.Rules, old.Name, next.Name)
-	hold := c.Rules.Add(&grouptest.Rule{From: next.Name, To: old.Name, Kinds: []group.Message{rafttransport.Heartbeat}})
+	hold := c.Rules.Add(&grouptest.Rule{From: next.Name, To: old.Name, Kinds: []raftgroup.Message{rafttransport.Heartbeat}})
 	if err := third.TimeoutNow(next.Name); err != nil {
 		t.Fatal(err)
 	}
@@ -132,9 +132,9 @@ func TestFault695_NoHeartbeatFastPath(t *testing.T) {
 			t.Error("got no heartbeat response after the disk resumed, want some")
 		}
 		c.Agree()
-	}, grouptest.WithConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *raftgroup.Config) {
 		inner := c.Intercept
-		c.Intercept = func(name string, m group.Message, answered bool) error {
+		c.Intercept = func(name string, m raftgroup.Message, answered bool) error {
 			if busy := to.Load(); busy != nil && name == *busy && m == rafttransport.Heartbeat && answered {
 				answers.Add(1)
 			}
@@ -155,7 +155,7 @@ func stockDiffers695(t *testing.T) (differ bool) {
 		next := s.Others(old)[0]
 		deposeQuietly(&s.Rules, old.Name, next.Name)
 		// Start the election immediately, before the old leader's lease expires.
-		hold := s.Rules.Add(&grouptest.Rule{From: next.Name, To: old.Name, Kinds: []group.Message{rafttransport.Heartbeat}})
+		hold := s.Rules.Add(&grouptest.Rule{From: next.Name, To: old.Name, Kinds: []raftgroup.Message{rafttransport.Heartbeat}})
 		third := s.Others(old, next)[0]
 		if err := third.TimeoutNow(next.Name); err != nil {
 			t.Fatal(err)
@@ -229,7 +229,7 @@ func commitBeyondMessage(t *testing.T, c *grouptest.Cluster) {
 	// The old leader's last entry reaches no server, and it learns of the next leader only from
 	// heartbeats.
 	c.Rules.Add(&grouptest.Rule{From: old.Name, Drop: true})
-	c.Rules.Add(&grouptest.Rule{To: old.Name, Kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}, Drop: true})
+	c.Rules.Add(&grouptest.Rule{To: old.Name, Kinds: []raftgroup.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}, Drop: true})
 	done := make(chan error)
 	go func() {
 		_, err := old.Propose(grouptest.Place("BOGUS"))
@@ -319,7 +319,7 @@ func TestFault_MessageOfTwoLeaders(t *testing.T) {
 		c.Rules.Clear()
 		third.MustPropose(grouptest.Place("last"))
 		c.Agree()
-	}, grouptest.WithConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *raftgroup.Config) {
 		c.TrailingLogs = 1
 		s := &slowReads{LogStore: c.Stores.Log, resume: make(chan struct{})}
 		logs[c.Server] = s
@@ -336,7 +336,7 @@ func TestAppend_LateArrivalLeavesNoGap(t *testing.T) {
 		for range 20 {
 			l.MustPropose(grouptest.Join("m"))
 		}
-		hold := c.Rules.Add(&grouptest.Rule{From: l.Name, To: late.Name, Kinds: []group.Message{rafttransport.Append}, Answers: true})
+		hold := c.Rules.Add(&grouptest.Rule{From: l.Name, To: late.Name, Kinds: []raftgroup.Message{rafttransport.Append}, Answers: true})
 		if err := l.Group.AddServer(context.Background(), late.Name); err != nil {
 			t.Fatal(err)
 		}
@@ -365,7 +365,7 @@ func TestAppend_LateArrivalLeavesNoGap(t *testing.T) {
 				t.Fatalf("the log spans %d to %d, but lacks entry %d", first, last, i)
 			}
 		}
-	}, grouptest.WithConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *raftgroup.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 100, 10
 		c.BootstrapServers = c.BootstrapServers[:3]
 		if c.Server == "s4" {

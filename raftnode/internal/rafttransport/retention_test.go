@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
@@ -63,7 +63,7 @@ func TestSnapshot_CatchUpUnderLoad(t *testing.T) {
 			}
 			return nil
 		}
-	}, grouptest.WithConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *raftgroup.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 512, 32 // 1/128 of the defaults
 	}))
 }
@@ -85,7 +85,7 @@ func TestSnapshot_LogRetentionExpires(t *testing.T) {
 		c.Isolate(victim, true)
 		begins(5)
 		time.Sleep(2 * time.Second) // for the last snapshot, so that the newest is the one that is sent
-		c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []group.Message{rafttransport.Snapshot}})
+		c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []raftgroup.Message{rafttransport.Snapshot}})
 		c.Isolate(victim, false)
 		for c.Rules.Snapshots.Load() == 0 {
 			time.Sleep(time.Millisecond)
@@ -97,5 +97,5 @@ func TestSnapshot_LogRetentionExpires(t *testing.T) {
 		if first := begins(10); first <= sent {
 			t.Errorf("twenty snapshots later the log starts at %d, want after %d", first, sent)
 		}
-	}, grouptest.WithConfig(func(c *group.Config) { c.SnapshotBytes, c.TrailingLogs = 1, 10 }))
+	}, grouptest.WithConfig(func(c *raftgroup.Config) { c.SnapshotBytes, c.TrailingLogs = 1, 10 }))
 }

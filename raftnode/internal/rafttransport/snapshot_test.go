@@ -12,8 +12,8 @@ import (
 
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
@@ -49,7 +49,7 @@ func startSnapshotTransfer(t *testing.T, c *grouptest.Cluster) (l, victim *group
 }
 
 // shortLogs keeps logs short, so that a follower that was away needs a snapshot.
-var shortLogs = grouptest.WithConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 })
+var shortLogs = grouptest.WithConfig(func(c *raftgroup.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 })
 
 // The follower's main goroutine reads the snapshot, and the leader's replication goroutine writes
 // it. Neither may wait for TCP retransmissions once the network has healed. An outage of 4.1 s
@@ -112,7 +112,7 @@ func TestFailover_CandidateGetsSnapshot(t *testing.T) {
 	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 		l := c.Leader(nil)
 		victim := c.Others(l)[0]
-		c.Rules.Add(&grouptest.Rule{From: l.Name, To: victim.Name, Kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, Drop: true})
+		c.Rules.Add(&grouptest.Rule{From: l.Name, To: victim.Name, Kinds: []raftgroup.Message{rafttransport.Heartbeat, rafttransport.Append}, Drop: true})
 		l.MustPropose(grouptest.Join("m1"))
 		time.Sleep(2 * c.Timing.Election) // only the other two have learned of it
 		// Send only the start of a snapshot, like a leader whose machine then dies.
@@ -212,7 +212,7 @@ func TestSnapshot_ResentOnDeadConnection(t *testing.T) {
 		if n := c.Rules.Snapshots.Load() - before; left.Load() >= 1 || n < 2 {
 			t.Errorf("%d snapshots were sent, want one on the dead connection and at least one more", n)
 		}
-	}, grouptest.WithConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *raftgroup.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 100, 10
 		c.Stream = deadEnds{c.Stream, &left}
 	}))
@@ -278,7 +278,7 @@ func TestSnapshot_LateArrivalIsIgnored(t *testing.T) {
 		if e, _ := next.Group.View().Lookup(placement.Identity{Kind: "cart", Key: "acknowledged"}); e.Phase == placement.Absent {
 			t.Errorf("%s leads, and an acknowledged placement is lost", next.Name)
 		}
-	}, grouptest.WithConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
+	}, grouptest.WithConfig(func(c *raftgroup.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
 }
 
 // A server installs a snapshot, becomes the leader, and appends an entry that no other server gets.
@@ -305,7 +305,7 @@ func TestSnapshot_ConflictAtNextIndex(t *testing.T) {
 			t.Fatalf("setup: the log ends at %d, want it empty after the snapshot", last)
 		}
 
-		alone := c.Rules.Add(&grouptest.Rule{From: healed.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Drop: true})
+		alone := c.Rules.Add(&grouptest.Rule{From: healed.Name, Kinds: []raftgroup.Message{rafttransport.Append, rafttransport.Heartbeat}, Drop: true})
 		if err := third.TimeoutNow(healed.Name); err != nil {
 			t.Fatal(err)
 		}
@@ -329,7 +329,7 @@ func TestSnapshot_ConflictAtNextIndex(t *testing.T) {
 		if _, reopen := healed.Stops(); len(reopen) > 0 {
 			t.Errorf("got Reopen for %v, want none", reopen)
 		}
-	}, grouptest.WithConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
+	}, grouptest.WithConfig(func(c *raftgroup.Config) { c.TrailingLogs = 1 }))
 }
 
 func TestSnapshot_SurvivesStalls(t *testing.T) {
@@ -337,7 +337,7 @@ func TestSnapshot_SurvivesStalls(t *testing.T) {
 		c.Leader(nil).Fill(20_000)
 		// Hold the transfer until the partition has healed. TCP could deliver an abandoned one next to
 		// it, and a receiver with two transfers tolerates only short stalls.
-		hold := c.Rules.Add(&grouptest.Rule{Kinds: []group.Message{rafttransport.Snapshot}})
+		hold := c.Rules.Add(&grouptest.Rule{Kinds: []raftgroup.Message{rafttransport.Snapshot}})
 		l, victim := isolateUntilCompacted(c)
 		c.Isolate(victim, false)
 		time.Sleep(5 * time.Second)

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/berth/berth/raftnode/internal/backlog"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/leaderwait"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -29,10 +29,10 @@ const (
 // flight, because that round's index may miss a write that completed before the read began.
 type IndexBatcher struct {
 	config Config
-	group  func() *group.Group
+	group  func() *raftgroup.Group
 	ctx    context.Context
 	tasks  *sync.WaitGroup
-	failed backlog.Queue // the reads whose round has failed
+	failed leaderwait.Queue // the reads whose round has failed
 
 	mu      sync.Mutex
 	next    *round // nil if no read is waiting for a round
@@ -48,7 +48,7 @@ type round struct {
 
 // NewIndexBatcher returns an IndexBatcher for the Raft group that g returns, which is nil until the
 // server has a cluster. Rounds run in tasks, and are canceled with ctx.
-func NewIndexBatcher(ctx context.Context, tasks *sync.WaitGroup, g func() *group.Group, c Config) *IndexBatcher {
+func NewIndexBatcher(ctx context.Context, tasks *sync.WaitGroup, g func() *raftgroup.Group, c Config) *IndexBatcher {
 	return &IndexBatcher{config: c, group: g, ctx: ctx, tasks: tasks}
 }
 
@@ -64,7 +64,7 @@ func (b *IndexBatcher) Close() {
 func (b *IndexBatcher) View(ctx context.Context) (*snapshot.View, error) {
 	ticket := b.failed.Ticket()
 	defer ticket.Done()
-	lastErr := error(group.ErrNotLeader)
+	lastErr := error(raftgroup.ErrNotLeader)
 	for {
 		index, err := b.awaitRound(ctx)
 		if err == nil {
@@ -77,7 +77,7 @@ func (b *IndexBatcher) View(ctx context.Context) (*snapshot.View, error) {
 			return nil, fmt.Errorf("%w: %w", err, lastErr)
 		}
 		if b.ctx.Err() != nil {
-			return nil, group.ErrClosed
+			return nil, raftgroup.ErrClosed
 		}
 	}
 }
@@ -96,7 +96,7 @@ func (b *IndexBatcher) awaitRound(ctx context.Context) (uint64, error) {
 	b.mu.Lock()
 	if b.closed {
 		b.mu.Unlock()
-		return 0, group.ErrClosed
+		return 0, raftgroup.ErrClosed
 	}
 	if b.next == nil {
 		b.next = &round{done: make(chan struct{})}
@@ -149,7 +149,7 @@ func (b *IndexBatcher) readIndex(ctx context.Context) (uint64, error) {
 	}
 	leader, _ := g.Leader()
 	if leader == "" || leader == b.config.Name {
-		return 0, group.ErrNotLeader
+		return 0, raftgroup.ErrNotLeader
 	}
 	conn, err := b.config.Conn(leader)
 	if err != nil {

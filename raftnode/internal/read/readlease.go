@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/lease"
 )
 
@@ -57,7 +57,7 @@ func (r *LeaseRenewer) RecordMiss() {
 }
 
 // Run requests and renews the lease until ctx is canceled.
-func (r *LeaseRenewer) Run(ctx context.Context, g *group.Group) {
+func (r *LeaseRenewer) Run(ctx context.Context, g *raftgroup.Group) {
 	tick := time.NewTicker(leaseCheckInterval)
 	defer tick.Stop()
 	last := r.config.Now()
@@ -105,7 +105,7 @@ func (r *LeaseRenewer) reset() {
 }
 
 // renew requests a new or extended lease from the leader, and reports whether it was granted.
-func (r *LeaseRenewer) renew(ctx context.Context, g *group.Group) bool {
+func (r *LeaseRenewer) renew(ctx context.Context, g *raftgroup.Group) bool {
 	leader, _ := g.Leader()
 	if g.Tenure() != nil || leader == "" || leader == r.config.Name {
 		return false
@@ -145,14 +145,14 @@ func (r *LeaseRenewer) renew(ctx context.Context, g *group.Group) bool {
 		return false
 	}
 	r.lastRefusal = ""
-	g.Hold(&group.ReadLease{Lease: l, By: leader, Term: resp.Term, Asked: requested})
+	g.Hold(&raftgroup.ReadLease{Lease: l, By: leader, Term: resp.Term, Asked: requested})
 	g.Prove(resp.Index, requested)
 	return true
 }
 
 // AckRemovals reports to the leader which removals this server has published, until ctx is
 // canceled. One acknowledgement covers all removals published while the previous one was in flight.
-func (r *LeaseRenewer) AckRemovals(ctx context.Context, g *group.Group) {
+func (r *LeaseRenewer) AckRemovals(ctx context.Context, g *raftgroup.Group) {
 	for {
 		select {
 		case <-g.Removals():

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/raftnode/internal/diagnosis"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -20,7 +20,7 @@ type Backend interface {
 	// Cluster returns the cluster ID, or "" if the server has no cluster yet.
 	Cluster() string
 	// Group returns the server's Raft group, or nil if it has not started.
-	Group() *group.Group
+	Group() *raftgroup.Group
 	// Driver returns the driver of the current tenure, or nil if the server is not the leader.
 	Driver() *leader.Driver
 	// ReadView returns a view that includes every write acknowledged before the call.
@@ -28,7 +28,7 @@ type Backend interface {
 	// Leased returns the newest published view, the read lease under which its settled placements
 	// may be served, and the time at which that lease was checked. The lease is nil if there is no
 	// valid one. Leased does not block.
-	Leased() (v *snapshot.View, l *group.ReadLease, now lease.Instant)
+	Leased() (v *snapshot.View, l *raftgroup.ReadLease, now lease.Instant)
 	// Monitor returns the server's record of failures and backups.
 	Monitor() *diagnosis.Monitor
 	// Logger returns the server's log.

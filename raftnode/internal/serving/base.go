@@ -7,8 +7,8 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/backlog"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/leaderwait"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -22,7 +22,7 @@ type Base struct {
 	Stopping <-chan struct{}
 	// Calls holds the calls that wait for a leader. Renewals holds the keepalives of sessions instead,
 	// whose leases could expire behind the other calls.
-	Calls, Renewals backlog.Queue
+	Calls, Renewals leaderwait.Queue
 }
 
 // Role returns the server's role in the Raft group.
@@ -50,7 +50,7 @@ func (s *Base) ReadInfo(ctx context.Context, v *snapshot.View) *apiv1.Read {
 }
 
 // RequireGroup returns the Raft group, or NO_LEADER if it has not started.
-func (s *Base) RequireGroup() (*group.Group, error) {
+func (s *Base) RequireGroup() (*raftgroup.Group, error) {
 	g := s.Backend.Group()
 	if g == nil && s.Backend.Cluster() != "" {
 		return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil, "the server has not started Raft yet: it is loading its state, or was restored and is waiting for the previous cluster's leases to expire")

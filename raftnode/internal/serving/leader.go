@@ -5,15 +5,15 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
 // Leader gives a handler access to the leader's side of the group.
 type Leader struct {
-	Group   *group.Group
+	Group   *raftgroup.Group
 	Driver  *leader.Driver // of the current tenure
 	Backend Backend
 }
@@ -26,7 +26,7 @@ func (s *Base) RequireLeader() (Leader, error) {
 	}
 	d := s.Backend.Driver()
 	if d == nil {
-		return Leader{}, apimsg.OutcomeError(group.ErrNotLeader)
+		return Leader{}, apimsg.OutcomeError(raftgroup.ErrNotLeader)
 	}
 	return Leader{g, d, s.Backend}, nil
 }
@@ -54,7 +54,7 @@ func (t Leader) Propose(ctx context.Context, c fsm.Command) (_ fsm.Result, err e
 	if err != nil {
 		return fsm.Result{}, apimsg.Invalid("%v", err)
 	}
-	var o group.Outcome
+	var o raftgroup.Outcome
 	if _, ok := offer.Subject(c.Body); ok { // O4
 		o = t.Driver.Offers.Propose(ctx, c)[0]
 	} else {

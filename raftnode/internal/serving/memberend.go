@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -13,7 +13,7 @@ import (
 func (t Leader) AwaitEnd(ctx context.Context, inc placement.Incarnation) bool {
 	_, err := t.Group.Await(ctx, func(v *snapshot.View) bool {
 		m := v.Incarnation(inc)
-		return m == nil || (!m.State.Alive() && group.Complete(v, m.Ended))
+		return m == nil || (!m.State.Alive() && raftgroup.Complete(v, m.Ended))
 	})
 	return err == nil
 }

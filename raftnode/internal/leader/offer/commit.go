@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // commit is a set of offers that one goroutine commits together.
@@ -14,7 +14,7 @@ type commit struct {
 	done   chan struct{} // closed when the offers have ended
 }
 
-// add takes an open offer. The caller must hold the book's mutex.
+// add takes an open offer. The caller must hold the tracker's mutex.
 func (c *commit) add(o *offer, confirmed bool) {
 	if c.done == nil {
 		c.done = make(chan struct{})
@@ -25,11 +25,11 @@ func (c *commit) add(o *offer, confirmed bool) {
 
 // CommitPending commits those of the offers that are still open as pending placements. It returns
 // when they have ended.
-func (b *Book) CommitPending(orders []Order) { b.commitOpen(orders, false) }
+func (b *Tracker) CommitPending(orders []Order) { b.commitOpen(orders, false) }
 
-// commitOpen implements CommitPending. If spareExpected is set, the offers that [Book.Expect] has
+// commitOpen implements CommitPending. If spareExpected is set, the offers that [Tracker.Expect] has
 // marked get more time.
-func (b *Book) commitOpen(orders []Order, spareExpected bool) {
+func (b *Tracker) commitOpen(orders []Order, spareExpected bool) {
 	var c commit
 	var spared []Order
 	b.mu.Lock()
@@ -52,7 +52,7 @@ func (b *Book) commitOpen(orders []Order, spareExpected bool) {
 }
 
 // Close rejects the open offers. Call it when the tenure has ended.
-func (b *Book) Close() {
+func (b *Tracker) Close() {
 	var orders []Order
 	b.mu.Lock()
 	for _, o := range b.offers {
@@ -64,7 +64,7 @@ func (b *Book) Close() {
 
 // commit proposes the offers of c and then other commands, and ends the offers. It returns the
 // outcomes in that order. No caller's context can interrupt it, because an offer's outcome must be known.
-func (b *Book) commit(c *commit, others []fsm.Command) []group.Outcome {
+func (b *Tracker) commit(c *commit, others []fsm.Command) []raftgroup.Outcome {
 	ctx := b.tenure.Context()
 	outcomes := b.propose(ctx, len(c.offers)+len(others), func(i int) fsm.Command {
 		if i < len(c.offers) {
@@ -75,7 +75,7 @@ func (b *Book) commit(c *commit, others []fsm.Command) []group.Outcome {
 	if ctx.Err() != nil {
 		for i := range outcomes {
 			if err := outcomes[i].Err; err != nil && asUnknown(err) == nil {
-				outcomes[i].Err = group.ErrNotLeader
+				outcomes[i].Err = raftgroup.ErrNotLeader
 			}
 		}
 	}
@@ -106,7 +106,7 @@ type part struct {
 }
 
 // end removes the offers of c, and returns what follows for the calls that still wait.
-func (b *Book) end(c *commit, outcomes []group.Outcome) (parts []*part) {
+func (b *Tracker) end(c *commit, outcomes []raftgroup.Outcome) (parts []*part) {
 	byCall := map[*call]*part{}
 	partOf := func(call *call) *part {
 		p := byCall[call]
@@ -145,7 +145,7 @@ func (b *Book) end(c *commit, outcomes []group.Outcome) (parts []*part) {
 
 // propose proposes n commands and returns an outcome for each. If all are rejected together, each
 // outcome has that error.
-func (b *Book) propose(ctx context.Context, n int, command func(int) fsm.Command) (outcomes []group.Outcome) {
+func (b *Tracker) propose(ctx context.Context, n int, command func(int) fsm.Command) (outcomes []raftgroup.Outcome) {
 	var err error
 	encoded := make([][]byte, n)
 	for i := 0; i < n && err == nil; i++ {
@@ -155,7 +155,7 @@ func (b *Book) propose(ctx context.Context, n int, command func(int) fsm.Command
 		outcomes, err = b.tenure.ProposeAll(ctx, encoded)
 	}
 	if err != nil {
-		outcomes = make([]group.Outcome, n)
+		outcomes = make([]raftgroup.Outcome, n)
 		for i := range outcomes {
 			outcomes[i].Err = err
 		}

@@ -7,22 +7,22 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // Result is the outcome of the command at an index of a call.
 type Result struct {
 	Index int
-	group.Outcome
+	raftgroup.Outcome
 }
 
-// call is one call of [Book.Place].
+// call is one call of [Tracker.Place].
 type call struct {
 	ctx      context.Context
 	commands []fsm.Command
 	deliver  func([]Result)
 
-	// The book's mutex guards these.
+	// The tracker's mutex guards these.
 	waiting []bool // by command: it has an offer or waits for one, and has no outcome
 	left    int    // how many are waiting
 	stop    func() // cancels the call's timer and its watch of ctx; may be nil
@@ -34,7 +34,7 @@ type item struct {
 	index int
 }
 
-// wait records that the command depends on an offer. The caller must hold the book's mutex.
+// wait records that the command depends on an offer. The caller must hold the tracker's mutex.
 func (it item) wait() {
 	c := it.call
 	if c.waiting == nil {
@@ -45,7 +45,7 @@ func (it item) wait() {
 }
 
 // endWait reports whether the command was still waiting. If so, the caller must see to its outcome.
-// The caller must hold the book's mutex.
+// The caller must hold the tracker's mutex.
 func (it item) endWait() bool {
 	c := it.call
 	if !c.waiting[it.index] {
@@ -63,10 +63,10 @@ func (it item) endWait() bool {
 // each to deliver, in any number of nonempty parts. It may do that on any goroutine, and after it has
 // returned. deliver owns the slice and must not block. The commands must not change.
 //
-// The outcomes are those of [group.Group.ProposeAll], except that a new placement may already be
+// The outcomes are those of [raftgroup.Group.ProposeAll], except that a new placement may already be
 // settled, and may take [Timeout] longer. If ctx ends, the open offers are committed as pending, and
 // their outcomes are unknown.
-func (b *Book) Place(ctx context.Context, commands []fsm.Command, deliver func([]Result)) {
+func (b *Tracker) Place(ctx context.Context, commands []fsm.Command, deliver func([]Result)) {
 	c := &call{ctx: ctx, commands: commands, deliver: deliver}
 	// The spans of a traced call follow its own proposal, and an offer has none.
 	orders, ready := b.register(c, ctx.Err() == nil && !trace.SpanFromContext(ctx).IsRecording())
@@ -84,7 +84,7 @@ func (b *Book) Place(ctx context.Context, commands []fsm.Command, deliver func([
 }
 
 // limitWait starts the timer of c's offers, and watches its context.
-func (b *Book) limitWait(c *call, orders []Order) {
+func (b *Tracker) limitWait(c *call, orders []Order) {
 	timeout := Timeout
 	if deadline, ok := c.ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline)/2) // the rest is for learning that they are pending
@@ -107,8 +107,8 @@ func (b *Book) limitWait(c *call, orders []Order) {
 
 // interrupt gives an unknown outcome to each command of c that is waiting. One that waits for another
 // call's offer was never proposed, but that offer may be an earlier attempt of the same request.
-func (b *Book) interrupt(c *call) {
-	unknown := group.Outcome{Err: &group.UnknownError{Err: context.Cause(c.ctx)}}
+func (b *Tracker) interrupt(c *call) {
+	unknown := raftgroup.Outcome{Err: &raftgroup.UnknownError{Err: context.Cause(c.ctx)}}
 	var results []Result
 	b.mu.Lock()
 	for i := range c.waiting {
@@ -123,7 +123,7 @@ func (b *Book) interrupt(c *call) {
 }
 
 // proposeReady proposes the commands of c at the given indexes, which are counted and have no offers.
-func (b *Book) proposeReady(c *call, ready []int) {
+func (b *Tracker) proposeReady(c *call, ready []int) {
 	outcomes := b.propose(c.ctx, len(ready), func(n int) fsm.Command { return c.commands[ready[n]] })
 	results := make([]Result, len(ready))
 	b.mu.Lock()

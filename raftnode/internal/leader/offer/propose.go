@@ -5,11 +5,11 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // Subject returns the identity that a command places, removes, blocks or moves. Such a command must
-// pass through the book.
+// pass through the tracker.
 //
 // The other commands need no place in it. A Fail by the leader names the epoch of a committed
 // placement. A command about a member or a kind either leaves pending placements alone, or makes the
@@ -32,7 +32,7 @@ func Subject(body fsm.Body) (id placement.Identity, ok bool) {
 //
 // If the [Subject] of a command has an offer, that is committed first, so the command finds a
 // placement. The subject gets no new offer until the command has its outcome (O1, O4).
-func (b *Book) Propose(ctx context.Context, commands ...fsm.Command) []group.Outcome {
+func (b *Tracker) Propose(ctx context.Context, commands ...fsm.Command) []raftgroup.Outcome {
 	awaitCommits(ctx, b.excludeOffers(commands))
 	outcomes := b.propose(ctx, len(commands), func(i int) fsm.Command { return commands[i] })
 	b.mu.Lock()
@@ -47,7 +47,7 @@ func (b *Book) Propose(ctx context.Context, commands ...fsm.Command) []group.Out
 
 // excludeOffers counts the commands, and starts to commit the open offers of their subjects as pending.
 // It returns the commits that the commands must wait for.
-func (b *Book) excludeOffers(commands []fsm.Command) (awaited []chan struct{}) {
+func (b *Tracker) excludeOffers(commands []fsm.Command) (awaited []chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.resolveLocked()

@@ -5,7 +5,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // Report proposes a member's reports, and returns their outcomes. Each must be a valid
@@ -13,7 +13,7 @@ import (
 //
 // The confirmation of an open offer commits it as settled. Any other report on an offer is proposed
 // after the offer has been committed, if necessary as pending.
-func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports []fsm.Body) []group.Outcome {
+func (b *Tracker) Report(ctx context.Context, owner placement.Incarnation, reports []fsm.Body) []raftgroup.Outcome {
 	var c commit
 	var offered, unrelated, later []int // indexes of reports; offered has one for each offer of c
 	var awaited []chan struct{}
@@ -34,7 +34,7 @@ func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports 
 	}
 	b.mu.Unlock()
 
-	outcomes := make([]group.Outcome, len(reports))
+	outcomes := make([]raftgroup.Outcome, len(reports))
 	if len(offered) == 0 {
 		later = append(unrelated, later...)
 	} else {
@@ -64,7 +64,7 @@ func (b *Book) Report(ctx context.Context, owner placement.Incarnation, reports 
 
 // Expect announces reports that have arrived and wait for their turn. Their offers get more time,
 // because committing them as pending would double the work of a log that is already behind.
-func (b *Book) Expect(owner placement.Incarnation, reports []fsm.Body) {
+func (b *Tracker) Expect(owner placement.Incarnation, reports []fsm.Body) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, r := range reports {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -23,10 +23,10 @@ const (
 	offersMax = 1 << 14
 )
 
-// Tenure is what a [Book] needs from a [group.Tenure].
+// Tenure is what a [Tracker] needs from a [raftgroup.Tenure].
 type Tenure interface {
 	Context() context.Context
-	ProposeAll(ctx context.Context, commands [][]byte) ([]group.Outcome, error)
+	ProposeAll(ctx context.Context, commands [][]byte) ([]raftgroup.Outcome, error)
 	UnusedEpochs() (v *snapshot.View, first, end placement.Epoch)
 }
 
@@ -46,9 +46,9 @@ type Orders interface {
 	Withdraw(order Order, stop bool)
 }
 
-// Book holds the offers of one tenure, and counts the other commands in progress. It is safe for
+// Tracker holds the offers of one tenure, and counts the other commands in progress. It is safe for
 // concurrent use.
-type Book struct {
+type Tracker struct {
 	tenure        Tenure
 	orders        Orders
 	placementsMax int
@@ -62,7 +62,7 @@ type Book struct {
 	offerer    *fsm.Offerer
 }
 
-// offer is a Place whose activation has been ordered. The book's mutex guards what changes.
+// offer is a Place whose activation has been ordered. The tracker's mutex guards what changes.
 type offer struct {
 	item
 	id    placement.Identity
@@ -86,13 +86,13 @@ func (o *offer) command() fsm.Command {
 // unresolvedCommand is a command that still counts as in flight, although its proposal has returned.
 type unresolvedCommand struct {
 	id      placement.Identity
-	unknown *group.UnknownError
+	unknown *raftgroup.UnknownError
 }
 
-// NewBook returns the book of a tenure. placementsMax is the limit that the server checks against its
-// view, or zero. The view lacks offers, so the book makes none that could exceed that limit.
-func NewBook(t Tenure, orders Orders, placementsMax int) *Book {
-	return &Book{
+// NewTracker returns the tracker of a tenure. placementsMax is the limit that the server checks against its
+// view, or zero. The view lacks offers, so the tracker makes none that could exceed that limit.
+func NewTracker(t Tenure, orders Orders, placementsMax int) *Tracker {
+	return &Tracker{
 		tenure: t, orders: orders, placementsMax: placementsMax,
 		offers: map[placement.Identity]*offer{}, commands: map[placement.Identity]int{},
 	}
@@ -100,13 +100,13 @@ func NewBook(t Tenure, orders Orders, placementsMax int) *Book {
 
 // Has reports whether order belongs to an offer that is open or being committed. If it does not, a
 // view that is loaded afterwards includes the offer's commit, if there is one.
-func (b *Book) Has(order Order) bool {
+func (b *Tracker) Has(order Order) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.findLocked(order) != nil
 }
 
-func (b *Book) findLocked(order Order) *offer {
+func (b *Tracker) findLocked(order Order) *offer {
 	if o := b.offers[order.Identity]; o != nil && o.terms.Epoch == order.Epoch && o.terms.Owner == order.Owner {
 		return o
 	}
@@ -115,7 +115,7 @@ func (b *Book) findLocked(order Order) *offer {
 
 // register makes an offer for each command of c that may have one, and returns their orders. It
 // counts the other commands, and returns those that need not wait for an offer.
-func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
+func (b *Tracker) register(c *call, mayOffer bool) (orders []Order, ready []int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.resolveLocked()
@@ -159,7 +159,7 @@ func (b *Book) register(c *call, mayOffer bool) (orders []Order, ready []int) {
 
 // finishCommandLocked stops counting a command, as soon as it can no longer be applied (O1, O4). err
 // is the error of its outcome.
-func (b *Book) finishCommandLocked(id placement.Identity, err error) {
+func (b *Tracker) finishCommandLocked(id placement.Identity, err error) {
 	if unknown := asUnknown(err); unknown != nil {
 		b.unresolved = append(b.unresolved, unresolvedCommand{id, unknown})
 	} else if n := b.commands[id]; n > 1 {
@@ -170,7 +170,7 @@ func (b *Book) finishCommandLocked(id placement.Identity, err error) {
 }
 
 // resolveLocked stops counting the commands that were applied or rejected after their callers had left.
-func (b *Book) resolveLocked() {
+func (b *Tracker) resolveLocked() {
 	b.unresolved = slices.DeleteFunc(b.unresolved, func(p unresolvedCommand) bool {
 		resolved := p.unknown.Resolved != nil && p.unknown.Resolved()
 		if resolved {
@@ -180,7 +180,7 @@ func (b *Book) resolveLocked() {
 	})
 }
 
-func asUnknown(err error) *group.UnknownError {
-	unknown, _ := errors.AsType[*group.UnknownError](err)
+func asUnknown(err error) *raftgroup.UnknownError {
+	unknown, _ := errors.AsType[*raftgroup.UnknownError](err)
 	return unknown
 }

@@ -12,13 +12,13 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 
 // fixture is a tenure on a real state machine with one member, and that member's orders.
 type fixture struct {
-	*Book
+	*Tracker
 	t      *testing.T
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -28,7 +28,7 @@ type fixture struct {
 	machine *fsm.Machine
 	view    *snapshot.View
 	used    int           // commands in the newest entry
-	entries int           // proposed through the book
+	entries int           // proposed through the tracker
 	gate    chan struct{} // if set, proposals wait until it is closed
 	err     error         // if set, it is the outcome of every command
 	sent    []Order
@@ -48,24 +48,24 @@ func run(t *testing.T, test func(f *fixture)) {
 		f.do(&fsm.RegisterServer{Server: snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: fsm.FeatureLevel}})
 		f.do(&fsm.SetFeatureLevel{Level: fsm.FeatureLevel})
 		f.member = f.do(&fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}).Incarnation
-		f.Book = NewBook(f, f, 0)
+		f.Tracker = NewTracker(f, f, 0)
 		test(f)
 		f.cancel()
 		synctest.Wait()
 		if len(f.offers) > 0 || len(f.commands) > len(f.unresolved) {
-			t.Errorf("the book still has %d offers and counts %v", len(f.offers), f.commands)
+			t.Errorf("the tracker still has %d offers and counts %v", len(f.offers), f.commands)
 		}
 	})
 }
 
-// set changes the fixture while the book's goroutines may use it.
+// set changes the fixture while the tracker's goroutines may use it.
 func (f *fixture) set(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change()
 }
 
-func (f *fixture) apply(commands [][]byte) (outcomes []group.Outcome) {
+func (f *fixture) apply(commands [][]byte) (outcomes []raftgroup.Outcome) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out, err := f.machine.Apply(f.view.Index+1, 1, fsm.AppendEntry(nil, fsm.Batch{Term: 1, Barrier: f.view.Index}, commands))
@@ -74,12 +74,12 @@ func (f *fixture) apply(commands [][]byte) (outcomes []group.Outcome) {
 	}
 	f.view, f.used = f.machine.Publish(), len(commands)
 	for _, r := range out.Results {
-		outcomes = append(outcomes, group.Outcome{Result: r})
+		outcomes = append(outcomes, raftgroup.Outcome{Result: r})
 	}
 	return outcomes
 }
 
-// do applies a command that does not pass through the book.
+// do applies a command that does not pass through the tracker.
 func (f *fixture) do(body fsm.Body) fsm.Result {
 	command, err := fsm.Encode(fsm.Command{Body: body})
 	if err != nil {
@@ -90,7 +90,7 @@ func (f *fixture) do(body fsm.Body) fsm.Result {
 
 func (f *fixture) Context() context.Context { return f.ctx }
 
-func (f *fixture) ProposeAll(ctx context.Context, commands [][]byte) ([]group.Outcome, error) {
+func (f *fixture) ProposeAll(ctx context.Context, commands [][]byte) ([]raftgroup.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (f *fixture) ProposeAll(ctx context.Context, commands [][]byte) ([]group.Ou
 		<-gate
 	}
 	if err != nil {
-		return slices.Repeat([]group.Outcome{{Err: err}}, len(commands)), nil
+		return slices.Repeat([]raftgroup.Outcome{{Err: err}}, len(commands)), nil
 	}
 	return f.apply(commands), nil
 }
@@ -141,12 +141,12 @@ func retry(n int) fsm.Command {
 // placing is a call of Place in progress.
 type placing struct {
 	f        *fixture
-	outcomes map[int]group.Outcome
+	outcomes map[int]raftgroup.Outcome
 }
 
 // start calls Place, and returns when that call is blocked or has returned.
 func (f *fixture) start(ctx context.Context, commands ...fsm.Command) *placing {
-	p := &placing{f, map[int]group.Outcome{}}
+	p := &placing{f, map[int]raftgroup.Outcome{}}
 	go f.Place(ctx, commands, func(results []Result) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -187,7 +187,7 @@ func (p *placing) want(want ...string) {
 	}
 }
 
-func (f *fixture) confirm(o Order) group.Outcome {
+func (f *fixture) confirm(o Order) raftgroup.Outcome {
 	return f.Report(f.ctx, o.Owner, []fsm.Body{&fsm.Confirm{Identity: o.Identity, Incarnation: o.Owner, Epoch: o.Epoch}})[0]
 }
 
@@ -343,14 +343,14 @@ func TestPlace_InFlight(t *testing.T) {
 func TestPlace_UnknownOutcome(t *testing.T) {
 	run(t, func(f *fixture) {
 		resolved := false
-		f.err = &group.UnknownError{Resolved: func() bool { return resolved }}
+		f.err = &raftgroup.UnknownError{Resolved: func() bool { return resolved }}
 		f.start(f.ctx, retry(1)).want("unknown")
-		f.err = &group.UnknownError{}
+		f.err = &raftgroup.UnknownError{}
 		p := f.start(f.ctx, place(2))
 		f.confirm(f.sent[0])
 		p.want("unknown")
 
-		f.err = group.ErrQueueFull
+		f.err = raftgroup.ErrQueueFull
 		f.start(f.ctx, place(1), place(2)).want(f.err.Error(), f.err.Error())
 		resolved = true
 		f.start(f.ctx, place(1), place(2)).want("none", f.err.Error())
@@ -360,7 +360,7 @@ func TestPlace_UnknownOutcome(t *testing.T) {
 // O2: epochs ascend through the unused positions of the newest entry, also after a rejected commit.
 func TestPlace_Epochs(t *testing.T) {
 	run(t, func(f *fixture) {
-		f.err, f.used = group.ErrQueueFull, placement.BatchCommandsMax-2
+		f.err, f.used = raftgroup.ErrQueueFull, placement.BatchCommandsMax-2
 		first := placement.MakeEpoch(0, f.view.Index, f.used)
 		p := f.start(f.ctx, place(1))
 		time.Sleep(Timeout)
@@ -379,7 +379,7 @@ func TestPlace_TenureEnds(t *testing.T) {
 		p := f.start(context.Background(), place(1))
 		f.cancel()
 		f.Close()
-		p.want(group.ErrNotLeader.Error())
+		p.want(raftgroup.ErrNotLeader.Error())
 		if o := f.confirm(f.sent[0]); !errors.Is(o.Err, context.Canceled) || f.entries != 0 {
 			f.t.Errorf("got %+v after %d entries, want a rejection and none", o, f.entries)
 		}
@@ -388,7 +388,7 @@ func TestPlace_TenureEnds(t *testing.T) {
 
 func TestPlace_NearQuota(t *testing.T) {
 	run(t, func(f *fixture) {
-		f.Book = NewBook(f, f, offersMax)
+		f.Tracker = NewTracker(f, f, offersMax)
 		f.start(f.ctx, place(1), retry(2)).want("none", "new pending")
 		f.start(f.ctx, place(3)).want("new pending")
 	})

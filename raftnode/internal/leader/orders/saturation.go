@@ -52,7 +52,7 @@ func (b Backlog) Add(n int) {
 
 // Backlogs returns the members' queues by kind, and lets the estimates of their speed decay. timeout
 // returns the confirmation timeout of a kind.
-func (b *Book) Backlogs(now lease.Instant, timeout func(kind string) time.Duration) map[string]map[placement.Incarnation]Backlog {
+func (b *Tracker) Backlogs(now lease.Instant, timeout func(kind string) time.Duration) map[string]map[placement.Incarnation]Backlog {
 	byKind := map[string]map[placement.Incarnation]Backlog{}
 	for inc, m := range b.byOwner {
 		for _, q := range m.queues {

@@ -12,9 +12,9 @@ import (
 	"github.com/berth/berth/raftnode/lease"
 )
 
-// Book holds the orders that members have not completed, at most one for each identity. It is not
+// Tracker holds the orders that members have not completed, at most one for each identity. It is not
 // safe for concurrent use.
-type Book struct {
+type Tracker struct {
 	byID    map[placement.Identity]*Pending
 	byOwner map[placement.Incarnation]*memberOrders
 }
@@ -62,13 +62,13 @@ type activationQueue struct {
 // samplesMax is how many activations the estimate of a member's speed covers before it decays.
 const samplesMax = 4 * placement.ActivatingMax
 
-// NewBook returns an empty book.
-func NewBook() *Book {
-	return &Book{map[placement.Identity]*Pending{}, map[placement.Incarnation]*memberOrders{}}
+// NewTracker returns an empty tracker.
+func NewTracker() *Tracker {
+	return &Tracker{map[placement.Identity]*Pending{}, map[placement.Incarnation]*memberOrders{}}
 }
 
 // member returns the orders of an incarnation, and creates the record if necessary.
-func (b *Book) member(owner placement.Incarnation) *memberOrders {
+func (b *Tracker) member(owner placement.Incarnation) *memberOrders {
 	m := b.byOwner[owner]
 	if m == nil {
 		m = &memberOrders{byKind: map[string]*activationQueue{}}
@@ -78,16 +78,16 @@ func (b *Book) member(owner placement.Incarnation) *memberOrders {
 }
 
 // Get returns the order of an identity, or nil.
-func (b *Book) Get(id placement.Identity) *Pending { return b.byID[id] }
+func (b *Tracker) Get(id placement.Identity) *Pending { return b.byID[id] }
 
 // Len returns the number of orders.
-func (b *Book) Len() int { return len(b.byID) }
+func (b *Tracker) Len() int { return len(b.byID) }
 
 // All returns the orders in any sequence. The caller may remove orders meanwhile.
-func (b *Book) All() iter.Seq2[placement.Identity, *Pending] { return maps.All(b.byID) }
+func (b *Tracker) All() iter.Seq2[placement.Identity, *Pending] { return maps.All(b.byID) }
 
 // Activations returns the orders to activate. Those of each queue are in the order of placement.
-func (b *Book) Activations() iter.Seq[*Pending] {
+func (b *Tracker) Activations() iter.Seq[*Pending] {
 	var lists []*list.List
 	for _, m := range b.byOwner {
 		lists = append(lists, m.activationLists()...)
@@ -96,7 +96,7 @@ func (b *Book) Activations() iter.Seq[*Pending] {
 }
 
 // Add records an order for an identity that has none.
-func (b *Book) Add(owner placement.Incarnation, order Order, now lease.Instant) *Pending {
+func (b *Tracker) Add(owner placement.Incarnation, order Order, now lease.Instant) *Pending {
 	m := b.member(owner)
 	o := &Pending{Order: order, Owner: owner, added: now, member: m}
 	b.byID[order.Identity] = o
@@ -111,9 +111,9 @@ func (b *Book) Add(owner placement.Incarnation, order Order, now lease.Instant) 
 // slotsPerRetry limits the retries in a queue to a quarter of its slots.
 const slotsPerRetry = 4
 
-// AddRetry is like [Book.Add], for an activation that has timed out on another member. It returns
+// AddRetry is like [Tracker.Add], for an activation that has timed out on another member. It returns
 // false, and records nothing, if such activations already have their share of the owner's slots.
-func (b *Book) AddRetry(owner placement.Incarnation, order Order, now lease.Instant) bool {
+func (b *Tracker) AddRetry(owner placement.Incarnation, order Order, now lease.Instant) bool {
 	q := b.member(owner).queue(order.Identity.Kind)
 	if q.retries*slotsPerRetry >= q.limit {
 		return false
@@ -148,7 +148,7 @@ func (m *memberOrders) enqueue(o *Pending, now lease.Instant) {
 }
 
 // Remove drops the order of an identity, if it has one.
-func (b *Book) Remove(id placement.Identity, now lease.Instant) {
+func (b *Tracker) Remove(id placement.Identity, now lease.Instant) {
 	o := b.byID[id]
 	if o == nil {
 		return
@@ -170,7 +170,7 @@ func (b *Book) Remove(id placement.Identity, now lease.Instant) {
 }
 
 // RemoveOwner drops all orders of an incarnation.
-func (b *Book) RemoveOwner(owner placement.Incarnation) {
+func (b *Tracker) RemoveOwner(owner placement.Incarnation) {
 	for o := range b.Of(owner) {
 		delete(b.byID, o.Identity)
 	}
@@ -178,7 +178,7 @@ func (b *Book) RemoveOwner(owner placement.Incarnation) {
 }
 
 // Of returns the orders of an incarnation. Those of each queue are in the order of placement.
-func (b *Book) Of(owner placement.Incarnation) iter.Seq[*Pending] {
+func (b *Tracker) Of(owner placement.Incarnation) iter.Seq[*Pending] {
 	if m := b.byOwner[owner]; m != nil {
 		return ordersIn(append(m.activationLists(), &m.stops)...)
 	}
@@ -196,7 +196,7 @@ func (m *memberOrders) activationLists() (lists []*list.List) {
 }
 
 // Stopping returns how many placements an incarnation was asked to stop and has not released.
-func (b *Book) Stopping(owner placement.Incarnation) int {
+func (b *Tracker) Stopping(owner placement.Incarnation) int {
 	if m := b.byOwner[owner]; m != nil {
 		return m.stops.Len()
 	}
@@ -262,7 +262,7 @@ func (q *activationQueue) decay() {
 // KeepOffered reports whether a change of id to the given epoch leaves the order of an offer in
 // place. That holds for the offer's own commit, which makes the order an ordinary one, and for the
 // changes before the offer, which the driver may handle late.
-func (b *Book) KeepOffered(id placement.Identity, epoch placement.Epoch) bool {
+func (b *Tracker) KeepOffered(id placement.Identity, epoch placement.Epoch) bool {
 	o := b.byID[id]
 	if o == nil || !o.Offered || epoch > o.Epoch {
 		return false
@@ -273,7 +273,7 @@ func (b *Book) KeepOffered(id placement.Identity, epoch placement.Epoch) bool {
 
 // DescribeQueues records the concurrency of each of an incarnation's kinds, and whether it reports
 // when it starts an activation. Only the first limits have an effect.
-func (b *Book) DescribeQueues(inc placement.Incarnation, limits map[string]uint32, reportsStarts bool, now lease.Instant) {
+func (b *Tracker) DescribeQueues(inc placement.Incarnation, limits map[string]uint32, reportsStarts bool, now lease.Instant) {
 	m := b.member(inc)
 	m.reportsStarts = reportsStarts
 	if len(m.limits) > 0 || len(limits) == 0 {
@@ -289,14 +289,14 @@ func (b *Book) DescribeQueues(inc placement.Incarnation, limits map[string]uint3
 }
 
 // Started records that an incarnation has started an activation.
-func (b *Book) Started(inc placement.Incarnation, id placement.Identity, epoch placement.Epoch, now lease.Instant) {
+func (b *Tracker) Started(inc placement.Incarnation, id placement.Identity, epoch placement.Epoch, now lease.Instant) {
 	if o := b.byID[id]; o != nil && o.Owner == inc && o.Epoch == epoch && o.started == 0 {
 		o.started = now
 	}
 }
 
 // OldestActivation returns the age of the oldest order to activate, or zero if there is none.
-func (b *Book) OldestActivation(now lease.Instant) (age time.Duration) {
+func (b *Tracker) OldestActivation(now lease.Instant) (age time.Duration) {
 	for _, m := range b.byOwner {
 		for _, l := range m.activationLists() {
 			age = max(age, now.Sub(l.Front().Value.(*Pending).added))
