@@ -291,8 +291,8 @@ bench: ## Benchmarks: run all benchmarks
 
 bench-agent: ## Benchmarks: compare berth agent with Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about two minutes, Linux
 	@$(call install,command -v nginx,nginx-light)
-	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./cmd/berth
-	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./cmd/berth
+	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./test/agent
+	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./test/agent
 
 bench-alarms: ## Benchmarks: measure how late alarms are, 100,000 that are due together, and a million that wait: about 90 seconds
 	$(GO) test -p 1 -run '^$$' -bench Alarms_ ./raftnode ./raftnode/internal/leader/alarms

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -58,7 +59,7 @@ func newLockJob(t *testing.T, script string) *lockJob {
 		"PATH="+filepath.Dir(executable)+":"+os.Getenv("PATH"))
 	j.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	t.Cleanup(func() {
-		for _, pid := range marked(mark) {
+		for _, pid := range proctest.Marked(mark) {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		if t.Failed() {
@@ -98,7 +99,7 @@ func (j *lockJob) KeepSession(ctx context.Context, req *apiv1.KeepSessionRequest
 }
 
 func (j *lockJob) CloseSession(ctx context.Context, req *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
-	if pid := j.pid("worker"); pid != 0 && runs(pid) {
+	if pid := j.pid("worker"); pid != 0 && proctest.Runs(pid) {
 		j.overlap.Add(1)
 	}
 	return j.renewingLockServer.CloseSession(ctx, req)
@@ -141,7 +142,7 @@ func (j *lockJob) hasExited() bool {
 func (j *lockJob) wantExclusion(status int) {
 	j.t.Helper()
 	j.await("berth has exited", j.hasExited)
-	if runs(j.pid("worker")) || j.overlap.Load() > 0 {
+	if proctest.Runs(j.pid("worker")) || j.overlap.Load() > 0 {
 		j.t.Error("the worker has outlived the lock")
 	}
 	if j.closed.Load() == 0 {
@@ -195,7 +196,7 @@ func TestLockRun_HarmlessSignals(t *testing.T) {
 		j.signal(sig)
 		j.await("the command has received "+name, func() bool { return j.read("got-"+name) != "" })
 	}
-	if j.hasExited() || !runs(j.pid("worker")) {
+	if j.hasExited() || !proctest.Runs(j.pid("worker")) {
 		t.Fatal("the job was stopped")
 	}
 	j.signal(syscall.SIGUSR2)
@@ -264,7 +265,7 @@ func TestLockRun_CommandExits(t *testing.T) {
 				return
 			}
 			j.await("berth has exited", j.hasExited)
-			if j.cmd.ProcessState.ExitCode() != tt.status || !runs(j.pid("worker")) || !strings.Contains(j.read("output"), "left background processes") {
+			if j.cmd.ProcessState.ExitCode() != tt.status || !proctest.Runs(j.pid("worker")) || !strings.Contains(j.read("output"), "left background processes") {
 				t.Errorf("berth: %v, want exit status %d, a note, and a running worker", j.cmd.ProcessState, tt.status)
 			}
 		})
@@ -294,7 +295,7 @@ func TestLockRun_InheritedChild(t *testing.T) {
 	j := newLockJob(t, `sleep 1000 & echo $! >helper; exec berth lock run outer -- sh -c '(env -i PATH="$PATH" ./work &); sleep 1000'`).start()
 	j.signal(syscall.SIGTERM)
 	j.wantExclusion(143)
-	if !runs(j.pid("helper")) {
+	if !proctest.Runs(j.pid("helper")) {
 		t.Error("berth has killed a process that it did not start")
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/internal/proctest"
 )
 
 // nobodyID is the user and group that system tests use to run berth without privileges.
@@ -58,7 +59,7 @@ func TestLockRun_PIDReuse(t *testing.T) {
 		t.Fatal(err)
 	}
 	j.await("berth has exited", j.hasExited)
-	if !runs(pid) {
+	if !proctest.Runs(pid) {
 		t.Error("berth has killed a process that it did not start")
 	}
 }

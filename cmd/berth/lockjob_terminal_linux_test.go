@@ -8,8 +8,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -18,6 +16,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -87,7 +86,7 @@ type markingLockServer struct {
 }
 
 func (g *markingLockServer) CloseSession(ctx context.Context, req *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
-	g.running <- marked(g.mark)
+	g.running <- proctest.Marked(g.mark)
 	return g.renewingLockServer.CloseSession(ctx, req)
 }
 
@@ -115,7 +114,7 @@ func TestLockRun_TerminalHangup(t *testing.T) {
 			}
 			_ = terminal.Close()
 			defer func() {
-				for _, pid := range marked(server.mark) {
+				for _, pid := range proctest.Marked(server.mark) {
 					_ = syscall.Kill(pid, syscall.SIGKILL)
 				}
 				_ = c.Wait()
@@ -138,7 +137,7 @@ func TestLockRun_TerminalHangup(t *testing.T) {
 					// exits
 					_ = c.Process.Signal(syscall.SIGHUP)
 				case <-over:
-					t.Fatalf("lock not released; still running: %v", marked(server.mark))
+					t.Fatalf("lock not released; still running: %v", proctest.Marked(server.mark))
 				}
 			}
 		})
@@ -167,16 +166,4 @@ func TestLockRun_Nohup(t *testing.T) {
 	if c.ProcessState.ExitCode() != 7 {
 		t.Errorf("berth: %v, want exit status 7", c.ProcessState)
 	}
-}
-
-// marked returns the processes that have an entry in their environment.
-func marked(entry string) (pids []int) {
-	entries, _ := os.ReadDir("/proc")
-	for _, e := range entries {
-		environ, _ := os.ReadFile("/proc/" + e.Name() + "/environ") // fails if the process has exited
-		if pid, err := strconv.Atoi(e.Name()); err == nil && slices.Contains(strings.Split(string(environ), "\x00"), entry) {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
 }

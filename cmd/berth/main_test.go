@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
@@ -14,11 +13,12 @@ import (
 
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/localcluster"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/scratch"
+	"github.com/berth/berth/internal/underrace"
 )
 
-// binary is the berth that the tests run, built with the same flags as the tests. undetected is the
-// same without the race detector.
+// executable is the berth that the tests run. undetected is the same without the race detector.
 var executable, undetected string
 
 func TestMain(m *testing.M) {
@@ -29,18 +29,10 @@ func TestMain(m *testing.M) {
 		}
 		defer func() { _ = os.RemoveAll(dir) }()
 		executable = filepath.Join(dir, "berth")
-		undetected = executable
-		builds := map[string][]string{executable: buildFlags}
-		if buildFlags != nil {
-			undetected = filepath.Join(dir, "undetected")
-			builds[undetected] = nil
-		}
-		for path, flags := range builds {
-			build := exec.Command("go", append(append([]string{"build"}, flags...), "-o", path, ".")...)
-			if out, err := build.CombinedOutput(); err != nil {
-				fmt.Fprintf(os.Stderr, "go build: %v\n%s", err, out)
-				return 1
-			}
+		undetected, err = proctest.Build(false)
+		if err := errors.Join(err, install(executable)); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
 		}
 		// No test may reach the cluster of the developer's current context.
 		if err := os.Setenv("XDG_CONFIG_HOME", filepath.Join(dir, "config")); err != nil {
@@ -48,6 +40,19 @@ func TestMain(m *testing.M) {
 		}
 		return scratch.Tests(m) // avoids failures caused by a stalling disk
 	}())
+}
+
+// install copies berth to path. If this run is killed, the next finds its detached servers by that path.
+func install(path string) error {
+	built, err := proctest.Build(underrace.On)
+	if err != nil {
+		return err
+	}
+	program, err := os.ReadFile(built)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, program, 0o755)
 }
 
 // stopClusters stops the clusters that a script left running with `berth dev --detach`, in any
@@ -84,7 +89,7 @@ func runScripts(t *testing.T, dir string) {
 			if name != "race" {
 				return false, fmt.Errorf("there is no condition %q", name)
 			}
-			return buildFlags != nil, nil
+			return underrace.On, nil
 		},
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("XDG_DATA_HOME", filepath.Join(e.WorkDir, "xdg"))

@@ -20,6 +20,7 @@ import (
 
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/localcluster"
+	"github.com/berth/berth/internal/proctest"
 )
 
 // scriptCommands lists the custom commands that scripts can use.
@@ -147,27 +148,11 @@ func signalScript(ts *testscript.TestScript, neg bool, args []string) {
 		// otherwise a failing script would wait for the process forever
 		ts.Defer(func() { _ = syscall.Kill(pid, syscall.SIGCONT) })
 	}
-	for deadline := time.Now().Add(scriptTimeout); number == syscall.SIGSTOP && !stopped(pid); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(scriptTimeout); number == syscall.SIGSTOP && !proctest.Stopped(pid); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			ts.Fatalf("process %d has not stopped after %v", pid, scriptTimeout)
 		}
 	}
-}
-
-// stopped reports whether all threads of a process are stopped. On a busy machine, SIGSTOP is not
-// immediate.
-func stopped(pid int) bool {
-	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-	if err != nil || len(threads) == 0 {
-		return false
-	}
-	for _, path := range threads {
-		stat, err := os.ReadFile(path)
-		if err == nil && !strings.Contains(string(stat), ") T ") {
-			return false
-		}
-	}
-	return true
 }
 
 // findBackground returns the pid of the background command whose command line contains the text. It
@@ -254,19 +239,10 @@ func goneScript(ts *testscript.TestScript, neg bool, args []string) {
 	for _, a := range args {
 		pid, err := strconv.Atoi(a)
 		ts.Check(err)
-		for deadline := time.Now().Add(scriptTimeout); runs(pid); time.Sleep(20 * time.Millisecond) {
+		for deadline := time.Now().Add(scriptTimeout); proctest.Runs(pid); time.Sleep(20 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				ts.Fatalf("process %d still runs after %v", pid, scriptTimeout)
 			}
 		}
 	}
-}
-
-// runs reports whether a process is running. A zombie is not.
-func runs(pid int) bool {
-	if syscall.Kill(pid, 0) != nil {
-		return false
-	}
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	return err != nil || !strings.Contains(string(stat), ") Z ")
 }

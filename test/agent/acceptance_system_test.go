@@ -1,6 +1,6 @@
 //go:build system && linux
 
-package main
+package agent
 
 import (
 	"bufio"
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/placement"
 )
 
@@ -25,29 +26,29 @@ import (
 // check must fail.
 
 func yjsService(port string) []string {
-	return []string{"env", "HOST=127.0.0.1", "PORT=" + port, "node", repoPath("test/agent/yjs/node_modules/@y/websocket-server/src/server.js")}
+	return []string{"env", "HOST=127.0.0.1", "PORT=" + port, "node", proctest.RepoPath("test/agent/yjs/node_modules/@y/websocket-server/src/server.js")}
 }
 
 // openYjsPages opens three Chromium pages on one document. edit makes each page add an entry, and
 // reports whether all pages have all entries within the timeout.
 func (l *agentLab) openYjsPages(address string) (edit func(timeout time.Duration) bool) {
-	p := l.command("pages"+labPort(address), "node", repoPath("test/agent/yjs/pages.js"), "ws://"+address+"/docs", "shared")
-	p.Stdout = nil
-	in, err := p.StdinPipe()
-	l.must(err)
-	out, err := p.StdoutPipe()
-	l.must(err)
-	p.start()
-	l.t.Cleanup(func() {
+	p := l.Command("pages"+proctest.Port(address), "node", proctest.RepoPath("test/agent/yjs/pages.js"), "ws://"+address+"/docs", "shared")
+	p.Cmd.Stdout = nil
+	in, err := p.Cmd.StdinPipe()
+	l.Must(err)
+	out, err := p.Cmd.StdoutPipe()
+	l.Must(err)
+	p.Start()
+	l.T.Cleanup(func() {
 		_ = in.Close() // lets it remove the browser's profile
-		p.status()
+		p.Status()
 	})
 	lines := bufio.NewReader(out)
 	return func(timeout time.Duration) bool {
-		l.t.Helper()
+		l.T.Helper()
 		_, _ = fmt.Fprintln(in, timeout.Milliseconds())
 		line, err := lines.ReadString('\n')
-		l.must(err)
+		l.Must(err)
 		return line == "converged\n"
 	}
 }
@@ -55,26 +56,25 @@ func (l *agentLab) openYjsPages(address string) (edit func(timeout time.Duration
 func TestAgent_Yjs(t *testing.T) {
 	longtest.Skip(t)
 	l := newAgentLab(t)
-	l.startServers(3)
-	agents := l.startAgents(3, yjsService, docRoute)
+	l.StartServers(3)
+	agents := l.StartAgents(3, yjsService, docRoute)
 	edit := l.openYjsPages(l.startNginx(listenAddresses(agents)...))
-	converge := func(when string) (owner *labAgent, others []*labAgent) {
-		l.must(wantEqual("converged "+when, edit(agentWait), true))
+	converge := func(when string) (owner *proctest.Agent, others []*proctest.Agent) {
+		l.Must(wantEqual("converged "+when, edit(proctest.Timeout), true))
 		return l.owner(agents, docID("shared"))
 	}
 	_, others := converge("at first")
 	for _, a := range agents {
-		if a.metric("berth_agent_connections") == 0 {
-			t.Errorf("%s has no connection, want a page on each agent", a.name)
+		if a.Metric("berth_agent_connections") == 0 {
+			t.Errorf("%s has no connection, want a page on each agent", a.Name)
 		}
 	}
 	l.move(docID("shared"), others[0])
 	owner, _ := converge("after a move")
-	owner.signal(syscall.SIGTERM)
-	l.must(wantEqual("exit status", owner.status(), 0))
+	owner.Signal(syscall.SIGTERM)
+	l.Must(wantEqual("exit status", owner.Status(), 0))
 	owner, _ = converge("after SIGTERM")
-	owner.signal(syscall.SIGKILL)
-	owner.status()
+	owner.Kill()
 	converge("after SIGKILL")
 }
 
@@ -82,15 +82,15 @@ func TestAgent_Yjs_Control(t *testing.T) {
 	longtest.Skip(t)
 	l := newAgentLab(t)
 	_, addresses := l.startServices(3, yjsService)
-	l.must(wantEqual("converged with nginx alone", l.openYjsPages(l.startNginx(addresses...))(5*time.Second), false))
+	l.Must(wantEqual("converged with nginx alone", l.openYjsPages(l.startNginx(addresses...))(5*time.Second), false))
 }
 
 // startCounterStore starts Redis, and returns the command of the Python example.
-func (l *agentLab) startCounterStore() (service func(port string) []string) {
-	l.command("redis", "redis-server", "--port", "0", "--unixsocket", "redis.sock", "--save", "").start()
-	l.await("Redis", func() error { _, err := os.Stat(l.path("redis.sock")); return err })
+func (l *agentLab) startCounterStore() (service proctest.Service) {
+	l.Command("redis", "redis-server", "--port", "0", "--unixsocket", "redis.sock", "--save", "").Start()
+	l.Await("Redis", func() error { _, err := os.Stat(l.Path("redis.sock")); return err })
 	return func(port string) []string { // Debian's Python, which has Debian's packages
-		return []string{"/usr/bin/python3", "-B", repoPath("examples/counter/counter.py"), "--port", port, "--redis", "unix://" + l.path("redis.sock")}
+		return []string{"/usr/bin/python3", "-B", proctest.RepoPath("examples/counter/counter.py"), "--port", port, "--redis", "unix://" + l.Path("redis.sock")}
 	}
 }
 
@@ -130,8 +130,8 @@ func (c *incrementLog) lost(final int) int {
 func TestAgent_Counter(t *testing.T) {
 	longtest.Skip(t)
 	l := newAgentLab(t)
-	l.startServers(3)
-	agents := l.startAgents(3, l.startCounterStore(), "--route=counter=/counters/{key}", "--hooks=/berth")
+	l.StartServers(3)
+	agents := l.StartAgents(3, l.startCounterStore(), "--route=counter=/counters/{key}", "--hooks=/berth")
 	nginx, id := l.startNginx(listenAddresses(agents)...), placement.Identity{Kind: "counter", Key: "c"}
 	var acknowledged incrementLog
 	var clients sync.WaitGroup
@@ -149,9 +149,9 @@ func TestAgent_Counter(t *testing.T) {
 			clients.Go(func() { acknowledged.increment(nginx); <-limit })
 		}
 	})
-	progress := func() (owner *labAgent, others []*labAgent) {
+	progress := func() (owner *proctest.Agent, others []*proctest.Agent) {
 		goal := acknowledged.count() + 20
-		l.await("increments", func() error { return wantEqual("enough", acknowledged.count() >= goal, true) })
+		l.Await("increments", func() error { return wantEqual("enough", acknowledged.count() >= goal, true) })
 		return l.owner(agents, id)
 	}
 
@@ -160,23 +160,24 @@ func TestAgent_Counter(t *testing.T) {
 	progress()
 	l.move(id, first)
 	owner, _ := progress()
-	owner.signal(syscall.SIGKILL)
+	owner.Signal(syscall.SIGKILL)
 	progress()
-	owner.restart()
+	owner.Restart()
+	owner.AwaitReady()
 	owner, _ = progress()
-	l.must(syscall.Kill(owner.servicePID(), syscall.SIGKILL))
-	l.await("a restart", func() error { return wantEqual("restarts", owner.restarts("exited"), 1) })
-	owner.awaitReady()
+	l.Must(syscall.Kill(owner.ServicePID(), syscall.SIGKILL))
+	l.Await("a restart", func() error { return wantEqual("restarts", owner.Restarts("exited"), 1) })
+	owner.AwaitReady()
 	for _, paused := range []string{"agent", "service", "both"} {
 		owner, _ = progress()
-		pids := map[string][]int{"agent": {owner.Process.Pid}, "service": {owner.servicePID()}, "both": {owner.servicePID(), owner.Process.Pid}}[paused]
+		pids := map[string][]int{"agent": {owner.PID()}, "service": {owner.ServicePID()}, "both": {owner.ServicePID(), owner.PID()}}[paused]
 		for _, pid := range pids {
-			l.must(syscall.Kill(pid, syscall.SIGSTOP))
+			l.Must(syscall.Kill(pid, syscall.SIGSTOP))
 		}
-		before, err := l.client.Lookup(t.Context(), id)
-		l.must(err)
-		l.await("a successor", func() error {
-			p, _, err := l.client.Place(t.Context(), id)
+		before, err := l.Client.Lookup(t.Context(), id)
+		l.Must(err)
+		l.Await("a successor", func() error {
+			p, _, err := l.Client.Place(t.Context(), id)
 			return errors.Join(err, wantEqual("new epoch", p.Epoch > before.Epoch, true))
 		})
 		progress()
@@ -184,31 +185,19 @@ func TestAgent_Counter(t *testing.T) {
 			_ = syscall.Kill(pid, syscall.SIGCONT) // its agent may have killed it
 			time.Sleep(100 * time.Millisecond)
 		}
-		owner.awaitReady()
+		owner.AwaitReady()
 	}
 	progress()
 	close(stop)
 	clients.Wait()
 
-	l.must(l.client.Remove(t.Context(), id, 0, nil)) // so that the value comes from Redis
+	l.Must(l.Client.Remove(t.Context(), id, 0, nil)) // so that the value comes from Redis
 	final, err := strconv.Atoi(labRequest("GET", nginx, "/counters/c").body)
-	l.must(errors.Join(err, wantEqual("lost increments", acknowledged.lost(final), 0)))
+	l.Must(errors.Join(err, wantEqual("lost increments", acknowledged.lost(final), 0)))
 	t.Logf("%d increments acknowledged, %d unknown, %d stored", acknowledged.count(), acknowledged.unknown, final)
 	if limit := acknowledged.count() + acknowledged.unknown; final > limit {
 		t.Errorf("got %d, want at most %d: a request ran twice, or despite status 503", final, limit)
 	}
-}
-
-// servicePID returns the pid of the agent's only child.
-func (a *labAgent) servicePID() int {
-	a.lab.t.Helper()
-	for _, pid := range marked(a.lab.mark) {
-		if strings.Contains(readProcStatus(pid), fmt.Sprintf("\nPPid:\t%d\n", a.Process.Pid)) {
-			return pid
-		}
-	}
-	a.lab.t.Fatalf("%s has no child", a.name)
-	return 0
 }
 
 // Without agents, each copy owns the counter. Only the fence stops a copy with an older epoch.
@@ -221,17 +210,17 @@ func TestAgent_Counter_Control(t *testing.T) {
 		return labDo(req)
 	}
 	const old, current = "9007199254740992", "9007199254740993" // equal as doubles
-	l.must(errors.Join(activate(addresses[0], old).want(204), activate(addresses[1], old).want(204)))
+	l.Must(errors.Join(activate(addresses[0], old).want(204), activate(addresses[1], old).want(204)))
 	var acknowledged incrementLog
 	nginx := l.startNginx(addresses...)
 	for range 10 {
-		l.must(acknowledged.increment(nginx, "Berth-Epoch", old).want(200))
+		l.Must(acknowledged.increment(nginx, "Berth-Epoch", old).want(200))
 	}
-	l.must(activate(addresses[1], current).want(204))
+	l.Must(activate(addresses[1], current).want(204))
 	final, err := strconv.Atoi(labRequest("GET", addresses[1], "/counters/c", "Berth-Epoch", current).body)
-	l.must(errors.Join(err, wantEqual("lost increments", acknowledged.lost(final), 5)))
-	l.must(wantEqual("a stale write", acknowledged.increment(addresses[0], "Berth-Epoch", old), labResponse{503, "the counter has a newer owner"}))
-	l.must(activate(addresses[0], old).want(409))
+	l.Must(errors.Join(err, wantEqual("lost increments", acknowledged.lost(final), 5)))
+	l.Must(wantEqual("a stale write", acknowledged.increment(addresses[0], "Berth-Epoch", old), labResponse{503, "the counter has a newer owner"}))
+	l.Must(activate(addresses[0], old).want(409))
 }
 
 // A paused agent closes nothing, and cannot kill its service. That is the control of
@@ -240,46 +229,46 @@ func TestAgent_PausedOwner(t *testing.T) {
 	longtest.Skip(t)
 	const limit = 8 * time.Second
 	l := newAgentLab(t)
-	l.startServers(3)
-	owner, others := l.owner(l.startAgents(3, docService, docRoute, "--hooks=/berth"), docID("a"))
+	l.StartServers(3)
+	owner, others := l.owner(l.StartAgents(3, docService, docRoute, "--hooks=/berth"), docID("a"))
 	l.awaitDocEvents("a", "activate start")
 	nginx := l.startNginx(listenAddresses(others)...)
-	one, two, control := l.openSocket(nginx, "a"), l.openSocket(nginx, "a"), l.openSocket(l.startNginx(owner.listen), "a")
-	owner.signal(syscall.SIGSTOP)
+	one, two, control := l.openSocket(nginx, "a"), l.openSocket(nginx, "a"), l.openSocket(l.startNginx(owner.Listen), "a")
+	owner.Signal(syscall.SIGSTOP)
 	begin := time.Now()
-	l.must(wantEqual("forwarded sockets closed", closesWithin(one, limit) && closesWithin(two, limit-time.Since(begin)), true))
+	l.Must(wantEqual("forwarded sockets closed", closesWithin(one, limit) && closesWithin(two, limit-time.Since(begin)), true))
 	t.Logf("the sockets closed after %v", time.Since(begin))
-	l.must(wantEqual("socket with nginx alone closed", closesWithin(control, time.Second), false))
+	l.Must(wantEqual("socket with nginx alone closed", closesWithin(control, time.Second), false))
 
 	l.getDoc(nginx, "/docs/a")
 	events := l.awaitDocEvents("a", "activate start activate start")
-	l.must(wantEqual("live previous owners", events[3].Rivals, 1))
-	owner.signal(syscall.SIGCONT)
-	l.await("the old service's death", func() error { return wantEqual("alive", runs(events[0].PID), false) })
+	l.Must(wantEqual("live previous owners", events[3].Rivals, 1))
+	owner.Signal(syscall.SIGCONT)
+	l.Await("the old service's death", func() error { return wantEqual("alive", proctest.Runs(events[0].PID), false) })
 }
 
 func TestAgent_Partition(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(3)
-	owner := l.newAgent("cut-off", nestedDocService, docRoute, "--hooks=/berth")
+	l.StartServers(3)
+	owner := l.NewAgent("cut-off", nestedDocService, docRoute, "--hooks=/berth")
 	network := l.startOnIsland(owner)
-	l.getDoc(owner.listen, "/docs/a")
+	l.getDoc(owner.Listen, "/docs/a")
 	l.awaitDocEvents("a", "activate start")
-	nginx := l.startNginx(listenAddresses(l.startAgents(2, docService, docRoute, "--hooks=/berth"))...)
+	nginx := l.startNginx(listenAddresses(l.StartAgents(2, docService, docRoute, "--hooks=/berth"))...)
 	l.getDoc(nginx, "/docs/a")
 
 	network.cut.Store(true)
-	l.await("a successor", func() error { return labRequest("POST", nginx, "/docs/a").want(200) })
+	l.Await("a successor", func() error { return labRequest("POST", nginx, "/docs/a").want(200) })
 	events := l.awaitDocEvents("a", "activate start activate start")
-	l.must(wantEqual("live previous owners", events[3].Rivals, 0))
+	l.Must(wantEqual("live previous owners", events[3].Rivals, 0))
 }
 
 func TestAgent_SocketDelaysMove(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(3)
-	agents := l.startAgents(3, docService, docRoute, "--stop-timeout=2s")
+	l.StartServers(3)
+	agents := l.StartAgents(3, docService, docRoute, "--stop-timeout=2s")
 	nginx := l.startNginx(listenAddresses(agents)...)
 	move := func() time.Duration {
 		_, others := l.owner(agents, docID("a"))
@@ -289,11 +278,11 @@ func TestAgent_SocketDelaysMove(t *testing.T) {
 	for try := 0; try < 5 && delay >= time.Second; try++ { // other load can only lengthen a move
 		socket := l.openSocket(nginx, "a")
 		delay = move()
-		l.must(wantEqual("socket closed", closesWithin(socket, agentWait), true))
+		l.Must(wantEqual("socket closed", closesWithin(socket, proctest.Timeout), true))
 	}
 	// The control is a response that the agent cannot tell from one that will end.
-	resp, err := labClient.Get("http://" + agents[0].listen + "/docs/a/sleep/1h?type=text/plain")
-	l.must(err)
+	resp, err := labClient.Get("http://" + agents[0].Listen + "/docs/a/sleep/1h?type=text/plain")
+	l.Must(err)
 	defer func() { _ = resp.Body.Close() }()
 	control := move()
 	if _, err := io.ReadAll(resp.Body); delay >= time.Second || control < 2*time.Second || err == nil {
@@ -307,17 +296,17 @@ func TestAgent_CrashingKey(t *testing.T) {
 	for _, key := range []string{"crash", "crash-activate"} {
 		t.Run(key, func(t *testing.T) {
 			l := newAgentLab(t)
-			l.startServers(3)
-			agents := l.startAgents(3, docService, docRoute, "--hooks=/berth")
+			l.StartServers(3)
+			agents := l.StartAgents(3, docService, docRoute, "--hooks=/berth")
 			nginx := l.startNginx(listenAddresses(agents)...)
 			crashes := func() (n float64) {
 				for _, a := range agents {
-					n += a.restarts("exited") + a.restarts("hook_failed")
+					n += a.Restarts("exited") + a.Restarts("hook_failed")
 				}
 				return n
 			}
 			requests := 0.0
-			l.await("a block", func() error {
+			l.Await("a block", func() error {
 				requests++
 				resp := labRequest("POST", nginx, "/docs/"+key)
 				return wantEqual("response", resp, labResponse{503, "berth agent: the request was not handled: IDENTITY_BLOCKED\n"})
@@ -339,5 +328,5 @@ func TestAgent_CrashingKey_Control(t *testing.T) {
 	for range services {
 		labRequest("POST", nginx, "/docs/crash")
 	}
-	l.must(labRequest("GET", nginx, "/docs/innocent").want(502))
+	l.Must(labRequest("GET", nginx, "/docs/innocent").want(502))
 }

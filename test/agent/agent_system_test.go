@@ -1,6 +1,6 @@
 //go:build system && linux
 
-package main
+package agent
 
 import (
 	"bufio"
@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/peertls"
 )
@@ -26,13 +26,13 @@ import (
 func TestAgent_Routing(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(1)
-	l.must(os.WriteFile(l.path("agent.yaml"), []byte("route: ['doc=/ws?doc={key}', 'doc=/api X-Doc:{key}', 'doc=/docs/{key}']\n"), 0o644))
-	agents := l.startAgents(2, docService, "--config=agent.yaml", "--hooks=/berth", "--pass=/static", "--response-timeout=2s")
-	gateway := l.newAgent("gateway", nil, "--config=agent.yaml")
-	gateway.start()
-	gateway.awaitReady()
-	entries := append(listenAddresses(agents), gateway.listen)
+	l.StartServers(1)
+	l.Must(os.WriteFile(l.Path("agent.yaml"), []byte("route: ['doc=/ws?doc={key}', 'doc=/api X-Doc:{key}', 'doc=/docs/{key}']\n"), 0o644))
+	agents := l.StartAgents(2, docService, "--config=agent.yaml", "--hooks=/berth", "--pass=/static", "--response-timeout=2s")
+	gateway := l.NewAgent("gateway", nil, "--config=agent.yaml")
+	gateway.Start()
+	gateway.AwaitReady()
+	entries := append(listenAddresses(agents), gateway.Listen)
 
 	for _, address := range entries {
 		for path, want := range map[string]int{"/docs/": 400, "/ws": 400, "/ws?doc=a&doc=b": 400, "/api": 400, "/docs/%00": 400, "/other": 404, "/berth/activate": 404} {
@@ -41,17 +41,17 @@ func TestAgent_Routing(t *testing.T) {
 			}
 		}
 	}
-	l.must(wantEqual("events after invalid requests", l.read("events.log"), ""))
+	l.Must(wantEqual("events after invalid requests", l.Read("events.log"), ""))
 
 	first := l.getDoc(entries[0], "/docs/a%20b")
-	p, err := l.client.Lookup(t.Context(), docID("a b"))
-	l.must(err)
+	p, err := l.Client.Lookup(t.Context(), docID("a b"))
+	l.Must(err)
 	forged := []string{"X-Doc", "a b", "Berth-Epoch", "1", "Berth_Epoch", "2", "Berth-Identity", "doc/x", "Connection", "Berth-Epoch, Upgrade", "Upgrade", "h2c", "X-Forwarded-For", "192.0.2.1"}
 	for _, address := range entries {
 		for _, path := range []string{"/docs/a%20b/edit?x=1;y", "/ws?doc=a+b", "/api/items"} {
 			got := l.getDoc(address, path, forged...)
 			h := got.Header
-			l.must(errors.Join(wantEqual("process", got.PID, first.PID), wantEqual("URI", got.URI, path), wantEqual("headers",
+			l.Must(errors.Join(wantEqual("process", got.PID, first.PID), wantEqual("URI", got.URI, path), wantEqual("headers",
 				fmt.Sprint(h["Berth-Identity"], h["Berth-Epoch"], h["Berth_epoch"], h["Berth-Route"], h["Upgrade"], h["X-Forwarded-For"]),
 				fmt.Sprintf("[doc/a%%20b] [%d] [] [] [] [192.0.2.1, 127.0.0.1]", p.Epoch))))
 		}
@@ -67,36 +67,36 @@ func TestAgent_Routing(t *testing.T) {
 	if one.PID == two.PID || one.Header["Berth-Epoch"] != nil {
 		t.Errorf("--pass: got %+v and %+v, want two processes and no epoch", one, two)
 	}
-	l.must(labRequest("GET", gateway.listen, "/docs/slow/sleep/1m").want(504))
-	l.must(wantEqual("errors with status 400", gateway.metric(`berth_agent_errors_total{status="400"}`), 5))
+	l.Must(labRequest("GET", gateway.Listen, "/docs/slow/sleep/1m").want(504))
+	l.Must(wantEqual("errors with status 400", gateway.Metric(`berth_agent_errors_total{status="400"}`), 5))
 }
 
 // A move or a shutdown waits for requests and then for the hook, and ends event streams.
 func TestAgent_GracefulStop(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(1)
-	agents := l.startAgents(2, nestedDocService, docRoute, "--hooks=/berth", "--stop-timeout=5m")
+	l.StartServers(1)
+	agents := l.StartAgents(2, nestedDocService, docRoute, "--hooks=/berth", "--stop-timeout=5m")
 	owner, others := l.owner(agents, docID("a"))
 	l.awaitDocEvents("a", "activate start")
 	begin := func(path string) io.Reader {
-		resp, err := labClient.Get("http://" + others[0].listen + path)
-		l.must(err)
+		resp, err := labClient.Get("http://" + others[0].Listen + path)
+		l.Must(err)
 		t.Cleanup(func() { _ = resp.Body.Close() })
 		_, err = bufio.NewReader(resp.Body).ReadString('\n') // arrives before the response ends
-		l.must(err)
+		l.Must(err)
 		return resp.Body
 	}
 	begin("/docs/a/sleep/1h?type=text/event-stream")
 	request := begin("/docs/a/sleep/2s?type=text/plain")
-	owner.signal(syscall.SIGTERM)
+	owner.Signal(syscall.SIGTERM)
 	_, err := io.ReadAll(request)
-	l.must(errors.Join(err, wantEqual("exit status", owner.status(), 0)))
+	l.Must(errors.Join(err, wantEqual("exit status", owner.Status(), 0)))
 	events := l.awaitDocEvents("a", "activate start finished deactivate sigterm")
-	if e := events[3]; !e.Save || e.Epoch != events[0].Epoch || runs(e.PID) {
-		t.Errorf("got %+v and a live service: %t; want save, epoch %s and no service", e, runs(e.PID), events[0].Epoch)
+	if e := events[3]; !e.Save || e.Epoch != events[0].Epoch || proctest.Runs(e.PID) {
+		t.Errorf("got %+v and a live service: %t; want save, epoch %s and no service", e, proctest.Runs(e.PID), events[0].Epoch)
 	}
-	if _, err := l.client.Lookup(t.Context(), docID("a")); !errors.Is(err, lookupclient.ErrNotPlaced) {
+	if _, err := l.Client.Lookup(t.Context(), docID("a")); !errors.Is(err, lookupclient.ErrNotPlaced) {
 		t.Errorf("lookup after the shutdown: got %v, want ErrNotPlaced", err)
 	}
 }
@@ -111,14 +111,14 @@ func TestAgent_GracefulStopOfPass(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			l := newAgentLab(t)
-			l.startServers(1)
-			a := l.startAgents(1, docService, append(flags, "--route=room=/rooms/{key}", "--pass=/docs")...)[0]
-			resp, err := labClient.Get("http://" + a.listen + "/docs/a/sleep/2s?type=text/plain")
-			l.must(err)
+			l.StartServers(1)
+			a := l.StartAgents(1, docService, append(flags, "--route=room=/rooms/{key}", "--pass=/docs")...)[0]
+			resp, err := labClient.Get("http://" + a.Listen + "/docs/a/sleep/2s?type=text/plain")
+			l.Must(err)
 			defer func() { _ = resp.Body.Close() }()
-			a.signal(syscall.SIGTERM)
+			a.Signal(syscall.SIGTERM)
 			_, err = io.ReadAll(resp.Body)
-			l.must(errors.Join(err, wantEqual("exit status", a.status(), 0)))
+			l.Must(errors.Join(err, wantEqual("exit status", a.Status(), 0)))
 		})
 	}
 }
@@ -126,11 +126,11 @@ func TestAgent_GracefulStopOfPass(t *testing.T) {
 func TestAgent_HangingPassDoesNotBlockStop(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(1)
-	a := l.startAgents(1, docService, "--route=room=/rooms/{key}", "--pass=/docs", "--linger=200ms", "--stop-timeout=200ms")[0]
-	l.openSocket(a.listen, "a")
-	a.signal(syscall.SIGTERM)
-	l.must(wantEqual("exit status", a.status(), 0))
+	l.StartServers(1)
+	a := l.StartAgents(1, docService, "--route=room=/rooms/{key}", "--pass=/docs", "--linger=200ms", "--stop-timeout=200ms")[0]
+	l.openSocket(a.Listen, "a")
+	a.Signal(syscall.SIGTERM)
+	l.Must(wantEqual("exit status", a.Status(), 0))
 }
 
 // The service gets SIGTERM from its wrapper, or else from the agent, but not from both.
@@ -144,13 +144,13 @@ func TestAgent_TerminatesThroughWrapper(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			l := newAgentLab(t)
-			l.startServers(1)
-			a := l.startAgents(1, func(port string) []string {
+			l.StartServers(1)
+			a := l.StartAgents(1, func(port string) []string {
 				return append([]string{"sh", "-c", test.script, "sh"}, docService(port)...)
 			}, docRoute, "--stop-timeout="+test.stopTimeout)[0]
-			a.signal(syscall.SIGTERM)
-			l.must(wantEqual("exit status", a.status(), 0))
-			l.must(wantEqual("events before the wrapper passed the signal on", l.read("early.log"), ""))
+			a.Signal(syscall.SIGTERM)
+			l.Must(wantEqual("exit status", a.Status(), 0))
+			l.Must(wantEqual("events before the wrapper passed the signal on", l.Read("early.log"), ""))
 			l.awaitDocEvents("", "sigterm")
 		})
 	}
@@ -159,47 +159,47 @@ func TestAgent_TerminatesThroughWrapper(t *testing.T) {
 func TestAgent_IdleTimeout(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(1)
-	a := l.startAgents(1, docService, docRoute, "--hooks=/berth", "--idle-timeout=1s")[0]
-	socket := l.openSocket(a.listen, "open")
-	l.getDoc(a.listen, "/docs/idle")
+	l.StartServers(1)
+	a := l.StartAgents(1, docService, docRoute, "--hooks=/berth", "--idle-timeout=1s")[0]
+	socket := l.openSocket(a.Listen, "open")
+	l.getDoc(a.Listen, "/docs/idle")
 	l.awaitDocEvents("idle", "activate start deactivate")
 	l.awaitDocEvents("open", "activate start")
-	l.must(socket.Close())
+	l.Must(socket.Close())
 	l.awaitDocEvents("open", "activate start deactivate")
 }
 
 func TestAgent_HookFailures(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(1)
-	agents := l.startAgents(2, nestedDocService, docRoute, "--hooks=/berth", "--hook-timeout=1s", "--stop-timeout=2s")
+	l.StartServers(1)
+	agents := l.StartAgents(2, nestedDocService, docRoute, "--hooks=/berth", "--hook-timeout=1s", "--stop-timeout=2s")
 
-	l.must(labRequest("GET", agents[0].listen, "/docs/refuse-activate").want(503))
+	l.Must(labRequest("GET", agents[0].Listen, "/docs/refuse-activate").want(503))
 	events := l.awaitDocEvents("refuse-activate", "activate activate")
 	if events[0].PID == events[1].PID {
 		t.Error("got two activations in one process, want the next member")
 	}
-	l.must(labRequest("GET", agents[0].listen, "/docs/hang-activate").want(503))
-	l.must(wantEqual("save after a timeout", l.awaitDocEvents("hang-activate", "activate deactivate activate deactivate")[1].Save, false))
-	_, _, _ = l.client.Place(t.Context(), docID("refuse-start")) // the placement may end first
+	l.Must(labRequest("GET", agents[0].Listen, "/docs/hang-activate").want(503))
+	l.Must(wantEqual("save after a timeout", l.awaitDocEvents("hang-activate", "activate deactivate activate deactivate")[1].Save, false))
+	_, _, _ = l.Client.Place(t.Context(), docID("refuse-start")) // the placement may end first
 	l.awaitDocEvents("refuse-start", "activate start deactivate")
 
 	for _, key := range []string{"refuse-deactivate", "hang-deactivate"} {
 		owner, others := l.owner(agents, docID(key))
 		l.awaitDocEvents(key, "activate start")
-		before := owner.restarts("hook_failed")
+		before := owner.Restarts("hook_failed")
 		l.move(docID(key), others[0])
 		var events []docEvent
-		l.await("the next start of "+key, func() error {
+		l.Await("the next start of "+key, func() error {
 			var names string
 			events, names = l.docEvents(key)
 			withoutRetries := slices.Compact(strings.Fields(names))
 			return wantEqual("events", strings.Join(withoutRetries, " "), "activate start deactivate activate start")
 		})
-		l.must(wantEqual(key+": live previous owners", events[len(events)-1].Rivals, 0))
-		l.await("a restart", func() error { return wantEqual("restarts", owner.restarts("hook_failed"), before+1) })
-		owner.awaitReady()
+		l.Must(wantEqual(key+": live previous owners", events[len(events)-1].Rivals, 0))
+		l.Await("a restart", func() error { return wantEqual("restarts", owner.Restarts("hook_failed"), before+1) })
+		owner.AwaitReady()
 	}
 }
 
@@ -207,15 +207,15 @@ func TestAgent_HookFailures(t *testing.T) {
 func TestAgent_Restart(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(1, "--member-ttl=2m")
+	l.StartServers(1, "--member-ttl=2m")
 	socket := func(string) []string { return nestedDocService("service.sock") }
-	a := l.startAgents(1, socket, docRoute, "--upstream=unix:service.sock", "--health-interval=1s")[0]
+	a := l.StartAgents(1, socket, docRoute, "--upstream=unix:service.sock", "--health-interval=1s")[0]
 	for reason, sig := range map[string]syscall.Signal{"exited": syscall.SIGKILL, "unhealthy": syscall.SIGSTOP} {
-		before := l.getDoc(a.listen, "/docs/"+reason)
-		l.must(syscall.Kill(before.PID, sig))
-		l.await("a restart", func() error { return wantEqual(reason, a.restarts(reason), 1) })
-		l.await("a new owner", func() error { return labRequest("GET", a.listen, "/docs/"+reason).want(200) })
-		if after := l.getDoc(a.listen, "/docs/"+reason); runs(before.PID) || after.Header.Get("Berth-Epoch") == before.Header.Get("Berth-Epoch") {
+		before := l.getDoc(a.Listen, "/docs/"+reason)
+		l.Must(syscall.Kill(before.PID, sig))
+		l.Await("a restart", func() error { return wantEqual(reason, a.Restarts(reason), 1) })
+		l.Await("a new owner", func() error { return labRequest("GET", a.Listen, "/docs/"+reason).want(200) })
+		if after := l.getDoc(a.Listen, "/docs/"+reason); proctest.Runs(before.PID) || after.Header.Get("Berth-Epoch") == before.Header.Get("Berth-Epoch") {
 			t.Errorf("%s: got %+v after %+v, want a new epoch, and the old process dead", reason, after, before)
 		}
 	}
@@ -224,9 +224,9 @@ func TestAgent_Restart(t *testing.T) {
 func TestAgent_StartFailures(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.servers = []string{freeport.Address(t)}
-	taken, err := net.Listen("tcp", freeport.Address(t))
-	l.must(err)
+	l.Servers = []string{l.Address()}
+	taken, err := net.Listen("tcp", l.Address())
+	l.Must(err)
 	defer func() { _ = taken.Close() }()
 	for i, c := range []struct {
 		script, flag string
@@ -240,9 +240,9 @@ func TestAgent_StartFailures(t *testing.T) {
 		{"echo started", "--check", 0, "is valid"},
 		{"echo started", "--route=note=/docs/{key}", 2, "invalid --route"},
 	} {
-		a := l.newAgent(fmt.Sprint("a", i), func(string) []string { return []string{"sh", "-c", c.script} }, docRoute, c.flag)
-		status := a.start().status()
-		if log, left := a.log(), marked(l.mark); status != c.status || !strings.Contains(log, c.want) || strings.Contains(log, "started\n") || len(left) > 0 {
+		a := l.NewAgent(fmt.Sprint("a", i), func(string) []string { return []string{"sh", "-c", c.script} }, docRoute, c.flag)
+		status := a.Start().Status()
+		if log, left := a.Log(), l.Running(); status != c.status || !strings.Contains(log, c.want) || strings.Contains(log, "started\n") || len(left) > 0 {
 			t.Errorf("%s: got status %d, processes %v and %q; want status %d, no process and %q", c.flag, status, left, log, c.status, c.want)
 		}
 	}
@@ -251,54 +251,54 @@ func TestAgent_StartFailures(t *testing.T) {
 func TestAgent_ConnectionLimit(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(1)
-	a := l.startAgents(1, docService, docRoute, "--max-connections=2")[0]
-	l.owner([]*labAgent{a}, docID("a")) // otherwise the agent forwards the first request to itself
-	l.openSocket(a.listen, "a")
-	socket := l.openSocket(a.listen, "a")
-	l.must(wantEqual("response", labRequest("GET", a.listen, "/docs/a"), labResponse{503, "berth agent: too many connections\n"}))
-	l.must(socket.Close())
-	l.await("a free connection", func() error { return labRequest("GET", a.listen, "/docs/a").want(200) })
+	l.StartServers(1)
+	a := l.StartAgents(1, docService, docRoute, "--max-connections=2")[0]
+	l.owner([]*proctest.Agent{a}, docID("a")) // otherwise the agent forwards the first request to itself
+	l.openSocket(a.Listen, "a")
+	socket := l.openSocket(a.Listen, "a")
+	l.Must(wantEqual("response", labRequest("GET", a.Listen, "/docs/a"), labResponse{503, "berth agent: too many connections\n"}))
+	l.Must(socket.Close())
+	l.Await("a free connection", func() error { return labRequest("GET", a.Listen, "/docs/a").want(200) })
 }
 
 func TestAgent_TLS(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
 	issue := func(name string, flags ...string) []string {
-		l.must(wantEqual("status of berth certs", l.command("certs", append([]string{executable, "certs", name}, flags...)...).start().status(), 0))
-		l.tls = lookupclient.TLSFiles{Cert: l.path("certs/" + name + ".crt"), Key: l.path("certs/" + name + ".key"), CA: l.path("certs/ca.crt")}
-		return []string{"--tls-cert", l.tls.Cert, "--tls-key", l.tls.Key, "--tls-ca", l.tls.CA}
+		l.Must(wantEqual("status of berth certs", l.Berth("certs", append([]string{"certs", name}, flags...)...).Start().Status(), 0))
+		l.TLS = lookupclient.TLSFiles{Cert: l.Path("certs/" + name + ".crt"), Key: l.Path("certs/" + name + ".key"), CA: l.Path("certs/ca.crt")}
+		return []string{"--tls-cert", l.TLS.Cert, "--tls-key", l.TLS.Key, "--tls-ca", l.TLS.CA}
 	}
-	l.startServers(1, append(issue("s1", "--host=127.0.0.1"), "--require-roles")...)
+	l.StartServers(1, append(issue("s1", "--host=127.0.0.1"), "--require-roles")...)
 	const create = "--create=doc=POST /docs/new json:PID={key}"
-	peer := freeport.Address(t)
-	a := l.startAgents(1, docService, slices.Concat(issue("docs", "--role=member", "--kinds=doc"), []string{docRoute, create, "--peer-listen", peer})...)[0]
-	gateway := l.newAgent("gateway", nil, append(issue("gateway", "--role=client"), docRoute, create)...)
-	gateway.start()
-	gateway.awaitReady()
+	peer := l.Address()
+	a := l.StartAgents(1, docService, slices.Concat(issue("docs", "--role=member", "--kinds=doc"), []string{docRoute, create, "--peer-listen", peer})...)[0]
+	gateway := l.NewAgent("gateway", nil, append(issue("gateway", "--role=client"), docRoute, create)...)
+	gateway.Start()
+	gateway.AwaitReady()
 
-	l.getDoc(gateway.listen, "/docs/a")
-	l.openSocket(gateway.listen, "a")
-	l.getDoc(a.listen, "/docs/a", "Berth-Route", "doc/a;epoch=1;attempt=x") // not rejected, so it was dropped
-	p, err := l.client.Lookup(context.Background(), docID("a"))
-	l.must(errors.Join(err, wantEqual("address", p.Address, peer)))
+	l.getDoc(gateway.Listen, "/docs/a")
+	l.openSocket(gateway.Listen, "a")
+	l.getDoc(a.Listen, "/docs/a", "Berth-Route", "doc/a;epoch=1;attempt=x") // not rejected, so it was dropped
+	p, err := l.Client.Lookup(context.Background(), docID("a"))
+	l.Must(errors.Join(err, wantEqual("address", p.Address, peer)))
 	if resp := labRequest("GET", peer, "/docs/a"); resp.status == http.StatusOK {
 		t.Error("the port for agents served plain HTTP")
 	}
 
 	// The role member may not set the strategy that --create needs.
-	l.must(labRequest("POST", gateway.listen, "/docs/new").want(503))
-	l.await("the advice", func() error { return wantEqual("logged", strings.Contains(a.log(), "berth kind set doc"), true) })
-	_, err = l.client.SetKind(t.Context(), "doc", lookupclient.KindUpdate{Strategy: "prefer-local"})
-	l.must(errors.Join(err, labRequest("POST", gateway.listen, "/docs/new").want(200)))
-	l.must(wantEqual("created keys", a.metric(`berth_agent_created_keys_total{result="placed"}`), 1))
+	l.Must(labRequest("POST", gateway.Listen, "/docs/new").want(503))
+	l.Await("the advice", func() error { return wantEqual("logged", strings.Contains(a.Log(), "berth kind set doc"), true) })
+	_, err = l.Client.SetKind(t.Context(), "doc", lookupclient.KindUpdate{Strategy: "prefer-local"})
+	l.Must(errors.Join(err, labRequest("POST", gateway.Listen, "/docs/new").want(200)))
+	l.Must(wantEqual("created keys", a.Metric(`berth_agent_created_keys_total{result="placed"}`), 1))
 
 	for flags, want := range map[string]int{"--role=client": 200, "--role=reader": 403, "--role=client --kinds=cart": 403} {
 		issue("caller", strings.Fields(flags)...)
-		trust, err := peertls.Open(peertls.Config{TLS: l.tls})
-		l.must(err)
+		trust, err := peertls.Open(peertls.Config{TLS: l.TLS})
+		l.Must(err)
 		resp, err := (&http.Client{Transport: trust.Transport()}).Get("https://" + peer + "/docs/a")
-		l.must(err)
-		l.must(errors.Join(resp.Body.Close(), wantEqual("status with "+flags, resp.StatusCode, want), os.Remove(l.tls.Cert)))
+		l.Must(err)
+		l.Must(errors.Join(resp.Body.Close(), wantEqual("status with "+flags, resp.StatusCode, want), os.Remove(l.TLS.Cert)))
 	}
 }

@@ -1,16 +1,16 @@
 //go:build system && linux
 
-package main
+package agent
 
 import (
 	"errors"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/net/websocket"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -20,43 +20,42 @@ import (
 func TestAgent_AlarmSurvivesAllServers(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	servers := l.startServers(3)
+	servers := l.StartServers(3)
 	service := func(port string) []string {
-		return []string{"node", repoPath("examples/rooms/auction.js"), port, l.path("auctions"), "5"}
+		return []string{"node", proctest.RepoPath("examples/rooms/auction.js"), port, l.Path("auctions"), "5"}
 	}
-	a := l.startAgents(1, service, "--route=auction=/auctions/{key}", "--hooks=/berth", "--alarms", "--idle-timeout=1s", "--health-interval=10s")[0]
+	a := l.StartAgents(1, service, "--route=auction=/auctions/{key}", "--hooks=/berth", "--alarms", "--idle-timeout=1s", "--health-interval=10s")[0]
 
 	var state struct {
 		Closes int64
 		Error  string
 	}
-	conn, err := websocket.Dial("ws://"+a.listen+"/auctions/vase", "", "http://"+a.listen)
-	l.must(err)
-	l.must(conn.SetDeadline(time.Now().Add(agentWait)))
-	l.must(websocket.Message.Send(conn, "70"))
+	conn, err := websocket.Dial("ws://"+a.Listen+"/auctions/vase", "", "http://"+a.Listen)
+	l.Must(err)
+	l.Must(conn.SetDeadline(time.Now().Add(proctest.Timeout)))
+	l.Must(websocket.Message.Send(conn, "70"))
 	for state.Closes == 0 {
-		l.must(websocket.JSON.Receive(conn, &state))
-		l.must(wantEqual("error of the bid", state.Error, ""))
+		l.Must(websocket.JSON.Receive(conn, &state))
+		l.Must(wantEqual("error of the bid", state.Error, ""))
 	}
-	l.must(conn.Close())
-	l.await("the room's release", func() error {
-		_, err := l.client.Lookup(t.Context(), placement.Identity{Kind: "auction", Key: "vase"})
+	l.Must(conn.Close())
+	l.Await("the room's release", func() error {
+		_, err := l.Client.Lookup(t.Context(), placement.Identity{Kind: "auction", Key: "vase"})
 		return wantEqual("released", errors.Is(err, lookupclient.ErrNotPlaced), true)
 	})
 
 	for _, s := range servers {
-		s.signal(syscall.SIGKILL)
-		s.status()
+		s.Kill()
 	}
 	left := time.Until(time.UnixMilli(state.Closes))
 	if left <= 0 {
 		t.Skip("the machine was too slow to kill the servers before the deadline")
 	}
 	time.Sleep(left)
-	sales := func() int { return strings.Count(a.log(), `sold "vase" for 70`) }
-	l.must(wantEqual("sales without servers", sales(), 0))
+	sales := func() int { return strings.Count(a.Log(), `sold "vase" for 70`) }
+	l.Must(wantEqual("sales without servers", sales(), 0))
 	for _, s := range servers {
-		l.command(s.name, s.Args...).start()
+		s.Restart()
 	}
-	l.await("the end of the auction", func() error { return wantEqual("sales", sales(), 1) })
+	l.Await("the end of the auction", func() error { return wantEqual("sales", sales(), 1) })
 }

@@ -1,6 +1,6 @@
 //go:build system && linux
 
-package main
+package agent
 
 import (
 	"bufio"
@@ -17,7 +17,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/underrace"
 )
 
 // BenchmarkAgent_Requests compares the request rates of four proxies in front of one service: the
@@ -26,19 +27,19 @@ import (
 // turns, and the results are the medians of the rounds.
 func BenchmarkAgent_Requests(b *testing.B) {
 	l := newAgentLab(b)
-	l.startServers(1)
-	owner := l.startAgents(1, docService, docRoute)[0]
-	gateway := l.newAgent("gateway", nil, docRoute)
-	gateway.start()
-	gateway.awaitReady()
-	closing := l.newAgent("closing", docService, "--route=closing=/docs/{key}", "--upstream-close")
-	closing.start()
-	closing.awaitReady()
-	plain := freeport.Address(b)
-	l.command("plain", docService("")[0], "plain-proxy", plain, owner.upstream).start()
-	l.awaitListener("tcp", plain)
+	l.StartServers(1)
+	owner := l.StartAgents(1, docService, docRoute)[0]
+	gateway := l.NewAgent("gateway", nil, docRoute)
+	gateway.Start()
+	gateway.AwaitReady()
+	closing := l.NewAgent("closing", docService, "--route=closing=/docs/{key}", "--upstream-close")
+	closing.Start()
+	closing.AwaitReady()
+	plain := l.Address()
+	l.Command("plain", docService("")[0], "plain-proxy", plain, owner.Upstream).Start()
+	l.AwaitListener("tcp", plain)
 	names := []string{"agent", "forwarded", "closing", "go", "nginx"}
-	addresses := []string{owner.listen, gateway.listen, closing.listen, plain, l.startNginx(owner.upstream)}
+	addresses := []string{owner.Listen, gateway.Listen, closing.Listen, plain, l.startNginx(owner.Upstream)}
 	for _, address := range addresses {
 		l.requestRate(address) // places the keys, and opens connections
 	}
@@ -85,7 +86,7 @@ func (l *agentLab) requestRate(address string) float64 {
 			return nil
 		})
 	}
-	l.must(clients.Wait())
+	l.Must(clients.Wait())
 	return connections * requests / time.Since(begin).Seconds()
 }
 
@@ -102,28 +103,28 @@ func BenchmarkAgent_IdleSockets(b *testing.B) {
 
 func TestAgent_IdleSocketMemory(t *testing.T) {
 	t.Parallel()
-	if owner, gateway := idleSocketKiB(t, 500); max(owner, gateway) > 100 && buildFlags == nil {
+	if owner, gateway := idleSocketKiB(t, 500); max(owner, gateway) > 100 && !underrace.On {
 		t.Errorf("an idle socket takes %.0f KiB in the owner and %.0f KiB in a gateway, want at most 100", owner, gateway)
 	}
 }
 
 func idleSocketKiB(t testing.TB, sockets int) (ownerKiB, gatewayKiB float64) {
 	l := newAgentLab(t)
-	l.startServers(1)
-	owner := l.startAgents(1, docService, docRoute)[0]
-	gateway := l.newAgent("gateway", nil, docRoute)
-	gateway.start()
-	gateway.awaitReady()
-	residentKiB := func(a *labAgent) (kib float64) {
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", a.Process.Pid))
+	l.StartServers(1)
+	owner := l.StartAgents(1, docService, docRoute)[0]
+	gateway := l.NewAgent("gateway", nil, docRoute)
+	gateway.Start()
+	gateway.AwaitReady()
+	residentKiB := func(a *proctest.Agent) (kib float64) {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", a.PID()))
 		_, value, _ := strings.Cut(string(status), "RssAnon:")
 		_, scanErr := fmt.Sscan(value, &kib)
-		l.must(errors.Join(err, scanErr))
+		l.Must(errors.Join(err, scanErr))
 		return kib
 	}
 	ownerKiB, gatewayKiB = residentKiB(owner), residentKiB(gateway)
 	for i := range sockets {
-		l.openSocket(gateway.listen, fmt.Sprint(i/10))
+		l.openSocket(gateway.Listen, fmt.Sprint(i/10))
 	}
 	return (residentKiB(owner) - ownerKiB) / float64(sockets), (residentKiB(gateway) - gatewayKiB) / float64(sockets)
 }

@@ -1,6 +1,6 @@
 //go:build system && linux
 
-package main
+package agent
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/websocket"
 
 	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -24,7 +25,7 @@ import (
 
 // roomService is the Node.js game of the example.
 func roomService(port string) []string {
-	return []string{"node", repoPath("examples/rooms/server.js"), "game", port}
+	return []string{"node", proctest.RepoPath("examples/rooms/server.js"), "game", port}
 }
 
 func roomFlags(linger time.Duration) []string {
@@ -39,19 +40,19 @@ type roomPlayer struct {
 	match string // changes if the room has lost its state
 }
 
-func joinRoom(a *labAgent, key string) (*roomPlayer, error) {
-	conn, err := websocket.Dial(fmt.Sprintf("ws://%s/rooms/%s/", a.listen, key), "", "http://"+a.listen)
+func (l *agentLab) joinRoom(a *proctest.Agent, key string) (*roomPlayer, error) {
+	conn, err := websocket.Dial(fmt.Sprintf("ws://%s/rooms/%s/", a.Listen, key), "", "http://"+a.Listen)
 	if err != nil {
 		return nil, err
 	}
-	a.lab.t.Cleanup(func() { _ = conn.Close() })
+	l.T.Cleanup(func() { _ = conn.Close() })
 	p := &roomPlayer{Conn: conn}
 	return p, p.awaitPlayers(1)
 }
 
 // awaitPlayers reads until the room has at least n players.
 func (p *roomPlayer) awaitPlayers(n int) error {
-	err := p.SetReadDeadline(time.Now().Add(agentWait))
+	err := p.SetReadDeadline(time.Now().Add(proctest.Timeout))
 	var state struct {
 		Match   string
 		Players []struct{}
@@ -77,7 +78,7 @@ func (p *roomPlayer) meet(other *roomPlayer) error {
 type rollout struct {
 	*agentLab
 	mu      sync.RWMutex
-	serving []*labAgent
+	serving []*proctest.Agent
 	turn    atomic.Int64
 
 	lateJoins atomic.Int64 // of a room whose owner has had SIGTERM
@@ -86,13 +87,13 @@ type rollout struct {
 func (r *rollout) join(key string) (*roomPlayer, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return joinRoom(r.serving[int(r.turn.Add(1))%len(r.serving)], key)
+	return r.joinRoom(r.serving[int(r.turn.Add(1))%len(r.serving)], key)
 }
 
-func (r *rollout) replace(i int, next *labAgent) {
+func (r *rollout) replace(i int, next *proctest.Agent) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.serving[i].signal(syscall.SIGTERM)
+	r.serving[i].Signal(syscall.SIGTERM)
 	r.serving[i] = next
 }
 
@@ -100,7 +101,7 @@ func (r *rollout) replace(i int, next *labAgent) {
 func (r *rollout) finish(first *roomPlayer, placed lookupclient.Placement) error {
 	defer func() { _ = first.Close() }()
 	r.mu.RLock()
-	late := !slices.ContainsFunc(r.serving, func(a *labAgent) bool { return a.name == string(placed.Member) })
+	late := !slices.ContainsFunc(r.serving, func(a *proctest.Agent) bool { return a.Name == string(placed.Member) })
 	r.mu.RUnlock()
 	second, err := r.join(placed.Identity.Key)
 	if err == nil {
@@ -112,7 +113,7 @@ func (r *rollout) finish(first *roomPlayer, placed lookupclient.Placement) error
 	if late {
 		r.lateJoins.Add(1)
 	}
-	now, err := r.client.Lookup(context.Background(), placed.Identity)
+	now, err := r.Client.Lookup(context.Background(), placed.Identity)
 	return errors.Join(err, wantEqual("epoch", now.Epoch, placed.Epoch))
 }
 
@@ -121,16 +122,16 @@ func (r *rollout) finish(first *roomPlayer, placed lookupclient.Placement) error
 func runRollout(t *testing.T, linger time.Duration) (r *rollout, disturbed []error) {
 	rooms, shortest := longtest.Rounds(200, 24), time.Duration(longtest.Rounds(5000, 500))*time.Millisecond
 	r = &rollout{agentLab: newAgentLab(t)}
-	r.startServers(3, "--member-ttl=30s")
-	old := r.startAgents(3, roomService, roomFlags(linger)...)
+	r.StartServers(3, "--member-ttl=30s")
+	old := r.StartAgents(3, roomService, roomFlags(linger)...)
 	r.serving = slices.Clone(old)
 	var playing sync.WaitGroup
 	defer playing.Wait()
 	results := make([]error, rooms)
 	for i := range old {
-		next := r.newAgent(fmt.Sprint("b", i+1), roomService, roomFlags(linger)...)
-		next.start()
-		next.awaitReady()
+		next := r.NewAgent(fmt.Sprint("b", i+1), roomService, roomFlags(linger)...)
+		next.Start()
+		next.AwaitReady()
 		replaced, markReplaced := context.WithCancel(t.Context())
 		defer markReplaced()
 		from, to := i*rooms/3, (i+1)*rooms/3
@@ -142,7 +143,7 @@ func runRollout(t *testing.T, linger time.Duration) (r *rollout, disturbed []err
 			player, err := r.join(fmt.Sprint(n))
 			var placed lookupclient.Placement
 			if err == nil {
-				placed, err = r.client.Lookup(t.Context(), roomID(fmt.Sprint(n)))
+				placed, err = r.Client.Lookup(t.Context(), roomID(fmt.Sprint(n)))
 			}
 			results[n] = err
 			if err == nil {
@@ -157,7 +158,7 @@ func runRollout(t *testing.T, linger time.Duration) (r *rollout, disturbed []err
 	}
 	playing.Wait()
 	for _, a := range old { // long before the linger has passed
-		r.must(wantEqual("exit status of "+a.name, a.status(), 0))
+		r.Must(wantEqual("exit status of "+a.Name, a.Status(), 0))
 	}
 	disturbed = slices.DeleteFunc(results, func(err error) bool { return err == nil })
 	t.Logf("%d of %d rooms were disturbed; %d were joined after their owner's SIGTERM", len(disturbed), rooms, r.lateJoins.Load())
@@ -181,37 +182,37 @@ func TestAgent_Linger_Rollout_Control(t *testing.T) {
 
 // startEndlessRoom starts an agent that owns an always-on identity and a room with a player, and then
 // a second agent. It sends SIGTERM to the first.
-func (l *agentLab) startEndlessRoom(linger time.Duration) (old, next *labAgent, player *roomPlayer, signaled time.Time) {
-	old = l.startAgents(1, roomService, roomFlags(linger)...)[0]
-	player, err := joinRoom(old, "endless")
-	l.must(err)
-	_, _, err = l.client.PlaceWith(context.Background(), roomID("always-on"), lookupclient.PlaceOptions{Keep: true})
-	l.must(err)
-	next = l.newAgent("b1", roomService, roomFlags(linger)...)
-	next.start()
-	next.awaitReady()
+func (l *agentLab) startEndlessRoom(linger time.Duration) (old, next *proctest.Agent, player *roomPlayer, signaled time.Time) {
+	old = l.StartAgents(1, roomService, roomFlags(linger)...)[0]
+	player, err := l.joinRoom(old, "endless")
+	l.Must(err)
+	_, _, err = l.Client.PlaceWith(context.Background(), roomID("always-on"), lookupclient.PlaceOptions{Keep: true})
+	l.Must(err)
+	next = l.NewAgent("b1", roomService, roomFlags(linger)...)
+	next.Start()
+	next.AwaitReady()
 	signaled = time.Now()
-	old.signal(syscall.SIGTERM)
+	old.Signal(syscall.SIGTERM)
 	return old, next, player, signaled
 }
 
-func (l *agentLab) awaitRoomOwner(key string, want *labAgent) {
-	l.t.Helper()
-	l.await("the move of "+key, func() error {
-		p, err := l.client.Lookup(context.Background(), roomID(key))
-		return errors.Join(err, wantEqual("owner", string(p.Member), want.name))
+func (l *agentLab) awaitRoomOwner(key string, want *proctest.Agent) {
+	l.T.Helper()
+	l.Await("the move of "+key, func() error {
+		p, err := l.Client.Lookup(context.Background(), roomID(key))
+		return errors.Join(err, wantEqual("owner", string(p.Member), want.Name))
 	})
 }
 
 // wantGracefulEnd checks that an agent closes the endless room, releases it, and exits with status 0.
-func (l *agentLab) wantGracefulEnd(old *labAgent, player *roomPlayer) {
-	l.t.Helper()
-	l.must(wantEqual("exit status", old.status(), 0))
+func (l *agentLab) wantGracefulEnd(old *proctest.Agent, player *roomPlayer) {
+	l.T.Helper()
+	l.Must(wantEqual("exit status", old.Status(), 0))
 	if err := player.awaitPlayers(3); err == nil || strings.Contains(err.Error(), "timeout") {
-		l.t.Errorf("got %v, want a closed socket", err)
+		l.T.Errorf("got %v, want a closed socket", err)
 	}
-	if p, err := l.client.Lookup(context.Background(), roomID("endless")); !errors.Is(err, lookupclient.ErrNotPlaced) {
-		l.t.Errorf("got %+v, %v; want a released room", p, err)
+	if p, err := l.Client.Lookup(context.Background(), roomID("endless")); !errors.Is(err, lookupclient.ErrNotPlaced) {
+		l.T.Errorf("got %+v, %v; want a released room", p, err)
 	}
 }
 
@@ -219,7 +220,7 @@ func TestAgent_Linger_Deadline(t *testing.T) {
 	t.Parallel()
 	const linger = 2 * time.Second
 	l := newAgentLab(t)
-	l.startServers(1, "--member-ttl=5m")
+	l.StartServers(1, "--member-ttl=5m")
 	old, _, player, signaled := l.startEndlessRoom(linger)
 	_ = player.awaitPlayers(2) // returns when the socket closes
 	if time.Since(signaled) < linger {
@@ -231,31 +232,27 @@ func TestAgent_Linger_Deadline(t *testing.T) {
 func TestAgent_Linger_LeaderKilled(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	servers := l.startServers(3, "--member-ttl=30s")
+	servers := l.StartServers(3, "--member-ttl=30s")
 	old, next, player, _ := l.startEndlessRoom(time.Hour)
 
-	members := apiv1.NewMembersClient(l.client.Conn())
-	var leader string
+	members := apiv1.NewMembersClient(l.Client.Conn())
 	cordoned := func() error {
-		list, err := members.ListMembers(t.Context(), &apiv1.ListMembersRequest{Name: old.name})
-		leader = list.GetRead().GetServedBy()
+		list, err := members.ListMembers(t.Context(), &apiv1.ListMembersRequest{Name: old.Name})
 		return errors.Join(err, wantEqual("cordoned", slices.ContainsFunc(list.GetMembers(), (*apiv1.Member).GetCordoned), true))
 	}
-	l.await("the cordon", cordoned)
-	killed := servers[slices.IndexFunc(servers, func(s *labProcess) bool { return s.name == leader })]
-	killed.signal(syscall.SIGKILL)
-	killed.status()
+	l.Await("the cordon", cordoned)
+	l.Leader(servers).Kill()
 	for n := range 20 {
-		owner, _ := l.owner([]*labAgent{old, next}, roomID(fmt.Sprint(n)))
-		l.must(wantEqual("owner of a new room", owner.name, next.name))
+		owner, _ := l.owner([]*proctest.Agent{old, next}, roomID(fmt.Sprint(n)))
+		l.Must(wantEqual("owner of a new room", owner.Name, next.Name))
 	}
-	l.must(cordoned())
-	second, err := joinRoom(next, "endless")
-	l.must(err)
-	l.must(player.meet(second))
+	l.Must(cordoned())
+	second, err := l.joinRoom(next, "endless")
+	l.Must(err)
+	l.Must(player.meet(second))
 
 	l.awaitRoomOwner("always-on", old) // the service has no hooks, and has not saved it yet
-	old.signal(syscall.SIGTERM)        // the second one ends the linger
+	old.Signal(syscall.SIGTERM)        // the second one ends the linger
 	l.wantGracefulEnd(old, player)
 	l.awaitRoomOwner("always-on", next)
 }
@@ -264,18 +261,18 @@ func TestAgent_Linger_LeaderKilled(t *testing.T) {
 func TestAgent_Linger_Gateway(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.startServers(1, "--member-ttl=5m")
-	owner := l.startAgents(1, roomService, roomFlags(0)...)[0]
-	gateway := l.newAgent("gateway", nil, append(roomFlags(time.Hour), "--stop-timeout=100ms")...)
-	gateway.start()
-	gateway.awaitReady()
-	player, err := joinRoom(gateway, "1")
-	l.must(err)
-	gateway.signal(syscall.SIGTERM)
-	l.await("the end of the listener", func() error { return labRequest("GET", gateway.listen, "/").want(0) })
+	l.StartServers(1, "--member-ttl=5m")
+	owner := l.StartAgents(1, roomService, roomFlags(0)...)[0]
+	gateway := l.NewAgent("gateway", nil, append(roomFlags(time.Hour), "--stop-timeout=100ms")...)
+	gateway.Start()
+	gateway.AwaitReady()
+	player, err := l.joinRoom(gateway, "1")
+	l.Must(err)
+	gateway.Signal(syscall.SIGTERM)
+	l.Await("the end of the listener", func() error { return labRequest("GET", gateway.Listen, "/").want(0) })
 	time.Sleep(500 * time.Millisecond) // beyond the stop timeout
-	second, err := joinRoom(owner, "1")
-	l.must(err)
-	l.must(errors.Join(player.meet(second), labRequest("GET", gateway.admin, "/livez").want(200), player.Close()))
-	l.must(wantEqual("exit status", gateway.status(), 0))
+	second, err := l.joinRoom(owner, "1")
+	l.Must(err)
+	l.Must(errors.Join(player.meet(second), labRequest("GET", gateway.Admin, "/livez").want(200), player.Close()))
+	l.Must(wantEqual("exit status", gateway.Status(), 0))
 }

@@ -1,6 +1,6 @@
 //go:build system && linux
 
-package main
+package agent
 
 import (
 	"errors"
@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/berth/berth/internal/proctest"
 )
 
 // island is a network namespace whose only links are relays in the test. A partition has to be
@@ -20,8 +22,8 @@ type island struct {
 }
 
 // startOnIsland starts an agent in its own network, and waits until it has joined.
-func (l *agentLab) startOnIsland(a *labAgent) *island {
-	l.t.Helper()
+func (l *agentLab) startOnIsland(a *proctest.Agent) *island {
+	l.T.Helper()
 	i := &island{lab: l, calls: make(chan func())}
 	go func() {
 		runtime.LockOSThread() // for good, so the thread exits with this goroutine
@@ -29,21 +31,20 @@ func (l *agentLab) startOnIsland(a *labAgent) *island {
 			select {
 			case f := <-i.calls:
 				f()
-			case <-l.t.Context().Done():
+			case <-l.T.Context().Done():
 				return
 			}
 		}
 	}()
-	l.must(i.inside(enterNewNetwork))
+	l.Must(i.inside(enterNewNetwork))
 	outside := func(f func() error) error { return f() }
-	for _, server := range l.servers {
+	for _, server := range l.Servers {
 		i.relay(server, i.inside, outside)
 	}
-	i.relay(a.listen, outside, i.inside)
-	i.relay(a.admin, outside, i.inside)
-	l.must(i.inside(a.Start))
-	go a.reap()
-	a.awaitReady()
+	i.relay(a.Listen, outside, i.inside)
+	i.relay(a.Admin, outside, i.inside)
+	l.Must(i.inside(a.StartOnThisThread))
+	a.AwaitReady()
 	return i
 }
 
@@ -52,7 +53,7 @@ func (i *island) inside(f func() error) error {
 	select {
 	case i.calls <- func() { done <- f() }:
 		return <-done
-	case <-i.lab.t.Context().Done():
+	case <-i.lab.T.Context().Done():
 		return errors.New("the test has ended")
 	}
 }
@@ -74,8 +75,8 @@ func enterNewNetwork() error {
 // relay listens at an address in one network, and connects to the same address in the other.
 func (i *island) relay(address string, from, to func(func() error) error) {
 	var l net.Listener
-	i.lab.must(from(func() (err error) { l, err = net.Listen("tcp", address); return err }))
-	i.lab.t.Cleanup(func() { _ = l.Close() })
+	i.lab.Must(from(func() (err error) { l, err = net.Listen("tcp", address); return err }))
+	i.lab.T.Cleanup(func() { _ = l.Close() })
 	go func() {
 		for {
 			in, err := l.Accept()
@@ -98,7 +99,7 @@ func (i *island) pump(dst, src net.Conn) {
 	for buffer := make([]byte, 32<<10); ; {
 		n, err := src.Read(buffer)
 		if i.cut.Load() {
-			<-i.lab.t.Context().Done()
+			<-i.lab.T.Context().Done()
 			return
 		}
 		if _, writeErr := dst.Write(buffer[:n]); err != nil || writeErr != nil {

@@ -1,6 +1,6 @@
 //go:build system && linux
 
-package main
+package agent
 
 import (
 	"bufio"
@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/internal/proctest"
 )
 
 const servicesDir = "test/agent/services/"
@@ -29,24 +29,24 @@ func TestAgent_Recipes(t *testing.T) {
 		t.Run(dir, func(t *testing.T) {
 			t.Parallel()
 			l := newAgentLab(t)
-			servers := l.startServers(3, "--member-ttl=20s") // an election may be slow on a busy machine
+			servers := l.StartServers(3, "--member-ttl=20s") // an election may be slow on a busy machine
 			flags, service := l.readRecipe(title, dir)
-			agents := l.startAgents(3, service, append(flags, "--shutdown-delay=2s")...)
+			agents := l.StartAgents(3, service, append(flags, "--shutdown-delay=2s")...)
 			users := l.startUsers(dir, l.startNginx(listenAddresses(agents)...))
 			users("progress")
 
 			t.Log("a rolling deployment")
 			for _, a := range agents {
-				a.redeploy(users)
+				l.redeploy(a, users)
 			}
 			t.Log("a burst")
 			users("burst")
 			t.Log("the leader's death")
-			l.killLeader(servers)
+			l.Leader(servers).Kill()
 			users("burst") // new keys need the next leader
 			users("progress")
 			for _, a := range agents {
-				l.must(wantEqual(a.name+" has restarted its service", strings.Contains(a.log(), "will be restarted"), false))
+				l.Must(wantEqual(a.Name+" has restarted its service", strings.Contains(a.Log(), "will be restarted"), false))
 			}
 			t.Log("a crash")
 			users("crash")
@@ -60,11 +60,11 @@ func TestAgent_Recipes(t *testing.T) {
 var shellWord = regexp.MustCompile(`'[^']*'|[^\s\\]+`)
 
 // readRecipe returns the agent's flags and the service's command from a section of the manual.
-func (l *agentLab) readRecipe(title, dir string) (flags []string, service func(port string) []string) {
-	page, err := os.ReadFile(repoPath("docs/agent-recipes.md"))
-	l.must(err)
+func (l *agentLab) readRecipe(title, dir string) (flags []string, service proctest.Service) {
+	page, err := os.ReadFile(proctest.RepoPath("docs/agent-recipes.md"))
+	l.Must(err)
 	_, recipe, found := strings.Cut(string(page), "## "+title+"\n\n```sh\nberth agent ...")
-	l.must(wantEqual("the manual has the recipe", found, true))
+	l.Must(wantEqual("the manual has the recipe", found, true))
 	recipe, _, _ = strings.Cut(recipe, "```")
 	flagText, command, _ := strings.Cut(recipe, " -- ")
 	for _, word := range shellWord.FindAllString(flagText, -1) {
@@ -72,66 +72,58 @@ func (l *agentLab) readRecipe(title, dir string) (flags []string, service func(p
 	}
 	return flags, func(port string) []string {
 		local := strings.NewReplacer("3000", port, "python3", "/usr/bin/python3 -B") // which has Debian's packages
-		return append([]string{"env", "-C", repoPath(servicesDir + dir), "DATA=" + l.dir}, strings.Fields(local.Replace(command))...)
+		return append([]string{"env", "-C", proctest.RepoPath(servicesDir + dir), "DATA=" + l.Dir}, strings.Fields(local.Replace(command))...)
 	}
 }
 
 // startUsers starts users.js, and returns a function that runs one of its commands.
 func (l *agentLab) startUsers(dir, address string) func(command string) {
-	p := l.command("users", "node", repoPath(servicesDir+"users.js"), dir, "http://"+address)
-	p.Stdout = nil
-	in, err := p.StdinPipe()
-	l.must(err)
-	out, err := p.StdoutPipe()
-	l.must(err)
-	p.start()
+	p := l.Command("users", "node", proctest.RepoPath(servicesDir+"users.js"), dir, "http://"+address)
+	p.Cmd.Stdout = nil
+	in, err := p.Cmd.StdinPipe()
+	l.Must(err)
+	out, err := p.Cmd.StdoutPipe()
+	l.Must(err)
+	p.Start()
 	lines := bufio.NewScanner(out)
 	return func(command string) {
-		l.t.Helper()
-		defer time.AfterFunc(agentWait, func() { _ = p.Process.Kill() }).Stop()
+		l.T.Helper()
+		defer time.AfterFunc(proctest.Timeout, func() { _ = p.Cmd.Process.Kill() }).Stop()
 		_, _ = fmt.Fprintln(in, command)
 		for lines.Scan() {
 			if lines.Text() == "ok" {
 				return
 			}
 		}
-		l.t.Fatalf("the users failed, or took over %v for %q; see users.log", agentWait, command)
+		l.T.Fatalf("the users failed, or took over %v for %q; see users.log", proctest.Timeout, command)
 	}
 }
 
 // redeploy stops an agent gracefully and starts it again. nginx skips it while it is not ready.
-func (a *labAgent) redeploy(users func(command string)) {
-	l := a.lab
-	a.signal(syscall.SIGTERM)
-	l.await("/readyz to fail", func() error {
-		return wantEqual("ready", labRequest("GET", a.admin, "/readyz").status == 200, false)
+func (l *agentLab) redeploy(a *proctest.Agent, users func(command string)) {
+	a.Signal(syscall.SIGTERM)
+	l.Await("/readyz to fail", func() error {
+		return wantEqual("ready", labRequest("GET", a.Admin, "/readyz").status == 200, false)
 	})
-	l.must(os.WriteFile(l.unreadyPath(a.listen), nil, 0o644))
+	l.Must(os.WriteFile(l.unreadyPath(a.Listen), nil, 0o644))
 	users("progress")
-	if slices.Contains(a.flags, "--linger") {
-		_ = a.Process.Signal(syscall.SIGTERM) // its sessions have ended, so it may have exited
+	if slices.Contains(a.Cmd.Args, "--linger") {
+		_ = a.Cmd.Process.Signal(syscall.SIGTERM) // its sessions have ended, so it may have exited
 	}
-	l.must(wantEqual("exit status of "+a.name, a.status(), 0))
-	a.restart()
-	l.must(os.Remove(l.unreadyPath(a.listen)))
-}
-
-func (l *agentLab) killLeader(servers []*labProcess) {
-	list, err := apiv1.NewMembersClient(l.client.Conn()).ListMembers(l.t.Context(), &apiv1.ListMembersRequest{})
-	l.must(err)
-	leader := servers[slices.IndexFunc(servers, func(s *labProcess) bool { return s.name == list.Read.ServedBy })]
-	leader.signal(syscall.SIGKILL)
-	leader.status()
+	l.Must(wantEqual("exit status of "+a.Name, a.Status(), 0))
+	a.Restart()
+	a.AwaitReady()
+	l.Must(os.Remove(l.unreadyPath(a.Listen)))
 }
 
 // crashOwner kills a service that has keys, and waits until its agent has restarted it.
-func (l *agentLab) crashOwner(agents []*labAgent) {
+func (l *agentLab) crashOwner(agents []*proctest.Agent) {
 	var i int
-	l.await("an owner", func() error {
-		i = slices.IndexFunc(agents, func(a *labAgent) bool { return a.metric("berth_agent_keys") > 0 })
+	l.Await("an owner", func() error {
+		i = slices.IndexFunc(agents, func(a *proctest.Agent) bool { return a.Metric("berth_agent_keys") > 0 })
 		return wantEqual("an agent has keys", i >= 0, true)
 	})
-	l.must(syscall.Kill(agents[i].servicePID(), syscall.SIGKILL))
-	l.await("a restart", func() error { return wantEqual("restarts", agents[i].restarts("exited"), 1) })
-	agents[i].awaitReady()
+	l.Must(syscall.Kill(agents[i].ServicePID(), syscall.SIGKILL))
+	l.Await("a restart", func() error { return wantEqual("restarts", agents[i].Restarts("exited"), 1) })
+	agents[i].AwaitReady()
 }

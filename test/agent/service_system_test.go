@@ -1,6 +1,6 @@
 //go:build system && linux
 
-package main
+package agent
 
 import (
 	"encoding/json"
@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/net/websocket"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/placement"
 )
 
@@ -131,7 +132,7 @@ func serveDocHook(w http.ResponseWriter, r *http.Request) {
 	}
 	earlier, _ := os.ReadFile("events.log")
 	for _, old := range readDocEvents(string(earlier)) {
-		if e.What == "start" && old.What == "start" && old.Key == e.Key && old.PID != os.Getpid() && runs(old.PID) {
+		if e.What == "start" && old.What == "start" && old.Key == e.Key && old.PID != os.Getpid() && proctest.Runs(old.PID) {
 			e.Rivals++
 		}
 	}
@@ -148,7 +149,7 @@ func serveDocHook(w http.ResponseWriter, r *http.Request) {
 
 // docEvents returns the events of a key, and those of no key.
 func (l *agentLab) docEvents(key string) (events []docEvent, names string) {
-	for _, e := range readDocEvents(l.read("events.log")) {
+	for _, e := range readDocEvents(l.Read("events.log")) {
 		if e.Key == key || e.Key == "" {
 			events, names = append(events, e), strings.TrimSpace(names+" "+e.What)
 		}
@@ -158,8 +159,8 @@ func (l *agentLab) docEvents(key string) (events []docEvent, names string) {
 
 // awaitDocEvents waits until a key has exactly the named events, and returns them.
 func (l *agentLab) awaitDocEvents(key, want string) (events []docEvent) {
-	l.t.Helper()
-	l.await("the events of "+key, func() error {
+	l.T.Helper()
+	l.Await("the events of "+key, func() error {
 		var got string
 		events, got = l.docEvents(key)
 		return wantEqual("events", got, want)
@@ -168,24 +169,24 @@ func (l *agentLab) awaitDocEvents(key, want string) (events []docEvent) {
 }
 
 func (l *agentLab) getDoc(address, path string, header ...string) (reply docReply) {
-	l.t.Helper()
+	l.T.Helper()
 	resp := labRequest("GET", address, path, header...)
-	l.must(resp.want(200))
-	l.must(json.Unmarshal([]byte(resp.body), &reply))
+	l.Must(resp.want(200))
+	l.Must(json.Unmarshal([]byte(resp.body), &reply))
 	return reply
 }
 
 // openSocket opens a WebSocket for a key, and checks that it echoes.
 func (l *agentLab) openSocket(address, key string) *websocket.Conn {
-	l.t.Helper()
+	l.T.Helper()
 	c, err := websocket.Dial(fmt.Sprintf("ws://%s/docs/%s/socket", address, key), "", "http://"+address)
-	l.must(err)
-	l.t.Cleanup(func() { _ = c.Close() })
-	l.must(c.SetDeadline(time.Now().Add(agentWait)))
+	l.Must(err)
+	l.T.Cleanup(func() { _ = c.Close() })
+	l.Must(c.SetDeadline(time.Now().Add(proctest.Timeout)))
 	var got string
-	l.must(websocket.Message.Send(c, "hello"))
-	l.must(websocket.Message.Receive(c, &got))
-	l.must(wantEqual("echo", got, "hello"))
+	l.Must(websocket.Message.Send(c, "hello"))
+	l.Must(websocket.Message.Receive(c, &got))
+	l.Must(wantEqual("echo", got, "hello"))
 	return c
 }
 

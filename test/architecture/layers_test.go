@@ -13,7 +13,7 @@ var layers = []string{
 	"lookupclient/apiv1", "internal", "placement/placementtest",
 	"raftnode/internal", "raftnode", "lookupclient/internal", "lookupclient",
 	"raftnode/raftnodetest", "raftnode/internal/grouptest", "raftnode/internal/nodetest", "lookupclient/lookuptest",
-	"internal/localcluster", "jepsen-lite", "cmd", "test",
+	"internal/localcluster", "internal/proctest", "jepsen-lite", "cmd", "test",
 }
 
 // serverLayers must not be linked into an application.
