@@ -2,6 +2,7 @@ package compat
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"net/http"
 	"os"
@@ -40,7 +41,11 @@ func checkAgent(t *testing.T, release, tree *version) {
 	c.servers = c.servers[:1]
 	c.serveAll(release, "--member-ttl=10m", "--activation-timeout=1m")
 	must(t, os.WriteFile(c.path("gateway.yaml"), []byte(agentRoutes), 0o600))
-	must(t, os.WriteFile(c.path("agent.yaml"), []byte(agentRoutes+"hooks: /berth\npass: [/static]\nlabel: {zone: a}\n"), 0o600))
+	settings, hasAlarms := "hooks: /berth\npass: [/static]\nlabel: {zone: a}\n", release.atLeast("0.4.0")
+	if hasAlarms {
+		settings += "alarms: true\nmax-hooks: 2\naccess-log: true\n"
+	}
+	must(t, os.WriteFile(c.path("agent.yaml"), []byte(agentRoutes+settings), 0o600))
 	before, after := c.startAgent(release, "before"), c.startAgent(tree, "after")
 	entrances := []*agent{before, after, c.startAgent(release, ""), c.startAgent(tree, "")}
 
@@ -61,6 +66,12 @@ func checkAgent(t *testing.T, release, tree *version) {
 			c.call(release, "move", id, "--to", owner.name)
 		}
 		expectOwner(owner)
+		eventually(t, "the alarm hook", func() error {
+			if _, got := c.post(owner, "/static/a"); hasAlarms && !strings.Contains(string(got.Hooks), `"alarm"`) {
+				return fmt.Errorf("got only %s", got.Hooks)
+			}
+			return nil
+		})
 		observed[owner] = c.observeAgent(owner, entrances)
 	}
 	expect(t, "requests, hooks and metrics", observed[before], observed[after], 25)

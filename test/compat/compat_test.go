@@ -29,6 +29,9 @@ var checks = []struct {
 	{"chart", "0.2.0", checkChart},
 	{"agent", "0.3.0", checkAgent},
 	{"files", "0.3.0", checkFiles},
+	{"rendering", "0.3.0", checkRendering},
+	{"records", "0.4.0", checkRecords},
+	{"revocation", "0.4.0", checkRevocation},
 }
 
 func TestCompat(t *testing.T) {
@@ -42,6 +45,9 @@ func TestCompat(t *testing.T) {
 	if t.Failed() {
 		return
 	}
+	// These two have real time limits, so they run before the others load the machine.
+	t.Run("routers", func(t *testing.T) { checkRouters(t, tree.previous, tree) })
+	t.Run("behavior", func(t *testing.T) { checkBehavior(t, releases, tree) })
 	for _, release := range releases {
 		for _, check := range checks {
 			if release.atLeast(check.since) {

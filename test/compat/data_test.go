@@ -246,6 +246,9 @@ func settingQueries(release *version) []string {
 	if release.atLeast("0.2.0") {
 		lines = append(lines, "list --kept", "rebalancer status")
 	}
+	if release.atLeast("0.4.0") {
+		lines = append(lines, "alarm list")
+	}
 	return lines
 }
 

@@ -1,6 +1,6 @@
 // Package compat checks that the working tree is compatible with every release in releases.txt, as
 // docs/upgrading.md#what-keeps-working promises. It holds only tests, which `make compat` runs. They
-// need Go, git and the full history. To run one check:
+// need Go, git, Helm and the full history. To run one check:
 //
 //	go -C test/compat test -v -run 'Compat/(build|data)'
 //
@@ -16,8 +16,8 @@
 //     of berth that its go.mod requires, which `make modules` raises to the last commit.
 //   - proto: every message, field, enum value, RPC and HTTP binding is the same on the wire and in
 //     JSON.
-//   - flags: every command, alias, flag, variable and configuration key remains, and accepts the
-//     same values.
+//   - flags: every command, alias, flag, variable and configuration key remains, has the same
+//     default, and accepts the same values.
 //   - chart: the Helm chart accepts and reads every value.
 //   - pipeline: the release's calls and call groups work on the pipeline of a cluster with both
 //     versions.
@@ -34,10 +34,18 @@
 //   - agent: agents and gateways of both versions serve one kind from one configuration file, with
 //     the same hooks, headers, statuses and metrics, and hand keys over in both directions.
 //   - files: each version continues the other's contexts file and backup directory.
+//   - rendering: every field that the release's chart renders keeps its value.
+//   - records: each version reads the other's run records and history files.
+//   - revocation: servers of both versions share their CRLs.
+//   - routers: the last release's own external tests of httproute and grpcroute pass.
+//   - behavior: in each situation of situations_test.go, the agent gets right whatever the agent of
+//     any release did: the clients' responses, the saved state and the exit status. The flag
+//     -situations.seed generates other situations.
 //
-// Nothing here checks the defaults of flags, values and JSON fields that the command lines in
-// testdata do not exercise, Go declarations for other operating systems, or what the chart's
-// templates make of a value.
+// A difference is tolerated only with the wrong result that it corrects: see the type tolerated.
+//
+// Nothing here checks JSON fields that the command lines in testdata do not exercise, or Go
+// declarations for other operating systems.
 //
 // docs/contributing.md#making-a-release describes how to add a release.
 package compat

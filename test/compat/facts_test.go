@@ -16,6 +16,12 @@ type facts map[string]bool
 
 func (f facts) add(format string, args ...any) { f[fmt.Sprintf(format, args...)] = true }
 
+func (f facts) addIf(holds bool, fact string) {
+	if holds {
+		f[fact] = true
+	}
+}
+
 // compare returns an error if got lacks a fact of want. It also does so if want has fewer than
 // atLeast facts, because then the observation itself is broken.
 func compare(want, got facts, atLeast int) error {

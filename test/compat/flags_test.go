@@ -110,6 +110,7 @@ func checkFlags(t *testing.T, release, tree *version) {
 	samples := []string{ // one of each kind
 		"berth get is berth lookup",
 		"berth fault locker is berth fault locker",
+		`berth serve: --timing has the default "lan"`,
 		"berth place: -q is --quiet",
 		"berth place: --quiet needs no value",
 		"berth serve: --snapshot-entries accepts 65535",

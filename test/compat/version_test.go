@@ -29,7 +29,7 @@ func loadVersions(t *testing.T) (releases []*version, tree *version) {
 		if len(fields) != 2 || !semver.IsValid("v"+fields[0]) {
 			t.Fatalf("releases.txt: got %q, want a version and a commit", line)
 		}
-		previous = &version{name: fields[0], src: sourceOf(t, fields[1]), bin: abs(t, filepath.Join(binDir, fields[0])), previous: previous}
+		previous = &version{name: fields[0], commit: fields[1], src: sourceOf(t, fields[1]), bin: abs(t, filepath.Join(binDir, fields[0])), previous: previous}
 		releases = append(releases, previous)
 	}
 	if len(releases) == 0 {
@@ -41,6 +41,7 @@ func loadVersions(t *testing.T) (releases []*version, tree *version) {
 // version is a release or the working tree.
 type version struct {
 	name     string   // such as 0.2.0, or treeName
+	commit   string   // empty for the tree
 	src      string   // root of the source
 	bin      string   // directory of the programs that build makes
 	previous *version // nil for the first release

@@ -92,6 +92,7 @@ func probeTry(root *Command, trial flagTrial, add func(format string, args ...an
 			add(": -%s is %s", trial.Shorthand, long)
 		}
 	}
+	add(": %s has the default %q", long, f.DefValue)
 	if f.NoOptDefVal == "" {
 		add(": %s takes the next argument", long)
 	} else {

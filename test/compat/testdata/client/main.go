@@ -12,6 +12,8 @@
 //	client linger SERVERS NAME     see linger.since-0.3.0.go
 //	client alarm SERVERS           see alarm.since-0.4.0.go
 //	client service ADDRESS NAME    see service.go
+//	client scripted ADDRESS T1 T2  see scripted.go
+//	client recorded SERVERS NAME   see takeover.since-0.4.0.go
 package main
 
 import (

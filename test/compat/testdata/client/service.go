@@ -1,12 +1,15 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"sync"
+	"time"
 )
 
 // runService is a service for berth agent. It counts the requests for each key in memory, and only its
@@ -14,14 +17,19 @@ import (
 func runService(address, name string) {
 	var mu sync.Mutex
 	counts, hooks := map[string]int{}, map[string]any{}
-	http.HandleFunc("POST /berth/{hook}", func(_ http.ResponseWriter, r *http.Request) {
+	http.HandleFunc("POST /berth/{hook}", func(w http.ResponseWriter, r *http.Request) {
 		var body map[string]any
 		check(json.NewDecoder(r.Body).Decode(&body))
 		activation, file := fmt.Sprint(body["kind"], "/", body["key"], "@", body["epoch"]), fmt.Sprint("count-", body["key"])
 		mu.Lock()
 		defer mu.Unlock()
 		hooks[r.PathValue("hook")] = body
-		if r.PathValue("hook") == "activate" {
+		if url := os.Getenv("BERTH_ALARM_URL"); url != "" && r.PathValue("hook") == "start" {
+			go setAlarm(url, maps.Clone(body))
+		}
+		if r.PathValue("hook") == "alarm" {
+			fmt.Fprint(w, `{"next":null}`)
+		} else if r.PathValue("hook") == "activate" {
 			saved, _ := os.ReadFile(file) // absent for a new key
 			counts[activation] = len(saved)
 		} else if body["save"] == true {
@@ -38,4 +46,12 @@ func runService(address, name string) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"name": name, "count": counts[activation], "seen": seen, "hooks": hooks})
 	})
 	check(http.ListenAndServe(address, nil))
+}
+
+// setAlarm sets an alarm that is due, for the key of a hook. It may fail if the key has moved.
+func setAlarm(url string, hook map[string]any) {
+	hook["at"] = time.Now().UnixMilli()
+	if resp, err := http.Post(url, "application/json", bytes.NewReader(must(json.Marshal(hook)))); err == nil {
+		_ = resp.Body.Close()
+	}
 }
