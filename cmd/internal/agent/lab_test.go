@@ -3,6 +3,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -240,7 +241,7 @@ func (a *labAgent) listen(address string) (net.Listener, error) {
 	return a.lab.network.Host(a.name).Listen(address)
 }
 
-func (a *labAgent) unreadBytes(net.Conn) int { return int(a.unread.Load()) }
+func (a *labAgent) unreadBytes(net.Conn) int { return int(cmp.Or(a.unread.Load(), -1)) }
 
 func (a *labAgent) dialService(ctx context.Context, _, _ string) (net.Conn, error) {
 	a.dials.Add(1)

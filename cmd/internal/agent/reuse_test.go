@@ -246,7 +246,7 @@ func TestServiceProxy_HandlerMayFinishAfterResponse(t *testing.T) {
 	for _, test := range []struct {
 		status  int
 		noReuse bool
-	}{{http.StatusOK, false}, {http.StatusNoContent, false}, {http.StatusOK, true}} {
+	}{{http.StatusOK, false}, {http.StatusNoContent, false}, {http.StatusInternalServerError, false}, {http.StatusOK, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			result := make(chan error, 1)
 			p := newPipeProxy(t, func(conn net.Conn) {
@@ -255,6 +255,9 @@ func TestServiceProxy_HandlerMayFinishAfterResponse(t *testing.T) {
 					w.WriteHeader(test.status)
 					_ = http.NewResponseController(w).Flush()
 					time.Sleep(5 * time.Millisecond)
+					if !test.noReuse {
+						time.Sleep(900 * time.Millisecond)
+					}
 					result <- req.Context().Err()
 				}))
 			})
@@ -270,7 +273,7 @@ func TestServiceProxy_HandlerMayFinishAfterResponse(t *testing.T) {
 	}
 }
 
-func TestServiceProxy_ProbesDoNotHoldOnlyThread(t *testing.T) {
+func TestServiceProxy_RestDoesNotHoldOnlyThread(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		thread := make(chan struct{}, 1)
 		p := newPipeProxy(t, func(conn net.Conn) {

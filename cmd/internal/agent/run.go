@@ -92,11 +92,7 @@ func newRun(shutdown context.Context, s *supervisor, svc *service) *run {
 	r.hold = &keyHold{service: svc, polls: s.front.polls, began: newEvent(), ended: newEvent()}
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.ctx)
 	r.proxy = newServiceProxy(s.upstream, s.config.ResponseTimeout, s.report)
-	if s.config.UpstreamClose {
-		r.proxy.pool.DisableReuse()
-	}
-	r.proxy.pool.Dial, r.proxy.pool.Backlog = svc.activity.dial, &svc.backlog
-	r.proxy.pool.Unread = svc.activity.host.unreadBytes
+	r.proxy.pool = svc.pool
 	r.proxy.requests, r.proxy.leavesBodies = &svc.activity.requests, &svc.leavesBodies
 	return r
 }

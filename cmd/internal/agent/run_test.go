@@ -220,7 +220,7 @@ func TestRun_FullListenBacklog(t *testing.T) {
 		a.config.HealthInterval = time.Hour
 		a.start().want(200, "GET", "/docs/1")
 		fillBacklog := func(d time.Duration) {
-			time.Sleep(time.Second) // idle connections close
+			time.Sleep(2 * time.Second) // idle connections close
 			a.backlogFull.Store(true)
 			time.AfterFunc(d, func() { a.backlogFull.Store(false) })
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -37,7 +38,7 @@ type service struct {
 	process  process
 	report   *reporter
 	activity *activity
-	backlog  connpool.Backlog
+	pool     *connpool.Pool
 	alarms   *alarmEndpoint // nil without --alarms
 	// Each hook and health check has a new connection, which cannot be one that the service is closing,
 	// and which shows that the service still accepts connections.
@@ -56,6 +57,11 @@ type service struct {
 func startService(ctx context.Context, c *Config, h host, address upstreamAddress, report *reporter) (*service, error) {
 	s := &service{config: c, address: address, report: report}
 	s.activity = &activity{host: h, backlogTimeout: c.ResponseTimeout, begin: time.Now()}
+	s.pool = newPool(c.ResponseTimeout, report)
+	s.pool.Dial, s.pool.Unread = s.activity.dial, h.unreadBytes
+	if c.UpstreamClose {
+		s.pool.DisableReuse()
+	}
 	s.hookTransport = &http.Transport{DialContext: s.activity.dial, DisableKeepAlives: true}
 	s.healthTransport = &http.Transport{DialContext: h.dialService, DisableKeepAlives: true}
 	s.ctx, s.kill = context.WithCancelCause(context.Background())
@@ -125,8 +131,16 @@ func (s *service) call(ctx context.Context, transport *http.Transport, method, p
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	leave := s.backlog.Enter()
-	resp, err := transport.RoundTrip(req)
+	var grace time.Duration
+	if transport == s.healthTransport { // no client waits for it
+		grace = s.config.HealthInterval / 4
+	}
+	leave := s.pool.Track(nil, 0)
+	trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) {
+		leave(false)
+		leave = s.pool.Track(c.Conn, grace)
+	}}
+	resp, err := transport.RoundTrip(req.WithContext(httptrace.WithClientTrace(ctx, trace)))
 	leave(err == nil)
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", method, path, err)

@@ -65,16 +65,15 @@ type serviceProxy struct {
 	keyless      atomic.Int64 // running requests without a key; the member counts the others
 }
 
-// newServiceProxy returns a proxy whose pool has no Dial yet.
+// newPool returns a pool that has no Dial yet.
+func newPool(responseTimeout time.Duration, report *reporter) *connpool.Pool {
+	return &connpool.Pool{Timeout: responseTimeout, Unread: connpool.Unread, OnStrayBytes: func(err error) {
+		report.log.Warn("opening a new connection for each request until the service restarts; fix the service, or set --upstream-close", "error", err)
+	}}
+}
+
 func newServiceProxy(address upstreamAddress, responseTimeout time.Duration, report *reporter) *serviceProxy {
-	pool := &connpool.Pool{Timeout: responseTimeout, Unread: connpool.Unread, Backlog: &connpool.Backlog{}}
-	pool.OnPause = func(cause error, limit time.Duration) {
-		if limit == 0 { // once for each run of the service, so it needs no throttle
-			report.log.Warn("opening a new connection for each request until the service restarts; fix the service, or set --upstream-close", "error", cause)
-		} else {
-			report.warn("opening a new connection to the service for each request", "for", limit, "error", cause)
-		}
-	}
+	pool := newPool(responseTimeout, report)
 	return &serviceProxy{address: address, pool: pool, report: report, requests: &requestSet{}, leavesBodies: &atomic.Bool{}}
 }
 

@@ -20,7 +20,7 @@ import (
 var (
 	errBadRequest = errors.New("cannot send the request")
 	errStrayBytes = errors.New("the service sent bytes after the end of a response; check its Content-Length")
-	errClosedIdle = errors.New("the service closed a connection without the header Connection: close")
+	errClosedIdle = errors.New("the service closed an idle connection")
 )
 
 const (
@@ -42,7 +42,13 @@ type conn struct {
 	sent   time.Time // when the latest request began
 	reads  int       // from the socket, since then
 	head   []byte    // the first bytes of those reads, up to the length of versionPrefix
+
+	lastRead time.Time
+	freed    time.Time     // when it became idle
+	rest     time.Duration // from then until it may be reused
 }
+
+func (c *conn) restsAt(t time.Time) bool { return t.Sub(c.freed) < c.rest }
 
 func newConn(pool *Pool, socket net.Conn) *conn {
 	c := &conn{pool: pool, socket: socket, writer: socketWriter{socket: socket}}
@@ -73,6 +79,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		_ = c.raw.Control(acknowledge)
 	}
 	n, err := c.socket.Read(p)
+	c.lastRead = time.Now()
 	c.head = append(c.head, p[:min(n, len(versionPrefix)-len(c.head))]...)
 	return n, err
 }
@@ -86,7 +93,8 @@ func (c *conn) hasStrayHead() bool { return !strings.HasPrefix(versionPrefix, st
 // checkIdle returns an error if the service has closed c, or sent anything since its last response.
 func (c *conn) checkIdle() (err error) {
 	if c.in.Buffered() > 0 {
-		return c.bufferedError()
+		late, _ := c.in.Peek(min(c.in.Buffered(), len(timeoutStatus)))
+		return lateBytesError(string(late))
 	}
 	if c.raw != nil {
 		_ = c.raw.Control(func(fd uintptr) {
@@ -100,12 +108,6 @@ func (c *conn) checkIdle() (err error) {
 		})
 	}
 	return err
-}
-
-// bufferedError classifies the bytes that c has read after a response.
-func (c *conn) bufferedError() error {
-	late, _ := c.in.Peek(min(c.in.Buffered(), len(timeoutStatus)))
-	return lateBytesError(string(late))
 }
 
 // lateBytesError classifies the first bytes after a response.

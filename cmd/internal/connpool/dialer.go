@@ -11,7 +11,7 @@ import (
 
 // The bounds of the time for one attempt to connect. It doubles with each attempt.
 const (
-	attemptTimeMin = time.Millisecond
+	attemptTimeMin = 5 * time.Millisecond
 	attemptTimeMax = 100 * time.Millisecond
 )
 

@@ -24,7 +24,6 @@ type exchange struct {
 	stopWatch func() bool // returns false if ctx has closed the connection
 	upload    *upload     // nil if the request has no body
 	body      io.Reader
-	status    int
 	keepAlive bool
 }
 
@@ -44,7 +43,8 @@ func (c *conn) roundTrip(req *http.Request, leave func(responded bool)) (*http.R
 	c.limit.N = math.MaxInt64
 	x.upload.recordResponse(resp)
 	_ = c.socket.SetReadDeadline(time.Time{})
-	x.body, x.status, x.keepAlive = resp.Body, resp.StatusCode, allowsReuse(resp)
+	x.body, c.rest = resp.Body, restAfter(resp)
+	x.keepAlive = !resp.Close && !req.Close && resp.StatusCode >= http.StatusOK
 	switch {
 	case resp.StatusCode == http.StatusSwitchingProtocols && isUpgrade(resp.Header):
 		if !x.upload.await(ctx, c.pool.Timeout) { // the new protocol begins after the body
@@ -65,21 +65,23 @@ func isUpgrade(h http.Header) bool {
 	return h.Get("Upgrade") != "" && httpguts.HeaderValuesContainsToken(h["Connection"], "Upgrade")
 }
 
-// allowsReuse is false if a body may follow that HTTP forbids. Some servers, such as gunicorn, send
-// it anyway, and another client would get it as its response. Closing after every 204 or 304 would
-// halve the rate of a correct service, so the headers must show some sign of content. Probes find the rest.
-func allowsReuse(resp *http.Response) bool {
-	status := resp.StatusCode
-	// After an exception, uvicorn sends status 500 and closes without notice.
-	closes := resp.Close || resp.Request.Close || status == http.StatusInternalServerError
-	if closes || status < http.StatusOK || resp.Request.Method == http.MethodHead {
-		return false
+const forever time.Duration = math.MaxInt64
+
+// restAfter returns how long a connection must not be reused after resp. Some servers, such as
+// gunicorn, send a body that HTTP forbids, and another client would get it as its response. After an
+// exception, uvicorn sends status 500 and closes without notice.
+func restAfter(resp *http.Response) time.Duration {
+	if resp.StatusCode == http.StatusInternalServerError || resp.Request.Method == http.MethodHead {
+		return forever
 	}
-	if status != http.StatusNoContent && status != http.StatusNotModified {
-		return true
+	if resp.StatusCode != http.StatusNoContent && resp.StatusCode != http.StatusNotModified {
+		return 0
 	}
-	length := resp.Header.Get("Content-Length")
-	return len(resp.TransferEncoding) == 0 && (length == "0" || length == "" && resp.Header["Content-Type"] == nil)
+	content := cmp.Or(resp.Header.Get("Content-Length"), resp.Header.Get("Content-Type"), "0")
+	if len(resp.TransferEncoding) > 0 || content != "0" {
+		return forever
+	}
+	return restTime
 }
 
 // send writes req, and reads the headers of its final response.
@@ -142,7 +144,7 @@ func (x *exchange) finish(complete bool) {
 		c.close()
 		return
 	}
-	if taken := x.keepAlive && (c.pool.startProbe(c, x.status) || c.pool.put(c)); !taken {
+	if !x.keepAlive || !c.pool.put(c) {
 		c.retire()
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"net/http/httptrace"
 	"net/textproto"
 	"os"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -50,7 +49,7 @@ func newScriptedPool(responses ...string) *scriptedPool {
 			_, _ = io.WriteString(conn, text)
 		}
 	}
-	p.Timeout, p.Backlog, p.OnPause = time.Second, &Backlog{}, func(error, time.Duration) {}
+	p.Timeout, p.OnStrayBytes = time.Second, func(error) {}
 	p.Unread = Unread
 	p.Dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
@@ -112,7 +111,7 @@ func TestPool(t *testing.T) {
 					if got := p.get(); got != want {
 						t.Errorf("request %d: got %q, want %q", i, got, want)
 					}
-					time.Sleep(idleTimeout / 3)
+					time.Sleep(shortIdle / 3)
 				}
 				time.Sleep(idleTimeout)
 				if dials, open := p.dials.Load(), p.open.Load(); dials != test.dials || open != 0 {
@@ -147,32 +146,31 @@ func TestConn_NoticesLateBytes(t *testing.T) {
 
 func TestPool_PauseEndsUnlessBytesWereStray(t *testing.T) {
 	for response, test := range map[string]struct {
-		limit time.Duration
-		dials int64
+		reported bool
+		dials    int64
 	}{
-		"EOF":                              {reusePause, 1},
-		"HTTP/1.1 100 Continue\r\n\r\nEOF": {reusePause, 1},
-		"HTTP/1.1 200 OK\r\nConteEOF":      {reusePause, 1},
-		"HTTEOF":                           {reusePause, 1},
-		"HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n": {reusePause, 1},
-		okResponse + requestTimeout + "EOF":                           {reusePause, 1},
-		okResponse + "surplus":                                        {0, 3}, // only the sweep sees it
-		"surplus" + okResponse:                                        {0, 3},
+		"EOF":                              {false, 1},
+		"HTTP/1.1 100 Continue\r\n\r\nEOF": {false, 1},
+		"HTTP/1.1 200 OK\r\nConteEOF":      {false, 1},
+		"HTTEOF":                           {false, 1},
+		"HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n": {false, 1},
+		okResponse + requestTimeout + "EOF":                           {false, 1},
+		okResponse + "surplus":                                        {true, 3},
+		"surplus" + okResponse:                                        {true, 3},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			p, limit := newScriptedPool(okResponse, response), time.Duration(-1)
-			p.OnPause = func(_ error, d time.Duration) { limit = d }
+			p, reported := newScriptedPool(okResponse, response), false
+			p.OnStrayBytes = func(error) { reported = true }
 			p.get()
 			p.get()
-			time.Sleep(2 * idleTimeout)
 			for _, want := range []int64{3, test.dials} {
 				p.dials.Store(0)
 				for range 3 {
 					p.get()
 				}
 				time.Sleep(reusePause)
-				if got := p.dials.Load(); got != want || limit != test.limit || p.open.Load() != 0 {
-					t.Errorf("after %q: got %d connections, %d open, and the limit %v; want %d, 0 and %v", response, got, p.open.Load(), limit, want, test.limit)
+				if got := p.dials.Load(); got != want || reported != test.reported || p.open.Load() != 0 {
+					t.Errorf("after %q: got %d connections, %d open, and a report: %v; want %d, 0 and %v", response, got, p.open.Load(), reported, want, test.reported)
 				}
 			}
 		})
@@ -194,13 +192,13 @@ func TestPool_ServiceSeesNoPause(t *testing.T) {
 				_, _ = io.Copy(io.Discard, conn)
 				open <- time.Since(responded)
 			})
-			p.OnPause = func(error, time.Duration) {}
-			p.pause(cause)
+			p.OnStrayBytes = func(error) {}
+			p.recordCheck(&conn{}, 0, cause)
 			if _, err := p.RoundTrip(httptest.NewRequest("GET", "/", nil)); err != nil {
 				t.Fatal(err)
 			}
-			if got := <-open; got != idleTimeout {
-				t.Errorf("after %q: the connection stayed open for %v, want %v", cause, got, idleTimeout)
+			if got := <-open; got != shortIdle {
+				t.Errorf("after %q: the connection stayed open for %v, want %v", cause, got, shortIdle)
 			}
 		})
 	}
@@ -236,32 +234,56 @@ func TestPool_RetriesOnceWithoutReuse(t *testing.T) {
 func TestPool_KeepsCheckingDuringPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newScriptedPool(okResponse, "EOF", okResponse, okResponse+"surplus", okResponse+"surplus")
-		var got []time.Duration
-		p.OnPause = func(_ error, limit time.Duration) { got = append(got, limit) }
+		var got atomic.Int64
+		p.OnStrayBytes = func(error) { got.Add(1) }
 		p.get()
 		for range 4 {
 			p.get()
 			time.Sleep(time.Second)
 		}
-		if want := []time.Duration{reusePause, 0}; !slices.Equal(got, want) {
-			t.Errorf("got reports with the limits %v, want %v", got, want)
+		if got.Load() != 1 {
+			t.Errorf("got %d reports of stray bytes, want 1", got.Load())
 		}
 	})
 }
 
-func TestPool_ReportsPauseOnlyOfLiveService(t *testing.T) {
-	for next, want := range map[string]int{okResponse: 1, "EOF": 0} {
-		synctest.Test(t, func(t *testing.T) {
-			p, got := newScriptedPool(okResponse, "EOF", next, next, next), 0
-			defer p.CloseIdleConnections()
-			p.OnPause = func(error, time.Duration) { got++ }
-			for range 3 {
-				p.get()
+// A service may close an idle connection at any time.
+func TestPool_LegalCloseCostsOneConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newScriptedPool(okResponse, "EOF")
+		defer p.CloseIdleConnections()
+		for range 10 {
+			if got := p.get(); got != "200 ok <nil>" {
+				t.Errorf("got %q, want 200 ok", got)
 			}
-			if got != want {
-				t.Errorf("a close and then %q: got %d reports, want %d", next, got, want)
-			}
-		})
+			time.Sleep(300 * time.Millisecond)
+		}
+		if got := p.dials.Load(); got != 2 {
+			t.Errorf("got %d connections, want 2", got)
+		}
+	})
+}
+
+func TestPool_ReusesAtOrdinaryRates(t *testing.T) {
+	for _, method := range []string{"GET", "POST"} {
+		for _, head := range []string{"200 OK\r\nContent-Length: 0", "204 X"} {
+			synctest.Test(t, func(t *testing.T) {
+				p := newRespondingPool(func(w io.Writer, _ int64) { _, _ = io.WriteString(w, "HTTP/1.1 "+head+"\r\n\r\n") })
+				defer p.CloseIdleConnections()
+				for i := range 100 {
+					if i == 30 { // by now, the service has shown that it keeps idle connections
+						p.dials.Store(0)
+					}
+					if _, err := p.RoundTrip(httptest.NewRequest(method, "/", nil)); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(50 * time.Millisecond)
+				}
+				if got := p.dials.Load(); got != 0 {
+					t.Errorf("%s with %q: got %d new connections, want none", method, head, got)
+				}
+			})
+		}
 	}
 }
 

@@ -24,7 +24,7 @@ func TestPool_AcknowledgesPartialResponse(t *testing.T) {
 		_, _ = io.WriteString(w, "a")
 	}))
 	defer service.Close()
-	p := &Pool{Timeout: time.Minute, Backlog: &Backlog{}, Dial: func(context.Context, string, string) (net.Conn, error) {
+	p := &Pool{Timeout: time.Minute, Dial: func(context.Context, string, string) (net.Conn, error) {
 		return net.Dial("tcp", service.Listener.Addr().String())
 	}}
 	resp, err := p.RoundTrip(httptest.NewRequest("GET", "/", nil))
@@ -45,14 +45,14 @@ func TestPool_AcknowledgesPartialResponse(t *testing.T) {
 
 // The service keeps its end open, and reads the body only after the pool's end is gone.
 func TestPool_CloseFreesPortAndLosesNoData(t *testing.T) {
-	for _, status := range []string{"200 OK", "500 X"} { // closed by the sweep, and immediately
+	for _, status := range []string{"200 OK", "200 OK\r\nConnection: close"} { // closed by the sweep, and immediately
 		listener, err := net.Listen("tcp4", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = listener.Close() }()
 		var near, far net.Conn
-		p := &Pool{Timeout: time.Minute, Backlog: &Backlog{}}
+		p := &Pool{Timeout: time.Minute, Unread: Unread}
 		p.Dial = func(context.Context, string, string) (_ net.Conn, err error) {
 			if near, err = net.Dial("tcp", listener.Addr().String()); err != nil {
 				return nil, err
@@ -72,7 +72,7 @@ func TestPool_CloseFreesPortAndLosesNoData(t *testing.T) {
 		<-resp.Body.(*exchange).upload.done
 		_, _ = io.WriteString(far, "a")
 		_, _ = io.ReadAll(resp.Body)
-		for deadline := time.Now().Add(20 * time.Second); hasSocket(t, near); time.Sleep(idleTimeout) {
+		for deadline := time.Now().Add(20 * time.Second); hasSocket(t, near); time.Sleep(shortIdle) {
 			if time.Now().After(deadline) {
 				t.Fatalf("after %s: the connection still holds its port", status)
 			}

@@ -40,7 +40,7 @@ func loadWithoutReuse(t *testing.T, clients, threads int, work func(*rand.Rand) 
 				_, _ = io.WriteString(far, okResponse)
 				responded := time.Now()
 				_, _ = io.Copy(io.Discard, far)
-				if time.Since(responded) < idleTimeout/2 {
+				if time.Since(responded) < shortIdle/2 {
 					early.Add(1)
 				}
 				<-busy

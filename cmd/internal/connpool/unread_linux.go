@@ -9,11 +9,12 @@ import (
 )
 
 // Unread returns how many bytes were written to conn, and a process on this machine has yet to read.
-// It is exact only if the kernel has sock_diag(7), which needs no privilege. It is 0 if conn is closed.
+// It is exact only if the kernel has sock_diag(7), which needs no privilege. It is 0 if conn is closed,
+// and can be -1 if the kernel cannot tell.
 func Unread(conn net.Conn) (bytes int) {
 	socket, ok := conn.(syscall.Conn)
 	if !ok {
-		return 0
+		return -1
 	}
 	if raw, err := socket.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
@@ -38,7 +39,7 @@ type socketID struct {
 
 const anyCookie = -1
 
-// receiveQueue returns the unread bytes of any process's TCP socket, or 0. /proc/net/tcp has the
+// receiveQueue returns the unread bytes of any process's TCP socket, or -1. /proc/net/tcp has the
 // same number, but would list every socket of the machine.
 func receiveQueue(local, remote *net.TCPAddr) int {
 	req := struct { // inet_diag_req_v2
@@ -60,7 +61,7 @@ func receiveQueue(local, remote *net.TCPAddr) int {
 		_, ReceiveQueue uint32
 	}
 	if !querySocket(req, &resp) || resp.RemotePort != req.RemotePort { // or it is the listener
-		return 0
+		return -1
 	}
 	return int(resp.ReceiveQueue)
 }

@@ -118,8 +118,11 @@ func (u *upload) Read(p []byte) (int, error) {
 func (u *upload) watchBuffers() {
 	c := u.conn
 	for previous := int64(0); ctxtime.Wait(u.ctx, min(c.pool.Timeout/4, watchInterval)); {
-		ended, written, unread := u.hasEnded(), c.writer.bytes.Load(), int64(c.pool.Unread(c.socket))
+		ended, written, unread := u.hasEnded(), c.writer.bytes.Load(), int64(max(0, c.pool.Unread(c.socket)))
 		if written-unread > previous {
+			c.pool.mu.Lock()
+			delete(c.pool.unread, c.socket) // it has a thread
+			c.pool.mu.Unlock()
 			u.recordProgress()
 			if body, ok := u.ReadCloser.(ProgressRecorder); ok {
 				body.RecordProgress()

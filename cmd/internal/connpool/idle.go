@@ -1,0 +1,164 @@
+package connpool
+
+import (
+	"errors"
+	"slices"
+	"time"
+)
+
+// This file decides which idle connections are reused, and when they close.
+
+const (
+	// idleTimeout is how long a used connection stays open, even if it will not be reused. Many
+	// servers cancel a handler when its connection closes, and the handler may outlast its response.
+	idleTimeout = time.Second
+	// shortIdle is below the keep-alive timeout of any service.
+	shortIdle = 20 * time.Millisecond
+	// restTime is how long a forbidden body gets to arrive. Nagle's algorithm can delay it by 40 ms.
+	restTime = 100 * time.Millisecond
+	// reusePause is how long each request gets a new connection after an unannounced close.
+	reusePause          = time.Minute
+	idleMax, restingMax = 1024, 16
+)
+
+// DisableReuse gives every later request a new connection.
+//
+// The requests do not get Connection: close. With that header, servers close before they have read
+// the body, which loses the body or the end of the response. Jetty also stops using chunks, so that
+// a failed stream looks complete.
+func (p *Pool) DisableReuse() { p.disabled.Store(true) }
+
+// reuses reports whether reuse is on. The caller holds mu.
+func (p *Pool) reuses(now time.Time) bool { return !p.disabled.Load() && !now.Before(p.pausedUntil) }
+
+// recordCheck learns from a connection that was idle for some time. err is nil if it was still usable.
+func (p *Pool) recordCheck(c *conn, idle time.Duration, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case c.rest == forever:
+	case err == nil:
+		p.keepsIdle = p.keepsIdle || idle >= idleTimeout
+		p.restWasClean = p.restWasClean || c.rest > 0
+	case errors.Is(err, errStrayBytes): // a bug that will recur
+		if !p.disabled.Swap(true) {
+			p.OnStrayBytes(err)
+		}
+	case idle < 2*shortIdle: // the service closes right after a response, so a check can come too early
+		p.pausedUntil = time.Now().Add(reusePause)
+	default:
+		p.keepsIdle = false
+	}
+}
+
+// check reports whether the service has left an idle connection open and empty.
+func (p *Pool) check(c *conn) bool {
+	err := c.checkIdle()
+	p.recordCheck(c, time.Since(c.lastRead), err)
+	return err == nil
+}
+
+// pop removes the most recent idle connection that a request may use. If the service closes it just as
+// the request is sent, only a repeatable request survives. So any other needs a connection that has
+// been idle for less time than the service is known to allow.
+func (p *Pool) pop(repeatable bool) *conn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now, safeIdle := time.Now(), shortIdle
+	if p.keepsIdle {
+		safeIdle = idleTimeout * 3 / 4
+	}
+	for i := len(p.idle) - 1; i >= 0 && p.reuses(now); i-- {
+		c := p.idle[i]
+		if isSafe := repeatable || now.Sub(c.lastRead) < safeIdle; isSafe && !c.restsAt(now) {
+			p.idle = slices.Delete(p.idle, i, i+1)
+			return c
+		}
+	}
+	return nil
+}
+
+// put adds c to the idle connections, or returns false.
+func (p *Pool) put(c *conn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	reuses, crowded := p.reuses(now), now.Before(p.crowdedUntil)
+	if c.rest > 0 && (crowded || p.countResting(now) >= restingMax) {
+		if c.rest == forever || !p.restWasClean {
+			return false
+		}
+		c.rest = 0
+	}
+	// Without reuse every connection is new, so the backlog would take most slow requests for a stall.
+	needsThread := crowded
+	if reuses {
+		needsThread = p.backlog.claimTurn(c.sent)
+	}
+	if needsThread || len(p.idle) >= idleMax {
+		return false
+	}
+	c.freed = now
+	p.idle = append(p.idle, c)
+	p.scheduleSweep(now)
+	return true
+}
+
+func (p *Pool) countResting(now time.Time) (n int) {
+	for _, c := range p.idle {
+		if c.restsAt(now) {
+			n++
+		}
+	}
+	return n
+}
+
+// scheduleSweep sets the timer, so requests need none of their own. The caller holds mu.
+func (p *Pool) scheduleSweep(now time.Time) {
+	if len(p.idle) == 0 {
+		return
+	}
+	at := p.idle[0].freed.Add(idleTimeout)
+	if len(p.unread) > 0 || !p.reuses(now) {
+		at = now.Add(stallTime)
+	}
+	if p.nextSweep.IsZero() || at.Before(p.nextSweep) {
+		if p.nextSweep = at; p.sweeper != nil {
+			p.sweeper.Stop()
+		}
+		p.sweeper = time.AfterFunc(at.Sub(now), p.sweep)
+	}
+}
+
+// sweep closes the idle connections that have expired, or whose threads the service needs.
+func (p *Pool) sweep() {
+	p.mu.Lock()
+	now, limit := time.Now(), idleTimeout
+	if p.lacksThread(now) {
+		limit, p.crowdedUntil = stallTime, now.Add(crowdedTime)
+	} else if !p.reuses(now) {
+		limit = shortIdle
+	}
+	var expired []*conn
+	for len(p.idle) > 0 && now.Sub(p.idle[0].freed) >= limit {
+		expired, p.idle = append(expired, p.idle[0]), p.idle[1:]
+		p.backlog.claimTurn(now)
+	}
+	p.nextSweep = time.Time{}
+	p.scheduleSweep(now)
+	p.mu.Unlock()
+	for _, c := range expired {
+		p.check(c)
+		c.retire()
+	}
+}
+
+// CloseIdleConnections closes the connections that carry no request.
+func (p *Pool) CloseIdleConnections() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.idle {
+		c.close()
+	}
+	p.idle = nil
+}
