@@ -7,13 +7,13 @@ func agentMutants() []Mutant {
 		{
 			Name: "agent-serves-any-key", About: "an agent passes a request to its service without owning the key (A1)",
 			Test:    "TestRun_OnlyTheOwnerServes",
-			patches: []patch{{agent + "/frontend.go", "f.backend.Load().keyed.ServeHTTP(w, req)", "f.backend.Load().proxy.serve(w, req, nil)"}},
+			patches: []patch{{agent + "/frontend.go", "f.backend.Load().keyed.ServeHTTP(w, req)", "f.backend.Load().proxy.serve(w, req, nil, func(*http.Response) error { return nil })"}},
 		},
 		{
 			Name: "service-outlives-lease", About: "an agent kills its service some seconds after it has lost its lease (A2)",
 			Test: "TestRun_LostLease",
 			patches: []patch{{
-				agent + "/service.go", "killForLostLease() { ", "killForLostLease() { time.Sleep(5 * time.Second); ",
+				agent + "/service/service.go", "KillForLostLease() { ", "KillForLostLease() { time.Sleep(5 * time.Second); ",
 			}},
 		},
 		{
@@ -24,22 +24,22 @@ func agentMutants() []Mutant {
 		{
 			Name: "released-before-sigterm", About: "an agent releases its keys before a service without hooks has saved them",
 			Test:    "TestProgress_SaveOnSIGTERM",
-			patches: []patch{{agent + "/keyhold.go", "if h.began.hasFired() {", "if false {"}},
+			patches: []patch{{agent + "/stop.go", "if r.holding.Load() {", "if false {"}},
 		},
 		{
 			Name: "declared-before-exit", About: "an agent declares an incarnation stopped while its processes run (A3)",
 			Test:    "TestRun_Exit",
-			patches: []patch{{agent + "/run.go", "if err := r.service.process.wait(); err != nil {", "if err := error(nil); err != nil {"}},
+			patches: []patch{{agent + "/run.go", "if err := r.service.Wait(); err != nil {", "if err := error(nil); err != nil {"}},
 		},
 		{
 			Name: "client-calls-hook", About: "a client's request reaches a hook (A4)",
 			Test:    "TestRun_ClientCannotPoseAsAgent",
-			patches: []patch{{agent + "/match.go", "return t.hooks != nil && ", "return false && "}},
+			patches: []patch{{agent + "/routes/match.go", "return t.hooks != nil && ", "return false && "}},
 		},
 		{
 			Name: "client-sets-identity", About: "a client's identity header reaches the service (A4)",
 			Test:    "TestRun_ClientCannotPoseAsAgent",
-			patches: []patch{{agent + "/upstream.go", "sameHeader(name, headerIdentity)", "false"}},
+			patches: []patch{{agent + "/proxy.go", "routes.SameHeader(name, headerIdentity)", "false"}},
 		},
 	}
 	for i := range list {

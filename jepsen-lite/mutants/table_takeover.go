@@ -10,7 +10,7 @@ func takeoverMutants() []Mutant {
 		{
 			Name: "declared-with-children", About: "an agent frees its keys while children of the service run (T1)",
 			Package: agent, Test: "TestTakeover_AfterLastProcess",
-			patches: []patch{{agent + "/run.go", "	if err := r.service.process.wait();", "	r.takeover.stopped(false)\n	if err := r.service.process.wait();"}},
+			patches: []patch{{agent + "/run.go", "	if err := r.service.Wait();", "	r.takeover.stopped(false)\n	if err := r.service.Wait();"}},
 		},
 		{
 			Name: "written-before-locked", About: "a member writes its record before it locks it (T2)",

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/internal/httpproxy"
 )
 
@@ -19,7 +20,7 @@ type access struct {
 	http.ResponseWriter
 	report    *reporter
 	req       *http.Request
-	target    target
+	target    routes.Target
 	fromAgent bool              // another agent has forwarded the request, and measures it
 	tunnel    *httpproxy.Tunnel // nil unless the request is for a WebSocket with a key
 	poll      *poll             // nil unless the request may be a long poll
@@ -80,14 +81,14 @@ func (x *access) finish(log bool) {
 	if !log {
 		return
 	}
-	key := x.target.id.Key
-	if x.target.secret {
+	key := x.target.ID.Key
+	if x.target.Secret {
 		key = ""
 	}
 	fields := []any{
 		"client", x.req.RemoteAddr, "from_agent", x.fromAgent,
 		"method", fmt.Sprintf("%.32s", x.req.Method), "path", fmt.Sprintf("%.1024s", x.req.URL.EscapedPath()),
-		"kind", cmp.Or(x.target.id.Kind, "-"), "key", cmp.Or(key, "-"),
+		"kind", cmp.Or(x.target.ID.Kind, "-"), "key", cmp.Or(key, "-"),
 		"status", x.status, "bytes", x.bytes, "cut", cut,
 		"wait_ms", x.wait.Milliseconds(),
 	}

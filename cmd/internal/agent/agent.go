@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/berth/berth/cmd/internal/agent/routes"
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/internal/runrecord"
 	"github.com/berth/berth/lookupclient"
@@ -34,9 +36,10 @@ const (
 // the children of the process, so a process can run only one that has a command.
 type Agent struct {
 	config   Config
-	upstream upstreamAddress // zero for a gateway
-	host     host
-	table    *routeTable
+	upstream service.Address // zero for a gateway
+	plan     StopPlan
+	host     service.Host
+	table    *routes.Table
 	report   *reporter
 	linger   *linger
 	runDir   *runrecord.Dir // nil without --run-dir
@@ -49,17 +52,17 @@ type Agent struct {
 // New returns an agent. Its error lists the invalid settings, by the names of their flags. A write
 // to log must not block.
 func New(config Config, log *slog.Logger) (*Agent, error) {
-	table, err := newRouteTable(&config)
+	table, err := routes.New(routes.Config{Routes: config.Routes, Pass: config.Pass, Create: config.Create, Release: config.Release, Hooks: config.Hooks})
 	runDir, dirErr := openRunDir(&config, log)
 	if err = errors.Join(err, config.validate(), dirErr); err != nil {
 		return nil, err
 	}
-	a := &Agent{config: config, table: table, runDir: runDir, report: newReporter(log), linger: newLinger(config.Member.Linger)}
-	a.upstream, _ = parseUpstream(config.Upstream) // validate has checked it
-	if socket := a.upstream.address; strings.HasPrefix(socket, "//") && !strings.HasPrefix(socket, "///") {
+	a := &Agent{config: config, plan: config.StopPlan(), table: table, runDir: runDir, report: newReporter(log), linger: newLinger(config.Member.Linger)}
+	a.upstream, _ = service.ParseAddress(config.Upstream) // validate has checked it
+	if socket := a.upstream.Address; strings.HasPrefix(socket, "//") && !strings.HasPrefix(socket, "///") {
 		log.Warn("--upstream is an absolute path; for a socket in the working directory, remove the two slashes", "path", path.Clean(socket))
 	}
-	a.host = newOSHost(&a.config, a.upstream)
+	a.host = service.NewHost(config.Command, a.upstream, a.plan.signalDelay())
 	return a, nil
 }
 
@@ -83,7 +86,8 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	context.AfterFunc(running, a.linger.begin)
-	defer func() { a.closeServers(a.config.ExtendStop && ctx.Err() != nil) }()
+	forwardTime := a.plan.Step
+	defer func() { a.closeServers(forwardTime) }()
 	peerAddress, err := a.listen(running, trust, stop)
 	if err != nil {
 		return err
@@ -93,6 +97,7 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 	} else {
 		s := &supervisor{
 			config: &a.config, host: a.host, client: client, front: a.front, report: a.report,
+			plan: a.plan, routes: a.table, keys: a.front.keys, creator: a.front.creator,
 			linger: a.linger, upstream: a.upstream, address: peerAddress,
 			takeover: newTakeover(client, a.config.Member.Name, a.runDir, a.report.log),
 		}
@@ -103,8 +108,9 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 	} else {
 		// Load balancers must notice that /readyz fails, and other agents that the keys have moved.
 		// Closing a port resets the requests that are arriving at it.
-		time.Sleep(min(a.config.ShutdownDelay, a.timeLeft()))
+		time.Sleep(min(a.plan.Delay, a.plan.End-time.Since(a.linger.leaveStart())))
 		a.linger.awaitConnections()
+		forwardTime = a.plan.forwardTime(time.Since(a.linger.leaveStart()))
 	}
 	return err
 }
@@ -125,7 +131,7 @@ func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(erro
 		if port.address == "" {
 			continue
 		}
-		l, err := a.host.listen(port.address)
+		l, err := a.host.Listen(port.address)
 		if err != nil {
 			return "", fmt.Errorf("--%s: %w", port.flag, err)
 		}
@@ -135,7 +141,7 @@ func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(erro
 			if c.Advertise != "" { // Join replaces a wildcard
 				peerAddress = advertise.Address(c.Advertise, l.Addr())
 			}
-			l = &limitListener{Listener: l, limit: int64(c.MaxConnections), secure: port.trust != nil, report: a.report}
+			l = &limitListener{Listener: l, limit: int64(c.MaxConnections), secure: port.trust != nil, report: a.report, emptied: make(chan struct{}, 1)}
 		}
 		server := &http.Server{Handler: closeAfter(ctx, port.handler), ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: headerBytesMax, IdleTimeout: keepAliveTimeout, ErrorLog: a.report.httpLog}
 		a.servers = append(a.servers, server)
@@ -158,18 +164,9 @@ func closeAfter(ctx context.Context, next http.Handler) http.Handler {
 	})
 }
 
-// timeLeft returns the rest of --leave-timeout.
-func (a *Agent) timeLeft() time.Duration {
-	return a.config.LeaveTimeout - time.Since(a.linger.leaveStart())
-}
-
-// closeServers lets the requests that this agent forwards finish, within the stop timeout unless
-// extend is set. It ends the forwarded WebSockets and subscriptions.
-func (a *Agent) closeServers(extend bool) {
-	limit := a.timeLeft()
-	if !extend {
-		limit = min(limit, a.config.StopTimeout)
-	}
+// closeServers lets the requests that this agent forwards finish within limit. It ends the forwarded
+// WebSockets and subscriptions.
+func (a *Agent) closeServers(limit time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	var closing sync.WaitGroup

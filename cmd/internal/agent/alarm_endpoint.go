@@ -11,9 +11,10 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"sync"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/keys"
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -22,17 +23,17 @@ import (
 const (
 	// alarmVariable is the environment variable in which the service finds the endpoint.
 	alarmVariable = "BERTH_ALARM_URL"
-	// alarmBytesMax limits a request to the endpoint, and the response of the alarm hook.
+	// alarmBytesMax limits a request to the endpoint.
 	alarmBytesMax = 16 << 10
 )
 
 // alarmEndpoint is where one run of the service sets alarms. Its random path keeps out the other
 // users of the machine.
 type alarmEndpoint struct {
-	url, path   string
-	timeout     time.Duration // for the leader's response
-	server      http.Server
-	activations sync.Map // from alarmTarget to *lookupclient.Activation
+	url, path string
+	timeout   time.Duration // for the leader's response
+	server    http.Server
+	keys      *keys.Table
 }
 
 // alarmTarget identifies an activation.
@@ -41,12 +42,12 @@ type alarmTarget struct {
 	epoch    placement.Epoch
 }
 
-func openAlarmEndpoint(h host, c *Config, report *reporter) (*alarmEndpoint, error) {
-	l, err := h.listen("127.0.0.1:0")
+func openAlarmEndpoint(h service.Host, c *Config, table *keys.Table, report *reporter) (*alarmEndpoint, error) {
+	l, err := h.Listen("127.0.0.1:0")
 	if err != nil {
 		return nil, fmt.Errorf("--alarms: %w", err)
 	}
-	e := &alarmEndpoint{path: "/" + rand.Text(), timeout: c.HookTimeout}
+	e := &alarmEndpoint{path: "/" + rand.Text(), timeout: c.HookTimeout, keys: table}
 	e.url = "http://" + l.Addr().String() + e.path
 	e.server = http.Server{
 		Handler: e, ErrorLog: report.httpLog,
@@ -55,26 +56,6 @@ func openAlarmEndpoint(h host, c *Config, report *reporter) (*alarmEndpoint, err
 	limited := &limitListener{Listener: l, limit: int64(c.MaxConnections), report: report}
 	go func() { _ = e.server.Serve(limited) }() // the service sees a failure as a refused connection
 	return e, nil
-}
-
-func (e *alarmEndpoint) close() { _ = e.server.Close() }
-
-// track makes the endpoint know a kind's activations, from their first hook until after their last.
-func (e *alarmEndpoint) track(kind *lookupclient.Kind) {
-	activate, deactivate := kind.Activate, kind.Deactivate
-	kind.Activate = func(ctx context.Context, a *lookupclient.Activation) error {
-		target := alarmTarget{a.Identity, a.Epoch}
-		e.activations.Store(target, a)
-		err := activate(ctx, a)
-		if err != nil {
-			e.activations.CompareAndDelete(target, a)
-		}
-		return err
-	}
-	kind.Deactivate = func(a *lookupclient.Activation, d lookupclient.Deactivation) {
-		deactivate(a, d)
-		e.activations.CompareAndDelete(alarmTarget{a.Identity, a.Epoch}, a)
-	}
 }
 
 // alarmStatuses has the status for each error of WakeBy that is not 503.
@@ -115,14 +96,14 @@ func (e *alarmEndpoint) set(ctx context.Context, body io.Reader) error {
 	if err != nil {
 		return &lookupclient.Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error()}
 	}
-	a, ok := e.activations.Load(target)
-	if !ok {
+	a := e.keys.Find(target.identity, target.epoch)
+	if a == nil {
 		message := fmt.Sprintf("this service does not own %v under epoch %d", target.identity, target.epoch)
 		return &lookupclient.Error{Reason: apiv1.ReasonEpochMismatch, Message: message}
 	}
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
-	return a.(*lookupclient.Activation).WakeBy(ctx, at)
+	return a.WakeBy(ctx, at)
 }
 
 // readAlarmRequest ignores unknown fields, so that a service can add "at" to the body of any hook.

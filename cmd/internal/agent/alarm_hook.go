@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -18,7 +19,7 @@ func (h *hooks) alarm(ctx context.Context, a *lookupclient.Activation) (time.Tim
 	body, err := h.post(ctx, "alarm", key, nil)
 	if err != nil {
 		h.reportFailure("alarm", key, err)
-		if statusOf(err) == 0 {
+		if service.StatusOf(err) == 0 {
 			// The alarm may have crashed the service. The leader suspects the key only if the alarm
 			// is still open when the member is closed.
 			<-ctx.Done()

@@ -3,14 +3,12 @@ package agent
 import (
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
 	"net/url"
 	"runtime"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -65,15 +63,10 @@ type Config struct {
 	HookTimeout     time.Duration // for the activate, start and alarm hooks
 	ResponseTimeout time.Duration // for the headers of a response
 	IdleTimeout     time.Duration // until an unused key is released; zero means never
-	StopTimeout     time.Duration // for running requests, the deactivate hook, and the service's exit
-	LeaveTimeout    time.Duration // for a whole stop, apart from the linger
+	StopTimeout     time.Duration // see StopPlan
+	LeaveTimeout    time.Duration // likewise
 	ShutdownDelay   time.Duration // from the release of the keys until the ports close
 	RepeatGetAfter  time.Duration // until a GET that blocks a stop moves; zero means never
-
-	// EndGetAfter, if not zero, replaces RepeatGetAfter: the GET gets status 504 and does not move.
-	EndGetAfter time.Duration
-	// ExtendStop lets requests, and a save on SIGTERM, exceed StopTimeout within LeaveTimeout.
-	ExtendStop bool
 }
 
 func invalid(flag string, value any, rule string, args ...any) error {
@@ -81,28 +74,6 @@ func invalid(flag string, value any, rule string, args ...any) error {
 }
 
 func (c *Config) isGateway() bool { return len(c.Command) == 0 }
-
-// requestTime returns how long a stop waits for running requests. It leaves time for the save.
-func (c *Config) requestTime() time.Duration {
-	if !c.ExtendStop {
-		return c.StopTimeout
-	}
-	const limit = time.Hour - requestMargin // of Kind.StopTimeout
-	return min(max(c.StopTimeout, c.LeaveTimeout-c.StopTimeout), limit)
-}
-
-// saveStart returns how long after the start of a stop the save begins, even if requests still run.
-func (c *Config) saveStart() time.Duration {
-	const saveTimeMin = 5 * time.Second
-	latest := c.LeaveTimeout - min(saveTimeMin, c.LeaveTimeout/2)
-	return min(max(c.StopTimeout, c.LeaveTimeout-c.StopTimeout), latest)
-}
-
-// FitLeaveTimeout raises a default LeaveTimeout, so that it cuts no step that the user has made longer.
-func (c *Config) FitLeaveTimeout() {
-	const otherSteps = 10 * time.Second
-	c.LeaveTimeout = max(c.LeaveTimeout, 2*c.StopTimeout+otherSteps, c.ShutdownDelay+otherSteps)
-}
 
 // validate checks everything but the routes.
 func (c *Config) validate() error {
@@ -164,9 +135,9 @@ func (c *Config) validateService() (err error) {
 	if runtime.GOOS != "linux" {
 		return errors.New("berth agent can run a command only on Linux")
 	}
-	if _, parseErr := parseUpstream(c.Upstream); parseErr != nil {
+	if _, parseErr := service.ParseAddress(c.Upstream); parseErr != nil {
 		err = invalid("upstream", c.Upstream, "%v", parseErr)
-	} else if port := portOf(c.Upstream); port != "" && (port == portOf(c.Listen) || port == portOf(c.PeerListen) || port == portOf(c.AdminListen)) {
+	} else if port := service.PortOf(c.Upstream); port != "" && (port == service.PortOf(c.Listen) || port == service.PortOf(c.PeerListen) || port == service.PortOf(c.AdminListen)) {
 		err = invalid("upstream", c.Upstream, "the agent itself listens on that port")
 	}
 	if _, parseErr := url.ParseRequestURI(c.Health); c.Health != "" && (parseErr != nil || c.Health[0] != '/') {
@@ -205,38 +176,8 @@ func checkDuration(flag string, d, limit time.Duration) error {
 }
 
 func checkListen(flag, address string) error {
-	if portOf(address) == "" {
+	if service.PortOf(address) == "" {
 		return invalid(flag, address, "must be HOST:PORT or :PORT")
 	}
 	return nil
-}
-
-// portOf returns the port of an address, or "" if it has no valid one.
-func portOf(address string) string {
-	_, port, _ := net.SplitHostPort(strings.TrimSuffix(strings.TrimPrefix(address, "http://"), "/"))
-	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
-		return ""
-	}
-	return port
-}
-
-// socketPathMax is the length of sun_path, without its terminator.
-const socketPathMax = 107
-
-// parseUpstream accepts only addresses on this machine, because the agent must be able to kill
-// whatever it sends requests to.
-func parseUpstream(text string) (upstreamAddress, error) {
-	if path, ok := strings.CutPrefix(text, "unix:"); ok {
-		if path == "" || len(path) > socketPathMax {
-			return upstreamAddress{}, fmt.Errorf("the path of a socket must have 1 to %d bytes", socketPathMax)
-		}
-		return upstreamAddress{"unix", path}, nil
-	}
-	text = strings.TrimSuffix(strings.TrimPrefix(text, "http://"), "/")
-	host, _, _ := net.SplitHostPort(text)
-	ip, _ := netip.ParseAddr(host)
-	if port := portOf(text); port == "" || port == "0" || host != "localhost" && !ip.IsLoopback() {
-		return upstreamAddress{}, errors.New("must be a loopback address such as 127.0.0.1:3000, or unix:PATH")
-	}
-	return upstreamAddress{"tcp", text}, nil
 }

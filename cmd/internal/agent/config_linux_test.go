@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestConfig(t *testing.T) {
@@ -55,4 +56,14 @@ func TestConfig_SocketPathLooksRelative(t *testing.T) {
 			t.Errorf("%s: got %v and the log %q; want a warning: %v", upstream, err, &log, want)
 		}
 	}
+}
+
+func validConfig() Config {
+	c := Config{
+		Command: []string{"service"}, Upstream: "127.0.0.1:3000", Listen: ":8080", Hooks: "/berth", Routes: []string{"doc=/docs/{key}"}, MaxConnections: 1,
+		StartTimeout: time.Second, HealthInterval: time.Second, HookTimeout: time.Second, ResponseTimeout: time.Second, StopTimeout: time.Second, LeaveTimeout: time.Second,
+	}
+	c.MaxHooks = 64
+	c.Member.Name = "a1"
+	return c
 }

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -9,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/keys"
+	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
@@ -17,27 +18,21 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-const (
-	headerRoute   = "Berth-Route"   // of package httproute
-	headerRelease = "Berth-Release" // in a response of the service
-)
+const headerRoute = "Berth-Route" // of package httproute
 
 // forwardMargin is how much longer a forwarder waits for a response than the owner's agent does, so
 // that the client gets the owner's status.
 const forwardMargin = 5 * time.Second
 
-// A request waits for an owner for as long as a graceful stop may take, within these bounds.
-const ownerWaitMin, ownerWaitMax = 15 * time.Second, 2 * time.Minute
-
 // frontend handles the requests of clients and of other agents.
 type frontend struct {
-	table     *routeTable
+	table     *routes.Table
 	report    *reporter
 	router    httproute.Router     // without a member
 	transport *httpproxy.Transport // of router
 	peers     *peerList
 	polls     *pollMover
-	usage     *usageTable
+	keys      *keys.Table
 	creator   *creator
 	trust     *peertls.Trust // nil without TLS
 	busy      busiest.Keys
@@ -52,21 +47,23 @@ type backend struct {
 	member *lookupclient.Member // nil unless it has joined
 	keyed  http.Handler         // for requests that have a key
 
-	keyedOnly bool // the service is about to stop
 }
 
-func newFrontend(c *Config, table *routeTable, client *lookupclient.Client, trust *peertls.Trust, report *reporter) *frontend {
+func newFrontend(c *Config, table *routes.Table, client *lookupclient.Client, trust *peertls.Trust, report *reporter) *frontend {
 	transport := &httpproxy.Transport{Base: trust.Transport()}
 	transport.Base.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
 	f := &frontend{table: table, transport: transport, trust: trust, report: report, accessLog: c.AccessLog}
 	f.peers = newPeerList(c, client, report)
-	f.polls = &pollMover{grace: cmp.Or(c.EndGetAfter, c.RepeatGetAfter), repeats: c.EndGetAfter == 0, peers: f.peers, blocked: map[placement.Identity]*blockedKey{}}
-	f.usage = &usageTable{client: client, report: report, keys: map[placement.Identity]*keyUsage{}}
-	f.creator = &creator{config: c, client: client, peers: f.peers, usage: f.usage, report: report, stopped: make(chan struct{})}
-	f.creator.reserve = table.renewalReserve(c.Member.Capacity)
-	f.creator.delaysCordon = table.hasRenewals() && table.createsAllKinds()
+	reserve := rotationReserve(table, int(c.Member.Capacity))
+	f.keys = keys.NewTable(keys.Config{
+		Client: client, Capacity: int(c.Member.Capacity) - reserve, Released: report.released,
+		IdleTimeout: c.IdleTimeout, CreatedIdleTimeout: c.CreatedIdleTimeout,
+	})
+	f.polls = &pollMover{grace: c.RepeatGetAfter, peers: f.peers, keys: f.keys}
+	f.creator = &creator{config: c, client: client, peers: f.peers, keys: f.keys, report: report, reserve: int64(reserve)}
+	f.creator.running, f.creator.stop = context.WithCancel(context.Background())
 	f.router = httproute.Router{Client: client, Transport: transport, Scheme: "http", ErrorHandler: report.routingError}
-	f.router.OwnerTimeout = min(max(c.LeaveTimeout, ownerWaitMin), ownerWaitMax)
+	f.router.OwnerTimeout = c.StopPlan().ownerWait()
 	if trust != nil {
 		f.router.Scheme = "https"
 	}
@@ -88,13 +85,6 @@ func (f *frontend) attach(proxy *serviceProxy, member *lookupclient.Member) {
 	f.backend.Store(b)
 }
 
-// detachKeyless directs new requests without a key to other agents.
-func (f *frontend) detachKeyless() {
-	b := *f.backend.Load()
-	b.keyedOnly = true
-	f.backend.Store(&b)
-}
-
 // memberState returns the zero value if there is no member.
 func (f *frontend) memberState() (s lookupclient.MemberState) {
 	if member := f.backend.Load().member; member != nil {
@@ -103,30 +93,30 @@ func (f *frontend) memberState() (s lookupclient.MemberState) {
 	return s
 }
 
-func identityOf(req *http.Request) placement.Identity { return accessOf(req).target.id }
+func identityOf(req *http.Request) placement.Identity { return accessOf(req).target.ID }
 
 // handler returns the handler of a listener. If other agents do not use that listener, a routing
 // header can only be forged, and is dropped.
 func (f *frontend) handler(forPeers bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		to, rejected := f.table.match(req)
-		isOffer := strings.HasPrefix(req.Header.Get(headerRoute), anyCopyPrefix)
-		if !forPeers || (to.id.Key == "" && !isOffer) {
+		to, rejected := f.table.Match(req)
+		isForAnyCopy := strings.HasPrefix(req.Header.Get(headerRoute), anyCopyPrefix)
+		if !forPeers || (to.ID.Key == "" && !isForAnyCopy) {
 			delete(req.Header, headerRoute)
 		}
 		x := &access{ResponseWriter: w, report: f.report, req: req, target: to, fromAgent: req.Header[headerRoute] != nil}
 		x.start()
 		defer x.finish(f.accessLog)
 		if rejected != nil {
-			f.report.respond(x, rejected.status, rejected.text)
-		} else if !forPeers || f.trust.Admit(x, req, to.id.Kind) {
+			f.report.respond(x, rejected.Status, rejected.Text)
+		} else if !forPeers || f.trust.Admit(x, req, to.ID.Kind) {
 			f.serve(x, req.WithContext(context.WithValue(req.Context(), accessKey{}, x)), to)
 		}
 		x.returned = true
 	})
 }
 
-func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to target) {
+func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to routes.Target) {
 	if req.Header[headerRoute] == nil {
 		addForwardedFor(req)
 	}
@@ -134,22 +124,20 @@ func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to target) {
 	if upgrade := req.Header["Upgrade"]; len(upgrade) != 1 || !strings.EqualFold(upgrade[0], "websocket") {
 		delete(req.Header, "Upgrade")
 	}
-	if to.creation != nil {
-		if _, inBody := to.creation.source.(jsonField); inBody {
-			req.Header.Set("Accept-Encoding", "identity")
-		}
+	if to.Creation != nil {
+		to.Creation.Prepare(req)
 	}
-	if to.id.Key == "" {
+	if to.ID.Key == "" {
 		f.serveKeyless(w, req, to)
 		return
 	}
-	if !to.secret {
-		f.busy.Observe(to.id)
+	if !to.Secret {
+		f.busy.Observe(to.ID)
 	}
-	f.usage.enter(to.id)
-	defer f.usage.leave(to.id)
+	f.keys.Enter(to.ID)
+	defer f.keys.Leave(to.ID)
 	if req.Header["Upgrade"] != nil {
-		f.serveSocket(w, req, to.id)
+		f.serveSocket(w, req, to.ID)
 		return
 	}
 	f.backend.Load().keyed.ServeHTTP(w, req)
@@ -157,43 +145,29 @@ func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to target) {
 
 // serveOwned serves a request for a key of this agent.
 func (f *frontend) serveOwned(b *backend, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
-	leftState := true // unless a response shows otherwise
-	defer func() { f.usage.record(a, leftState) }()
-	finish := func() {}
-	if accessOf(req).target.creation != nil {
-		finish = f.creator.expect()
-		defer finish()
-	}
+	to, responded := accessOf(req).target, false
 	f.callService(b, w, req, a, func(resp *http.Response) {
-		finish()
-		if to := accessOf(req).target; to.secret {
-			f.usage.followCookie(a.Identity, to.creation, resp)
-		}
-		if resp.StatusCode < http.StatusBadRequest {
-			f.creator.confirm(a)
-		}
-		ended := accessOf(req).target.releases && isSuccess(resp.StatusCode)
-		if ended || strings.EqualFold(resp.Header.Get(headerRelease), "true") {
-			f.usage.release(a, releaseService)
-		} else if isRejection(resp.StatusCode) || req.Method == http.MethodOptions {
-			leftState = false
-		}
+		responded = true
+		f.keys.Observe(a, to, resp)
 	})
+	if !responded {
+		f.keys.Observe(a, to, nil)
+	}
 }
 
 // callService passes a request to this agent's service. a is nil if it has no key. Before the client
 // sees the response, callService places the key that it may have, and then calls onResponse.
 func (f *frontend) callService(b *backend, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation, onResponse func(*http.Response)) {
 	begin := time.Now()
-	b.proxy.serveInspected(w, req, a, func(resp *http.Response) error {
+	b.proxy.serve(w, req, a, func(resp *http.Response) error {
 		f.report.serviceSeconds.Observe(time.Since(begin).Seconds())
-		if to := accessOf(req).target; to.creation != nil {
+		if to := accessOf(req).target; to.Creation != nil {
 			if err := f.creator.adopt(req.Context(), b.member, to, resp); err != nil {
 				return err
 			}
 		}
 		onResponse(resp)
-		delete(resp.Header, headerRelease)
+		delete(resp.Header, keys.HeaderRelease)
 		return nil
 	})
 }

@@ -15,6 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/keys"
+	"github.com/berth/berth/cmd/internal/agent/routes"
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
@@ -32,7 +35,7 @@ func (l *lab) newScriptedAgent(name string) *labAgent {
 		body, _ := io.ReadAll(req.Body)
 		wait, _ := time.ParseDuration(query.Get("wait"))
 		time.Sleep(wait)
-		w.Header()["Id"], w.Header()[headerRelease] = query["id"], query["release"]
+		w.Header()["Id"], w.Header()[keys.HeaderRelease] = query["id"], query["release"]
 		if query.Has("cut") {
 			w.Header().Set("Content-Length", "100")
 		}
@@ -138,7 +141,9 @@ func TestKeyless_Shutdown(t *testing.T) {
 
 func TestRelease(t *testing.T) {
 	runLab(t, func(l *lab) {
-		a := l.newScriptedAgent("a1").start()
+		a := l.newScriptedAgent("a1")
+		a.config.Member.Capacity = 1 // so a rejected key must make room
+		a.start()
 		for _, step := range []struct {
 			method, key, query string
 			status             int
@@ -153,6 +158,7 @@ func TestRelease(t *testing.T) {
 			{"GET", "2", "", 500, "a1"},
 			{"GET", "2", "release=true", 200, ""},
 			{"GET", "3", "", 429, "a1"},
+			{"DELETE", "3", "", 204, ""},
 		} {
 			a.want(step.status, step.method, fmt.Sprintf("/docs/%s?status=%d&%s", step.key, step.status, step.query))
 			l.wantOwner(step.key, step.owner)
@@ -165,6 +171,27 @@ func TestRelease(t *testing.T) {
 		running.Wait()
 		l.wantOwner("busy", "a1")
 	})
+}
+
+// A rejection can leave state, such as a count of wrong PINs.
+func TestRelease_RejectedKeysStayWhileThereIsRoom(t *testing.T) {
+	for _, ofKind := range []bool{false, true} {
+		runLab(t, func(l *lab) {
+			a := l.newScriptedAgent("a1")
+			if !ofKind {
+				a.config.Member.Capacity = 4
+			} else if _, err := l.cluster.Client().SetKind(l.Context(), "doc", lookupclient.KindUpdate{MemberCapacity: new(4)}); err != nil {
+				l.Fatal(err)
+			}
+			a.start()
+			for _, key := range []string{"a", "b", "c", "a", "d"} {
+				a.want(401, "POST", "/docs/"+key+"?status=401")
+				l.wantOwner("a", "a1")
+			}
+			l.wantOwner("b", "")
+			a.placeKeys(4)
+		})
+	}
 }
 
 func TestRequestMetrics(t *testing.T) {
@@ -198,7 +225,7 @@ func TestAccessLog_OmitsSecrets(t *testing.T) {
 		ResponseWriter: httptest.NewRecorder(),
 		report:         newReporter(slog.New(slog.NewTextHandler(&log, nil))),
 		req:            httptest.NewRequest("GET", "/a%0Ab?token=secret", nil),
-		target:         target{id: placement.Identity{Kind: "user", Key: "secret"}, secret: true},
+		target:         routes.Target{ID: placement.Identity{Kind: "user", Key: "secret"}, Secret: true},
 		returned:       true,
 	}
 	x.start()

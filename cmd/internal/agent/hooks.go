@@ -15,6 +15,8 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/berth/berth/cmd/internal/agent/keys"
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 )
@@ -22,10 +24,6 @@ import (
 const (
 	// The delay before another attempt of the deactivate hook doubles up to retryDelayMax.
 	retryDelayMin, retryDelayMax = 100 * time.Millisecond, time.Second
-	// However busy the service is, a hook ends after slowHookFactor times its timeout or the leave
-	// timeout, whichever is longer, and at the latest after slowHookMax. A blocking upload delays both.
-	slowHookFactor = 6
-	slowHookMax    = 30 * time.Minute
 	// memberSaveTimeout is when the member would release a key although deactivate has not returned.
 	// The agent kills the service killMargin earlier.
 	memberSaveTimeout, killMargin = time.Hour, time.Minute
@@ -43,27 +41,25 @@ type hookRequest struct {
 // hooks implements the callbacks of a [lookupclient.Kind] by requests to the service. Only a timeout
 // or the service's death interrupts a hook, so the hooks of one key run one after the other.
 type hooks struct {
-	service *service
+	service *service.Service
 	config  *Config
+	plan    StopPlan
+	keys    *keys.Table
 	report  *reporter
 
-	// stuck fires if the service does not give up a key. Only a kill can then free that key. It also
-	// fires if a kill interrupts a deactivate hook.
-	stuck        *event
+	// stuck is set if the service does not give up a key. Only a kill can then free that key. It is
+	// also set if a kill interrupts a deactivate hook.
+	stuck        atomic.Bool
 	hasActivated atomic.Bool
 	drops        atomic.Int64 // successful deactivate hooks
-	loaded       sync.Map     // the set of each *loadedKey for which drop has not finished
 }
 
-// loadedKey is a key of which the service may have a copy. It is the Value of its activation.
+// loadedKey orders the hooks of a key. It is the Value of its activation.
 type loadedKey struct {
 	*lookupclient.Activation
-	turn    chan struct{} // holds a token while the start or deactivate hook runs
-	dropErr error         // the result of drop; turn guards it
-}
-
-func newHooks(s *service) *hooks {
-	return &hooks{service: s, config: s.config, report: s.report, stuck: newEvent()}
+	turn     chan struct{} // holds a token while the start or deactivate hook runs
+	dropOnce sync.Once
+	dropErr  error
 }
 
 func (h *hooks) call(ctx context.Context, name string, key *loadedKey, save *bool) error {
@@ -78,20 +74,11 @@ func (h *hooks) post(ctx context.Context, name string, key *loadedKey, save *boo
 		return nil, err
 	}
 	path := url.URL{Path: strings.TrimSuffix(h.config.Hooks, "/") + "/" + name}
-	return h.service.call(ctx, h.service.hookTransport, http.MethodPost, path.EscapedPath(), body)
-}
-
-// whileProgressing returns the context for a hook that may have to wait for its turn in the service.
-// The timeout counts only the time in which the service sends nothing.
-func (h *hooks) whileProgressing(timeout time.Duration) (context.Context, context.CancelFunc) {
-	limit := min(max(slowHookFactor*timeout, h.config.LeaveTimeout), slowHookMax)
-	limit = max(limit, timeout)
-	ctx, cancel := context.WithCancel(h.service.ctx)
-	return h.service.activity.withSilenceLimit(ctx, timeout, h.config.ResponseTimeout, limit), cancel
+	return h.service.Post(ctx, path.EscapedPath(), body)
 }
 
 func (h *hooks) reportFailure(name string, key *loadedKey, err error) {
-	if h.service.ctx.Err() == nil {
+	if h.service.Context.Err() == nil {
 		h.report.hookError(name, key.Identity, err)
 	}
 }
@@ -99,15 +86,16 @@ func (h *hooks) reportFailure(name string, key *loadedKey, err error) {
 func (h *hooks) activate(ctx context.Context, a *lookupclient.Activation) error {
 	key := &loadedKey{Activation: a, turn: make(chan struct{}, 1)}
 	a.Value = key
-	loading, cancel := context.WithTimeoutCause(h.service.ctx, h.config.HookTimeout, noResponse(h.config.HookTimeout))
+	h.keys.Set(a, keys.Loading)
+	loading, cancel := context.WithTimeoutCause(h.service.Context, h.config.HookTimeout, service.NoResponse(h.config.HookTimeout))
 	defer cancel()
 	err := h.call(loading, "activate", key, nil)
 	if err == nil {
 		h.hasActivated.Store(true)
-		h.loaded.Store(key, nil)
 		return nil
 	}
-	status := statusOf(err)
+	defer h.keys.Set(a, keys.Dropped)
+	status := service.StatusOf(err)
 	if status == http.StatusNotFound || status == http.StatusGone {
 		if !h.hasActivated.Load() {
 			h.report.warn("the activate hook has refused every key so far; check --hooks", "error", err)
@@ -118,8 +106,7 @@ func (h *hooks) activate(ctx context.Context, a *lookupclient.Activation) error 
 	if status != 0 {
 		return err
 	}
-	h.loaded.Store(key, nil) // the service may have loaded it
-	if !h.dropOrAwaitKill(key, false) {
+	if !h.dropOrAwaitKill(key, false) { // the service may have loaded it
 		// The key may have crashed the service. A reported failure would pass it straight to the next
 		// member, so wait until this one is closed, and let the leader see a death.
 		<-ctx.Done()
@@ -128,6 +115,8 @@ func (h *hooks) activate(ctx context.Context, a *lookupclient.Activation) error 
 }
 
 func (h *hooks) run(a *lookupclient.Activation) {
+	h.keys.Set(a, keys.Serving)
+	defer h.keys.Set(a, keys.Stopping)
 	if err := h.start(a.Value.(*loadedKey)); err != nil {
 		a.Fail(err)
 		return
@@ -141,10 +130,10 @@ func (h *hooks) start(key *loadedKey) error {
 	if key.Check() != nil {
 		return nil // it is stopping already
 	}
-	ctx, cancel := h.whileProgressing(h.config.HookTimeout)
+	ctx, cancel := h.service.WithSilenceLimit(h.config.HookTimeout, h.plan.hookLimit(h.config.HookTimeout))
 	defer cancel()
 	err := h.call(ctx, "start", key, nil)
-	if err == nil || statusOf(err) == http.StatusNotFound { // the hook is optional
+	if err == nil || service.StatusOf(err) == http.StatusNotFound { // the hook is optional
 		return nil
 	}
 	h.reportFailure("start", key, err)
@@ -152,9 +141,10 @@ func (h *hooks) start(key *loadedKey) error {
 }
 
 func (h *hooks) deactivate(a *lookupclient.Activation, d lookupclient.Deactivation) {
+	defer h.keys.Set(a, keys.Dropped)
 	lostDuringStop := errors.Is(context.Cause(d.Context()), lookupclient.ErrLeaseLost)
 	if lostDuringStop || errors.Is(d.Cause, lookupclient.ErrLeaseLost) {
-		h.service.killForLostLease()
+		h.service.KillForLostLease()
 	}
 	h.dropOrAwaitKill(a.Value.(*loadedKey), d.MaySave)
 }
@@ -163,16 +153,17 @@ func (h *hooks) deactivate(a *lookupclient.Activation, d lookupclient.Deactivati
 // waits until the run has saved the other keys and killed the service, and returns false.
 func (h *hooks) dropOrAwaitKill(key *loadedKey, save bool) bool {
 	lastResort := time.AfterFunc(memberSaveTimeout-killMargin, func() {
-		h.service.fail(reasonHook, fmt.Errorf("cannot deactivate %v in time", key.Identity))
+		h.service.Fail(service.ReasonHook, fmt.Errorf("cannot deactivate %v in time", key.Identity))
 	})
 	defer lastResort.Stop()
 	err := h.drop(key, save)
 	if err == nil {
 		return true
 	}
-	h.service.retire(serviceFailure{reasonHook, fmt.Errorf("cannot deactivate %v: %w", key.Identity, err)})
-	h.stuck.fire()
-	_ = h.service.process.wait() // if it survives, the member is closed by now, and releases nothing
+	h.service.Retire(service.NewFailure(service.ReasonHook, fmt.Errorf("cannot deactivate %v: %w", key.Identity, err)))
+	h.stuck.Store(true)
+	h.keys.Notify()
+	_ = h.service.Wait() // if it survives, the member is closed by now, and releases nothing
 	return false
 }
 
@@ -180,18 +171,15 @@ func (h *hooks) dropOrAwaitKill(key *loadedKey, save bool) bool {
 func (h *hooks) drop(key *loadedKey, save bool) error {
 	key.turn <- struct{}{}
 	defer func() { <-key.turn }()
-	if _, ok := h.loaded.Load(key); ok {
-		key.dropErr = h.retryDeactivate(key, save)
-		h.loaded.Delete(key)
-	}
+	key.dropOnce.Do(func() { key.dropErr = h.retryDeactivate(key, save) })
 	return key.dropErr
 }
 
 // retryDeactivate calls the deactivate hook until it succeeds, or no key has been dropped for the
 // stop timeout.
 func (h *hooks) retryDeactivate(key *loadedKey, save bool) error {
-	timeout := h.config.StopTimeout
-	ctx, cancel := h.whileProgressing(timeout)
+	timeout := h.plan.Step
+	ctx, cancel := h.service.WithSilenceLimit(timeout, h.plan.hookLimit(timeout))
 	defer cancel()
 	delays := &backoff.ExponentialBackOff{InitialInterval: retryDelayMin, MaxInterval: retryDelayMax, Multiplier: 2, RandomizationFactor: 0.5}
 	drops, lastDrop := h.drops.Load(), time.Now()
@@ -216,8 +204,8 @@ func (h *hooks) retryDeactivate(key *loadedKey, save bool) error {
 func (h *hooks) saveAll() {
 	var saves errgroup.Group
 	saves.SetLimit(h.config.MaxHooks)
-	for k := range h.loaded.Range {
-		key := k.(*loadedKey)
+	for _, a := range h.keys.Activations() {
+		key := a.Value.(*loadedKey)
 		saves.Go(func() error {
 			key.Stop()
 			<-key.Context().Done() // follows the key's last request

@@ -12,37 +12,38 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/placement"
 )
 
-// This file serves requests without a key. If its own service cannot take one, an agent offers it to
-// the others, with the routing header "any;attempt=ID". They never forward it, and decline it by
+// This file serves requests without a key. If its own service cannot take one, an agent forwards it to
+// the others, with the routing header "any;attempt=ID". They never forward it again, and decline it by
 // echoing the ID. An agent that predates this drops the header, and serves the request.
 
 const (
 	anyCopyPrefix    = "any;attempt="
 	headerNotHandled = "Berth-Not-Handled" // of package httproute
-	// offersMax is how many agents are offered one request.
-	offersMax = 8
+	// copiesMax is at how many agents one request is tried.
+	copiesMax = 8
 )
 
 var errNoCopy = errors.New("no copy of the service can take the request")
 
-func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to target) {
-	attempt, offered := strings.CutPrefix(req.Header.Get(headerRoute), anyCopyPrefix)
+func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to routes.Target) {
+	attempt, forwarded := strings.CutPrefix(req.Header.Get(headerRoute), anyCopyPrefix)
 	delete(req.Header, headerRoute)
 	switch {
 	case f.tryLocally(w, req, to):
-	case offered:
+	case forwarded:
 		w.Header().Set(headerNotHandled, attempt)
 		w.Header().Set("Cache-Control", "no-store")
 		w.WriteHeader(http.StatusMisdirectedRequest)
 	default:
 		proxy := httpproxy.Proxy{
-			Transport: anyCopyTransport{f.transport, f.peers, to.id.Kind},
+			Transport: anyCopyTransport{f.transport, f.peers, to.ID.Kind},
 			Rewrite:   func(out *http.Request) { out.URL.Scheme = f.router.Scheme },
 			Fail:      f.report.routingError,
 		}
@@ -51,14 +52,14 @@ func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to tar
 }
 
 // tryLocally passes a request to this agent's service, and returns false if that cannot take it.
-func (f *frontend) tryLocally(w http.ResponseWriter, req *http.Request, to target) bool {
+func (f *frontend) tryLocally(w http.ResponseWriter, req *http.Request, to routes.Target) bool {
 	b := f.backend.Load()
-	if b.proxy == nil || b.keyedOnly {
+	if b.proxy == nil || (b.proxy.stopping.Load() && len(f.peers.others(req.Context(), to.ID.Kind)) > 0) {
 		return false
 	}
 	finish := func() {}
-	if to.creation != nil {
-		if finish = f.creator.admit(req.Context(), b.member, to.creation.kind); finish == nil {
+	if to.Creation != nil {
+		if finish = f.creator.admit(req.Context(), b.member, to.Creation.Kind); finish == nil {
 			return false
 		}
 		defer finish()
@@ -80,7 +81,7 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, fmt.Errorf("%w: read the request: %w", httproute.ErrInvalid, err)
 	}
 	peers := t.peers.others(req.Context(), t.kind)
-	for _, peer := range peers[:min(len(peers), offersMax)] {
+	for _, peer := range peers[:min(len(peers), copiesMax)] {
 		var connected atomic.Bool
 		trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
 		attempt := rand.Text()
@@ -88,7 +89,7 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		out.URL.Host, out.Body = peer.Address, body()
 		out.Header.Set(headerRoute, anyCopyPrefix+attempt)
 
-		resp, err := t.offer(out, peer.Incarnation)
+		resp, err := t.forward(out, peer.Incarnation)
 		switch {
 		case err != nil && connected.Load():
 			return nil, fmt.Errorf("%w: %w", httproute.ErrOutcomeUnknown, err)
@@ -105,8 +106,8 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return nil, errNoCopy
 }
 
-// offer sends req to a member. The extra time for a long body lasts only while that member is live.
-func (t anyCopyTransport) offer(req *http.Request, to placement.Incarnation) (*http.Response, error) {
+// forward sends req to a member. The extra time for a long body lasts only while that member is live.
+func (t anyCopyTransport) forward(req *http.Request, to placement.Incarnation) (*http.Response, error) {
 	return t.transport.RoundTripWhile(req, func() bool {
 		return slices.ContainsFunc(t.peers.others(req.Context(), t.kind), func(m lookupclient.MemberInfo) bool { return m.Incarnation == to })
 	})

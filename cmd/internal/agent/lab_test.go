@@ -23,6 +23,8 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"github.com/berth/berth/cmd/internal/agent/keys"
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
@@ -39,10 +41,12 @@ type lab struct {
 	events []string // of all services, such as "a1 SIGTERM" and "a1 deactivate 42"
 }
 
-func runLab(t *testing.T, test func(*lab)) {
+func runLab(t *testing.T, test func(*lab)) { runLabWith(t, lookuptest.Config{Servers: 1}, test) }
+
+func runLabWith(t *testing.T, config lookuptest.Config, test func(*lab)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Hour) }) // for idle connections
-		test(&lab{T: t, cluster: lookuptest.Start(t, lookuptest.Config{Servers: 1}), network: raftnodetest.NewNetwork()})
+		test(&lab{T: t, cluster: lookuptest.Start(t, config), network: raftnodetest.NewNetwork()})
 	})
 }
 
@@ -126,7 +130,7 @@ func (l *lab) dialFrom(host string) func(context.Context, string, string) (net.C
 	}
 }
 
-// labAgent is an agent and its [host]. Set its fields before start.
+// labAgent is an agent and its [service.Host]. Set its fields before start.
 type labAgent struct {
 	lab    *lab
 	name   string
@@ -149,6 +153,7 @@ type labAgent struct {
 
 	dials    atomic.Int64                // to the service
 	process  atomic.Pointer[fakeProcess] // the latest
+	keys     *keys.Table
 	shutDown context.CancelFunc
 	wait     func() error // for the result of the agent
 }
@@ -181,7 +186,7 @@ func (a *labAgent) launch() {
 	var running sync.WaitGroup
 	running.Go(func() { err = agent.serve(ctx, client, nil) })
 	l.Cleanup(running.Wait)
-	a.shutDown = cancel
+	a.shutDown, a.keys = cancel, agent.front.keys
 	a.wait = func() error {
 		running.Wait()
 		return err
@@ -229,31 +234,31 @@ func (a *labAgent) want(status int, method, path string, header ...string) strin
 	return body
 }
 
-func (a *labAgent) workers(context.Context) []int {
+func (a *labAgent) Workers(context.Context) []int {
 	time.Sleep(a.searchTime)
 	return nil
 }
 
-func (a *labAgent) listen(address string) (net.Listener, error) {
+func (a *labAgent) Listen(address string) (net.Listener, error) {
 	if address == "127.0.0.1:0" {
 		address = a.name + ":3001"
 	}
 	return a.lab.network.Host(a.name).Listen(address)
 }
 
-func (a *labAgent) unreadBytes(net.Conn) int { return int(cmp.Or(a.unread.Load(), -1)) }
+func (a *labAgent) UnreadBytes(net.Conn) int { return int(cmp.Or(a.unread.Load(), -1)) }
 
-func (a *labAgent) dialService(ctx context.Context, _, _ string) (net.Conn, error) {
+func (a *labAgent) DialService(ctx context.Context, _, _ string) (net.Conn, error) {
 	a.dials.Add(1)
 	if a.backlogFull.Load() {
-		ctxtime.Wait(ctx, dialTimeout)
+		ctxtime.Wait(ctx, 2*time.Second)
 		return nil, os.ErrDeadlineExceeded
 	}
 	return a.lab.network.Host(a.name).Dial(ctx, a.name+":3000")
 }
 
-func (a *labAgent) startService(_ context.Context, env []string, onExit func(int)) (process, error) {
-	listener, err := a.listen(a.name + ":3000")
+func (a *labAgent) StartService(_ context.Context, env []string, onExit func(int)) (service.Process, error) {
+	listener, err := a.Listen(a.name + ":3000")
 	if err != nil {
 		return nil, err
 	}
@@ -289,8 +294,8 @@ func (p *fakeProcess) record(what string) {
 	}
 }
 
-func (p *fakeProcess) terminate() { p.signal("SIGTERM", p.agent.exitTime) }
-func (p *fakeProcess) kill()      { p.signal("SIGKILL", p.agent.killTime) }
+func (p *fakeProcess) Terminate() { p.signal("SIGTERM", p.agent.exitTime) }
+func (p *fakeProcess) Kill()      { p.signal("SIGKILL", p.agent.killTime) }
 
 func (p *fakeProcess) signal(name string, survival time.Duration) {
 	p.record(name)
@@ -309,7 +314,7 @@ func (p *fakeProcess) crash() {
 	p.onExit(1)
 }
 
-func (p *fakeProcess) wait() error {
+func (p *fakeProcess) Wait() error {
 	<-p.ctx.Done()
 	return nil
 }

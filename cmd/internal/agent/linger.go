@@ -8,9 +8,6 @@ import (
 	"time"
 )
 
-// connectionPollInterval is how often a lingering agent counts its open connections.
-const connectionPollInterval = 100 * time.Millisecond
-
 // linger is the first part of a shutdown, in which keys and forwarded connections finish by
 // themselves.
 type linger struct {
@@ -61,7 +58,10 @@ func (g *linger) awaitConnections() {
 		waiting.Go(func() {
 			_ = port.server.Shutdown(g.ctx) // fails only if the linger has ended, and ignores WebSockets
 			for port.listener.open.Load() > 0 && g.ctx.Err() == nil {
-				time.Sleep(connectionPollInterval)
+				select {
+				case <-port.listener.emptied:
+				case <-g.ctx.Done():
+				}
 			}
 		})
 	}

@@ -2,13 +2,14 @@ package agent
 
 import (
 	"bufio"
-	"errors"
 	"io"
 	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/berth/berth/internal/httpproxy"
 )
 
 const (
@@ -28,6 +29,7 @@ type limitListener struct {
 	report *reporter
 
 	open, refusing atomic.Int64
+	emptied        chan struct{} // signals that open has been zero
 }
 
 // Accept implements [net.Listener].
@@ -60,7 +62,7 @@ func (l *limitListener) refuse(conn net.Conn) {
 	in := io.LimitReader(conn, refusalBytes)
 	if _, err := http.ReadRequest(bufio.NewReader(in)); err == nil {
 		_, _ = io.WriteString(conn, refusal)
-		_ = closeWrite(conn)
+		_ = httpproxy.CloseWrite(conn)
 		_, _ = io.Copy(io.Discard, in)
 	}
 }
@@ -74,18 +76,16 @@ type countedConn struct {
 
 func (c *countedConn) Close() error {
 	c.closed.Do(func() {
-		c.listener.open.Add(-1)
+		if c.listener.open.Add(-1) == 0 {
+			select {
+			case c.listener.emptied <- struct{}{}:
+			default:
+			}
+		}
 		c.listener.report.connections.Dec()
 	})
 	return c.Conn.Close()
 }
 
 // CloseWrite lets a proxy pass on a half-close.
-func (c *countedConn) CloseWrite() error { return closeWrite(c.Conn) }
-
-func closeWrite(conn net.Conn) error {
-	if c, ok := conn.(interface{ CloseWrite() error }); ok {
-		return c.CloseWrite()
-	}
-	return errors.ErrUnsupported
-}
+func (c *countedConn) CloseWrite() error { return httpproxy.CloseWrite(c.Conn) }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -116,7 +117,7 @@ func TestProgress_HungServiceIsKilled(t *testing.T) {
 			}
 			l.wantCount("a1 SIGKILL", 1)
 			hung.Store(false)
-			a.awaitRestart(reasonUnhealthy)
+			a.awaitRestart(service.ReasonUnhealthy)
 		})
 	}
 }
@@ -182,7 +183,7 @@ func TestProgress_UnhealthyServiceSaves(t *testing.T) {
 			return http.StatusOK
 		}
 		a.start().placeKeys(1)
-		a.awaitRestart(reasonUnhealthy)
+		a.awaitRestart(service.ReasonUnhealthy)
 		l.wantOrder("a1 deactivate 0", "a1 SIGTERM")
 	})
 }
@@ -194,7 +195,7 @@ func TestProgress_FailedRestartIsRetried(t *testing.T) {
 		a.process.Load().crash()
 		l.await("four starts", func() bool { return l.count("a1 exec") >= 4 })
 		a.failsToStart.Store(false)
-		a.awaitRestart(reasonExited)
+		a.awaitRestart(service.ReasonExited)
 	})
 }
 
@@ -276,16 +277,21 @@ func TestProgress_MaxHooks(t *testing.T) {
 	})
 }
 
-// The keys do not wait for the service's exit near the leave timeout, or with a leave rate.
+// The keys wait for the service's exit even beyond the leave timeout, but not with a leave rate.
 func TestProgress_SlowExitIsNotKilled(t *testing.T) {
-	for rate, timeout := range map[uint32]time.Duration{0: 10 * time.Second, 10: time.Minute} {
+	for rate, timeout := range map[uint32]time.Duration{0: 5 * time.Second, 10: time.Minute} {
 		runLab(t, func(l *lab) {
 			a := l.newAgent("a1")
 			a.config.Hooks, a.exitTime = "", 9800*time.Millisecond
 			a.config.Member.LeaveRate, a.config.LeaveTimeout = rate, timeout
 			defer l.startPair(a).load(2)()
 			a.stop()
-			l.wantOrder("a2 activate 1", "a1 exit")
+			time.Sleep(2 * time.Second)
+			if rate == 0 {
+				l.wantOrder("a1 exit", "a2 activate 1")
+			} else {
+				l.wantOrder("a2 activate 1", "a1 exit")
+			}
 			l.wantCount("a1 SIGKILL", 0)
 		})
 	}
@@ -383,12 +389,8 @@ func TestProgress_LongSaveOnSIGTERM(t *testing.T) {
 		runLab(t, func(l *lab) {
 			a := l.newAgent("a1")
 			a.config.Hooks, a.exitTime = "", exitTime
-			a.config.ExtendStop = true
 			end := l.startPair(a).load(2)
-			a.shutDown()
-			if err := a.wait(); (err != nil) != (kills > 0) {
-				l.Errorf("got %v, want an error only after a kill", err)
-			}
+			a.stop()
 			end()
 			l.wantOrder("a1 SIGTERM", "a1 exit", "a2 activate 1")
 			l.wantCount("a1 SIGKILL", kills)

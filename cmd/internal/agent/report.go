@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/internal/throttle"
 	"github.com/berth/berth/lookupclient"
@@ -49,7 +50,7 @@ func newReporter(logger *slog.Logger) *reporter {
 		hookFailures: counters("berth_agent_hook_failures_total", "Hooks that failed or timed out.", "hook"),
 		connections:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "berth_agent_connections", Help: "Open connections of clients and other agents."}),
 	}
-	for _, reason := range []string{reasonExited, reasonUnhealthy, reasonLeaseLost, reasonHook, reasonStart} {
+	for _, reason := range []string{service.ReasonExited, service.ReasonUnhealthy, service.ReasonLeaseLost, service.ReasonHook, service.ReasonStart} {
 		r.restarts.WithLabelValues(reason) // so that a rate shows the first restart
 	}
 	r.registry.MustRegister(r.received, r.served, r.errors, r.restarts, r.hookFailures, r.connections,
@@ -157,7 +158,7 @@ func (r *reporter) serviceError(w http.ResponseWriter, req *http.Request, err er
 		r.respond(w, http.StatusBadGateway, errNotPlaced.Error())
 		return
 	}
-	if req.Context().Err() == nil || errors.Is(err, errPollMoved) {
+	if req.Context().Err() == nil {
 		r.warn("the service did not respond to a request", "error", err)
 	}
 	status := http.StatusBadGateway
@@ -177,7 +178,7 @@ func (r *reporter) hookError(hook string, id placement.Identity, err error) {
 	r.warn("the "+hook+" hook failed", "identity", id.String(), "error", err)
 }
 
-func (r *reporter) restart(f serviceFailure, delay time.Duration) {
-	r.restarts.WithLabelValues(f.reason).Inc()
-	r.log.Error("the service has stopped, and will be restarted", "reason", f.reason, "error", f.error, "delay", delay)
+func (r *reporter) restart(f service.Failure, delay time.Duration) {
+	r.restarts.WithLabelValues(f.Reason).Inc()
+	r.log.Error("the service has stopped, and will be restarted", "reason", f.Reason, "error", f.Error(), "delay", delay)
 }

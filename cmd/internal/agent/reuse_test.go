@@ -21,8 +21,8 @@ const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 // newPipeProxy returns a proxy that passes the other end of each connection to serve.
 func newPipeProxy(t *testing.T, serve func(net.Conn)) *serviceProxy {
-	p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
-	p.pool.Dial = func(context.Context, string, string) (net.Conn, error) {
+	p := newTestProxy(time.Minute, newReporter(slog.New(slog.DiscardHandler)))
+	p.Pool.Dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		t.Cleanup(func() { _ = far.Close() })
 		go serve(far)
@@ -33,7 +33,7 @@ func newPipeProxy(t *testing.T, serve func(net.Conn)) *serviceProxy {
 
 func proxyRequest(p *serviceProxy, method, path string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
-	p.serve(w, httptest.NewRequest(method, path, nil), nil)
+	p.serve(w, httptest.NewRequest(method, path, nil), nil, acceptResponse)
 	return w
 }
 
@@ -262,7 +262,7 @@ func TestServiceProxy_HandlerMayFinishAfterResponse(t *testing.T) {
 				}))
 			})
 			if test.noReuse {
-				p.pool.DisableReuse()
+				p.Pool.DisableReuse()
 			}
 			proxyRequest(p, "GET", "/")
 			if err := <-result; err != nil {
@@ -325,10 +325,10 @@ func TestServiceProxy_EachRunReportsEndOfReuse(t *testing.T) {
 		var log strings.Builder
 		report := newReporter(slog.New(slog.NewTextHandler(&log, nil)))
 		for range 2 {
-			p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, report)
-			p.pool.Dial = newPipeProxy(t, func(conn net.Conn) {
+			p := newTestProxy(time.Minute, report)
+			p.Pool.Dial = newPipeProxy(t, func(conn net.Conn) {
 				respondToEach(conn, func(*http.Request) string { return okResponse + "surplus" })
-			}).pool.Dial
+			}).Pool.Dial
 			for range 3 {
 				proxyRequest(p, "GET", "/")
 				time.Sleep(time.Second)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -65,7 +66,7 @@ func TestRun_LostLease(t *testing.T) {
 				if test.shutDown {
 					a.wantError("lease")
 				} else {
-					a.awaitRestart(reasonLeaseLost)
+					a.awaitRestart(service.ReasonLeaseLost)
 				}
 			})
 		})
@@ -86,7 +87,7 @@ func TestRun_Exit(t *testing.T) {
 			l.Errorf("the key was free after %v, want less than a lease", took)
 		}
 		l.wantOrder("a1 exit", "a1 POST 1")
-		a.awaitRestart(reasonExited)
+		a.awaitRestart(service.ReasonExited)
 	})
 }
 
@@ -96,7 +97,7 @@ func TestRun_FailedHook(t *testing.T) {
 		a.handle, a.killTime = respond("deactivate 1", 500), time.Second
 		l.move("1", l.startPair(a))
 		l.wantOrder("a1 SIGKILL", "a1 exit", "a2 activate 1")
-		a.awaitRestart(reasonHook)
+		a.awaitRestart(service.ReasonHook)
 	})
 }
 
@@ -204,9 +205,10 @@ func TestRun_ExpiredDuringStop(t *testing.T) {
 // A Socket.IO client first sends its old session to the new owner, which rejects it.
 func TestRun_RejectionDoesNotUndoMove(t *testing.T) {
 	runLab(t, func(l *lab) {
-		a1 := l.newScriptedAgent("a1").start()
-		a1.want(200, "GET", "/docs/moved")
-		l.move("moved", l.newScriptedAgent("a2").start())
+		a1, a2 := l.newScriptedAgent("a1"), l.newScriptedAgent("a2")
+		a1.config.Member.Capacity, a2.config.Member.Capacity = 1, 1
+		a1.start().want(200, "GET", "/docs/moved")
+		l.move("moved", a2.start())
 		a1.want(400, "GET", "/docs/moved?status=400")
 		a1.want(400, "GET", "/docs/new?status=400")
 		l.wantOwner("moved", "a2")

@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/lookupclient/lookuptest"
 )
 
 // newSessionAgent prepares a scripted agent whose keys are cookies.
@@ -131,5 +133,16 @@ func TestSession_RenewedOnLingeringCopy(t *testing.T) {
 			l.wantOwner(fmt.Sprint("fresh", i), "a2")
 		}
 		l.awaitEvent("a1 SIGTERM") // long before the linger has passed
+	})
+}
+
+func TestSession_LoginWaitsThroughOutage(t *testing.T) {
+	runLabWith(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute}, func(l *lab) {
+		a := l.newSessionAgent("a1").start()
+		a.setCookie(200, "", "1")
+		l.cluster.Cut("a1", "s1")
+		time.AfterFunc(20*time.Second, l.cluster.Heal)
+		a.setCookie(200, "1", "2")
+		l.wantOwner("2", "a1")
 	})
 }

@@ -12,7 +12,7 @@ import (
 func (f *frontend) serveSocket(w http.ResponseWriter, req *http.Request, id placement.Identity) {
 	tunnel := &httpproxy.Tunnel{}
 	accessOf(req).tunnel = tunnel
-	f.usage.enter(id)
-	defer tunnel.AfterClose(func() { f.usage.leave(id) })
+	f.keys.Enter(id)
+	defer tunnel.AfterClose(func() { f.keys.Leave(id) })
 	f.backend.Load().keyed.ServeHTTP(w, req.WithContext(httpproxy.WithTunnel(req.Context(), tunnel)))
 }

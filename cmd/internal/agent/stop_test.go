@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,7 +22,7 @@ func TestStop_RequestsOutlastDefaultStopTimeout(t *testing.T) {
 		for _, hooks := range []string{"", "/berth"} {
 			runLab(t, func(l *lab) {
 				a := l.newScriptedAgent("a1")
-				a.config.Hooks, a.config.ExtendStop = hooks, true
+				a.config.Hooks = hooks
 				a.start().want(200, "PUT", "/docs/1")
 				l.newScriptedAgent("a2").start().want(200, "POST", "/docs?id=forwarded")
 				time.AfterFunc(time.Second, a.shutDown)
@@ -35,7 +36,7 @@ func TestStop_RequestsOutlastDefaultStopTimeout(t *testing.T) {
 func TestStop_EndlessRequestsLeaveTimeToSave(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a := l.newScriptedAgent("a1")
-		a.config.ExtendStop, a.exitTime = true, 6*time.Second
+		a.exitTime = 6 * time.Second
 		end := l.startPair(a).load(2)
 		go l.request("POST", "http://a1:8080/lobby?wait=1m")
 		go l.request("POST", "http://a1:8080/docs/1?wait=1m")
@@ -46,30 +47,30 @@ func TestStop_EndlessRequestsLeaveTimeToSave(t *testing.T) {
 	})
 }
 
-func TestStop_KilledSaveIsAnError(t *testing.T) {
+func TestStop_IgnoredSIGTERMIsNoError(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a := l.newAgent("a1")
 		a.config.Hooks, a.exitTime = "", time.Hour
 		a.start().placeKeys(1)
-		a.shutDown()
-		a.wantError("may not have saved")
+		a.stop()
+		l.wantCount("a1 SIGKILL", 1)
 		l.wantOwner("0", "")
 	})
 }
 
 func TestStop_GetRunsOnce(t *testing.T) {
-	for wait, status := range map[time.Duration]int{8 * time.Second: 200, 25 * time.Second: 504} {
+	for wait, status := range map[time.Duration]int{8 * time.Second: 200, 19 * time.Second: 200, 25 * time.Second: 502} {
 		runLab(t, func(l *lab) {
 			a := l.newAgent("a1")
-			a.config.EndGetAfter = EndGetAfterDefault
 			a.handle = delay("GET", wait)
 			other := l.startPair(a)
 			end := other.load(2)
 			time.AfterFunc(time.Second, a.shutDown)
 			other.want(status, "GET", "/docs/1")
 			a.stop()
-			if longest := end(); longest > 3*time.Second {
-				l.Errorf("a request waited for %v, want at most 3s", longest)
+			want := max(time.Second, wait-10*time.Second)
+			if longest := end(); longest > want {
+				l.Errorf("a request waited for %v, want at most %v", longest, want)
 			}
 			l.wantCount("a2 GET", 0)
 		})
@@ -80,9 +81,9 @@ func TestStop_GetRunsOnce(t *testing.T) {
 func TestShortKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const keepAlive = 50 * time.Millisecond
-		p := newServiceProxy(upstreamAddress{"unix", "service"}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
-		defer p.pool.CloseIdleConnections()
-		p.pool.Dial = func(context.Context, string, string) (net.Conn, error) {
+		p := newTestProxy(time.Minute, newReporter(slog.New(slog.DiscardHandler)))
+		defer p.Pool.CloseIdleConnections()
+		p.Pool.Dial = func(context.Context, string, string) (net.Conn, error) {
 			near, far := net.Pipe()
 			go func() {
 				defer func() { _ = far.Close() }()
@@ -98,7 +99,7 @@ func TestShortKeepAlive(t *testing.T) {
 		}
 		for range 2 {
 			w := httptest.NewRecorder()
-			p.serve(w, httptest.NewRequest("POST", "/", nil), nil)
+			p.serve(w, httptest.NewRequest("POST", "/", nil), nil, acceptResponse)
 			if w.Code != http.StatusNoContent {
 				t.Errorf("got status %d, want 204", w.Code)
 			}
@@ -113,8 +114,8 @@ func TestStop_LeaveTimeoutBoundsAllSteps(t *testing.T) {
 		for _, hooks := range []string{"", "/berth"} {
 			runLab(t, func(l *lab) {
 				a := l.newScriptedAgent("a1")
-				a.config.Hooks, a.config.ExtendStop = hooks, true
-				a.config.EndGetAfter, a.config.ShutdownDelay = EndGetAfterDefault, 5*time.Second
+				a.config.Hooks = hooks
+				a.config.ShutdownDelay = 5 * time.Second
 				a.config.ResponseTimeout, a.exitTime = time.Hour, time.Hour
 				a.start().want(200, "PUT", "/docs/1")
 				l.newScriptedAgent("a2").start().want(200, "POST", "/docs?id=forwarded")
@@ -178,4 +179,43 @@ func TestStop_PortOutlivesSlowRelease(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		a.want(200, "PUT", "/docs/1")
 	})
+}
+
+// Without hooks, all keys stop together. That must not happen long before the last request ends.
+func TestStop_ServesKeysDuringLongRequest(t *testing.T) {
+	for request, want := range map[string]time.Duration{
+		"/docs/0?wait=14s": time.Second, "/lobby?wait=14s": time.Second, "/docs/0?wait=1m": 6 * time.Second,
+	} {
+		runLab(t, func(l *lab) {
+			a := l.newScriptedAgent("a1").start()
+			a.placeKeys(2)
+			end := l.newScriptedAgent("a2").start().load(2)
+			go l.request("POST", "http://a1:8080"+request)
+			time.Sleep(time.Second)
+			a.stop()
+			if got := end(); got > want {
+				l.Errorf("%s: another request waited for %v, want at most %v", request, got, want)
+			}
+		})
+	}
+}
+
+func TestStop_OverlappingRequestsAllFinish(t *testing.T) {
+	for method, wait := range map[string]string{"GET": "9s", "POST": "17s"} {
+		for _, hooks := range []string{"", "/berth"} {
+			runLab(t, func(l *lab) {
+				a := l.newScriptedAgent("a1")
+				a.config.Hooks = hooks
+				other := l.startPair(a)
+				time.AfterFunc(2500*time.Millisecond, a.shutDown)
+				var requests sync.WaitGroup
+				for range 20 {
+					requests.Go(func() { other.want(200, method, "/docs/1?wait="+wait) })
+					time.Sleep(time.Second)
+				}
+				requests.Wait()
+				a.stop()
+			})
+		}
+	}
 }

@@ -7,6 +7,9 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"github.com/berth/berth/cmd/internal/agent/keys"
+	"github.com/berth/berth/cmd/internal/agent/routes"
+	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -21,13 +24,17 @@ const (
 // supervisor runs the service, and gives each run its own member.
 type supervisor struct {
 	config   *Config
-	host     host
+	plan     StopPlan
+	routes   *routes.Table
+	keys     *keys.Table
+	creator  *creator
+	host     service.Host
 	client   *lookupclient.Client
 	front    *frontend
 	report   *reporter
 	linger   *linger
 	takeover *takeover
-	upstream upstreamAddress
+	upstream service.Address
 	address  string // at which other agents reach the frontend
 
 	// incarnation belongs to the latest run that has joined.
@@ -44,7 +51,7 @@ func (s *supervisor) supervise(ctx context.Context) error {
 	for {
 		begin := time.Now()
 		err := s.runService(ctx)
-		failure, restart := errors.AsType[serviceFailure](err)
+		failure, restart := errors.AsType[service.Failure](err)
 		if !restart || ctx.Err() != nil {
 			return err
 		}
@@ -61,7 +68,24 @@ func (s *supervisor) supervise(ctx context.Context) error {
 
 // runService starts the service, and returns the result of [run.execute].
 func (s *supervisor) runService(ctx context.Context) error {
-	svc, err := startService(ctx, s.config, s.host, s.upstream, s.report)
+	c := s.config
+	var env []string
+	if c.Alarms {
+		alarms, err := openAlarmEndpoint(s.host, c, s.keys, s.report)
+		if err != nil {
+			return s.startFailure(err)
+		}
+		defer func() { _ = alarms.server.Close() }()
+		env = append(env, alarmVariable+"="+alarms.url)
+	}
+	pool := newPool(c.ResponseTimeout, s.report)
+	if c.UpstreamClose {
+		pool.DisableReuse()
+	}
+	svc, err := service.Start(ctx, service.Config{
+		Upstream: s.upstream, Health: c.Health, Warn: s.report.warn,
+		StartTimeout: c.StartTimeout, HealthInterval: c.HealthInterval, ResponseTimeout: c.ResponseTimeout,
+	}, s.host, pool, env)
 	if err != nil {
 		return s.startFailure(err)
 	}
@@ -74,5 +98,5 @@ func (s *supervisor) startFailure(err error) error {
 	if !s.wasReady {
 		return err
 	}
-	return serviceFailure{reasonStart, err}
+	return service.NewFailure(service.ReasonStart, err)
 }

@@ -12,7 +12,16 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/berth/berth/cmd/internal/agent/service"
 )
+
+// newTestProxy returns a proxy without a process, whose pool has no Dial yet.
+func newTestProxy(timeout time.Duration, report *reporter) *serviceProxy {
+	return &serviceProxy{Service: &service.Service{Pool: newPool(timeout, report), Requests: &service.Requests{}}, host: "localhost", report: report, notify: func() {}}
+}
+
+func acceptResponse(*http.Response) error { return nil }
 
 // slowReader waits before each read.
 type slowReader struct {
@@ -72,10 +81,10 @@ func TestServiceProxy_UploadTimeout(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				near, far := net.Pipe()
 				_ = http.Serve(&pipeListener{conn: far}, test.service) // the connection outlives it
-				p := newServiceProxy(upstreamAddress{"unix", "service"}, timeout, newReporter(slog.New(slog.DiscardHandler)))
-				p.pool.Dial = func(context.Context, string, string) (net.Conn, error) { return near, nil }
+				p := newTestProxy(timeout, newReporter(slog.New(slog.DiscardHandler)))
+				p.Pool.Dial = func(context.Context, string, string) (net.Conn, error) { return near, nil }
 				w, body := httptest.NewRecorder(), strings.NewReader(strings.Repeat("x", 256<<10))
-				p.serve(w, httptest.NewRequestWithContext(t.Context(), "POST", "/", slowReader{body, test.clientDelay}), nil)
+				p.serve(w, httptest.NewRequestWithContext(t.Context(), "POST", "/", slowReader{body, test.clientDelay}), nil, acceptResponse)
 				if w.Code != test.status || !strings.HasPrefix(w.Body.String(), test.body) {
 					t.Errorf("got %d %q, want %d %q", w.Code, w.Body, test.status, test.body)
 				}
@@ -88,16 +97,16 @@ func TestServiceProxy_UploadTimeout(t *testing.T) {
 
 // The service begins its response before it reads the request.
 func TestServiceProxy_UploadArrivesWhole(t *testing.T) {
-	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).EnableFullDuplex()
 		_ = http.NewResponseController(w).Flush()
 		n, err := io.Copy(io.Discard, r.Body)
 		fmt.Fprint(w, n, err)
 	}))
-	defer service.Close()
-	p := newServiceProxy(upstreamAddress{"tcp", service.Listener.Addr().String()}, time.Minute, newReporter(slog.New(slog.DiscardHandler)))
-	p.pool.Dial = newOSHost(nil, p.address).dialService
-	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.serve(w, r, nil) }))
+	defer server.Close()
+	p := newTestProxy(time.Minute, newReporter(slog.New(slog.DiscardHandler)))
+	p.Pool.Dial = service.NewHost(nil, service.Address{Network: "tcp", Address: server.Listener.Addr().String()}, 0).DialService
+	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.serve(w, r, nil, acceptResponse) }))
 	defer agent.Close()
 	for size, declared := range map[int]int64{1 << 20: -1, 128 << 10: 128 << 10} {
 		body := slowReader{strings.NewReader(strings.Repeat("x", size)), 5 * time.Millisecond}

@@ -38,13 +38,6 @@ func Agent(a *cli.App) *cobra.Command {
 	}
 	c = cli.NewCommand("agent --route KIND=PATTERN [-- COMMAND...]", "Run an HTTP or WebSocket service as a member", afterDash, func(ctx context.Context, args []string) error {
 		g.config.Command = args
-		g.config.ExtendStop = !c.Flags().Changed("stop-timeout")
-		if !c.Flags().Changed("leave-timeout") {
-			g.config.FitLeaveTimeout()
-		}
-		if !c.Flags().Changed("repeat-get-after") {
-			g.config.EndGetAfter = agent.EndGetAfterDefault
-		}
 		err := cli.RejectZero(c.Flags(), "weight")
 		if err == nil {
 			err = g.run(ctx, c.Flags())
@@ -125,14 +118,14 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.HookTimeout, "hook-timeout", 10*time.Second, "timeout of the activate, start and alarm hooks")
 	f.DurationVar(&c.ResponseTimeout, "response-timeout", 30*time.Second, "time for the service to send a response's headers")
 	f.DurationVar(&c.IdleTimeout, "idle-timeout", 10*time.Minute, "release a key that has had no request or open connection for this long (0: never)")
-	f.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "time for each step of a stop: running requests, the deactivate hook, and the service's exit; if not set, requests and the exit may use more of --leave-timeout")
+	f.DurationVar(&c.StopTimeout, "stop-timeout", agent.StopTimeoutDefault, "time for each step of a stop: running requests, the deactivate hook, and the service's exit; at 10s, requests and the exit may use more of --leave-timeout")
 	f.DurationVar(&c.Member.Linger, "linger", 0, "after SIGTERM, take no new keys, and wait this long for keys to become idle and connections to close; a second SIGTERM ends the wait")
-	f.DurationVar(&c.LeaveTimeout, "leave-timeout", 30*time.Second, "time for the whole shutdown, apart from --linger; if not set, it grows with --stop-timeout and --shutdown-delay")
+	f.DurationVar(&c.LeaveTimeout, "leave-timeout", agent.LeaveTimeoutDefault, "time to release all keys after SIGTERM and --linger; at 30s, it grows with --stop-timeout and --shutdown-delay")
 	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second, "keep forwarding requests for this long after a shutdown has released the keys, until load balancers and other agents have noticed")
-	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", 0, "send a GET to the next owner if it has no response this long after its key began to stop, and other requests wait (0: let it run; not set: respond 504 after 1.5s)")
+	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", 0, "send a GET to the next owner if it has no response this long after its key began to stop, and other requests wait (0: let it run)")
 	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations, "maximum concurrent activate hooks of a kind, and deactivate hooks")
 	f.StringVar(&c.RunDir, "run-dir", "", "directory of this container alone that outlasts its restart, so that the next agent frees the keys of a killed one; needs PID 1 (default: none)")
-	f.BoolVar(&g.check, "check", false, "validate the settings, the TLS files and the command, and exit without starting")
+	f.BoolVar(&g.check, "check", false, "validate the settings, the TLS files and the command, print the time limits of a stop, and exit without starting")
 	cli.IgnoreEnvironment(f, "check")
 	addOTLPFlag(f, &g.otlp)
 	f.StringVar(&g.level, "log-level", "info", "trace, debug, info, warn or error")
@@ -198,7 +191,15 @@ func (g *agentCmd) runCheck(name string) error {
 	}
 	// Opening a client validates its flags and the TLS files, and waits for no server.
 	return g.WithCachingClient(0, nil, func(*lookupclient.Client) error {
-		return g.Printer.Print(map[string]bool{"valid": true}, func(r *output.Rows) { r.Line("the configuration of %s is valid", name) })
+		steps := g.config.StopSteps()
+		return g.Printer.Print(map[string]any{"valid": true, "stop": steps}, func(r *output.Rows) {
+			r.Line("the configuration of %s is valid", name)
+			r.Line("")
+			r.Row("AFTER SIGTERM", "LIMIT")
+			for _, s := range steps {
+				r.Row(s.Step, s.Limit)
+			}
+		})
 	})
 }
 

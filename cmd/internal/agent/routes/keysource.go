@@ -1,4 +1,4 @@
-package agent
+package routes
 
 import (
 	"cmp"
@@ -63,12 +63,24 @@ type querySource string
 
 func (s querySource) String() string { return string(s) }
 
-func (s querySource) keys(req *http.Request) ([]string, error) {
-	query, err := url.ParseQuery(req.URL.RawQuery)
-	if err != nil {
-		return nil, fmt.Errorf("invalid query: %w", err)
+// keys judges only the parameters that a service could read as the key. Some split at semicolons too.
+func (s querySource) keys(req *http.Request) (keys []string, _ error) {
+	isKey := func(pair string) bool {
+		name, _, _ := strings.Cut(pair, "=")
+		name, _ = url.QueryUnescape(name)
+		return strings.TrimSpace(name) == string(s)
 	}
-	return query[string(s)], nil
+	for parameter := range strings.SplitSeq(req.URL.RawQuery, "&") {
+		if !slices.ContainsFunc(strings.Split(parameter, ";"), isKey) {
+			continue
+		}
+		query, err := url.ParseQuery(parameter)
+		if err != nil {
+			return nil, fmt.Errorf("invalid query: %w", err)
+		}
+		keys = append(keys, query[string(s)]...)
+	}
+	return keys, nil
 }
 
 // headerSource is the name of a header.
@@ -78,16 +90,16 @@ func (s headerSource) String() string { return string(s) }
 
 func (s headerSource) keys(req *http.Request) (keys []string, _ error) {
 	for name, values := range req.Header {
-		if sameHeader(name, string(s)) {
+		if SameHeader(name, string(s)) {
 			keys = append(keys, values...)
 		}
 	}
 	return keys, nil
 }
 
-// sameHeader reports whether a service may read two header names as one. CGI and WSGI do not tell
+// SameHeader reports whether a service may read two header names as one. CGI and WSGI do not tell
 // an underscore from a dash.
-func sameHeader(a, b string) bool {
+func SameHeader(a, b string) bool {
 	return len(a) == len(b) && strings.EqualFold(strings.ReplaceAll(a, "_", "-"), strings.ReplaceAll(b, "_", "-"))
 }
 
@@ -96,16 +108,21 @@ type cookieSource string
 
 func (s cookieSource) String() string { return "the cookie " + string(s) }
 
-// keys does not use [http.Request.Cookies], which skips values that other servers accept.
+// keys returns the first value, which is the one with the longest path. It removes different values
+// from req, so that the service cannot read another key. It does not use [http.Request.Cookies], which
+// skips values that other servers accept.
 func (s cookieSource) keys(req *http.Request) (keys []string, _ error) {
-	for _, line := range req.Header["Cookie"] {
-		for pair := range strings.SplitSeq(line, ";") {
-			if key := cookieKey(pair, string(s)); key != "" {
-				keys = append(keys, key)
+	for i, line := range req.Header["Cookie"] {
+		pairs := slices.DeleteFunc(strings.Split(line, ";"), func(pair string) bool {
+			key := cookieKey(pair, string(s))
+			if key != "" && keys == nil {
+				keys = []string{key}
 			}
-		}
+			return key != "" && key != keys[0]
+		})
+		req.Header["Cookie"][i] = strings.Join(pairs, ";")
 	}
-	return slices.Compact(keys), nil // a browser repeats a cookie that was set for several paths
+	return keys, nil
 }
 
 // cookieKey returns the decoded value of "name=value", or "" if the pair has another name.

@@ -1,4 +1,4 @@
-package agent
+package service
 
 import (
 	"context"
@@ -11,19 +11,20 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/httpproxy"
 )
 
 // activity tells a slow service from one that hangs. It watches the connections that carry requests
 // and hooks: whatever the service sends on them is progress. It is safe for concurrent use.
 type activity struct {
-	host           host
+	host           Host
 	backlogTimeout time.Duration
 
 	begin    time.Time
 	lastRead atomic.Int64 // a duration since begin
 	blocked  atomic.Int64 // likewise; see recordBlockingUpload
 	waiting  atomic.Int64 // connections on which the agent was the last to send
-	requests requestSet
+	requests *Requests
 }
 
 // dial returns a watched connection to the service. A timeout means that its listen backlog is full,
@@ -31,7 +32,7 @@ type activity struct {
 func (a *activity) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	deadline := time.Now().Add(a.backlogTimeout)
 	for {
-		conn, err := a.host.dialService(ctx, network, address)
+		conn, err := a.host.DialService(ctx, network, address)
 		if err == nil {
 			return &watchedConn{Conn: conn, activity: a}, nil
 		}
@@ -47,38 +48,42 @@ func (a *activity) lastSent() time.Time { return a.begin.Add(time.Duration(a.las
 func (a *activity) hasSentSince(t time.Time) bool { return !a.lastSent().Before(t) }
 
 // hasWork reports whether the service may be working on a request.
-func (a *activity) hasWork() bool { return a.waiting.Load() > 0 || !a.requests.isEmpty() }
+func (a *activity) hasWork() bool {
+	return a.waiting.Load() > 0 || a.requests.Any(func(r *Request) bool { return !r.isSocket })
+}
 
 // recordBlockingUpload records that the service was reading an upload at t, and had no thread left
 // for a health check. A hook then cannot get its turn either.
 func (a *activity) recordBlockingUpload(t time.Time) { a.blocked.Store(int64(t.Sub(a.begin))) }
 
-// withSilenceLimit returns a context that is canceled once the service has sent nothing for limit.
-// If other requests than the caller's are waiting, a long one may be ahead, so it adds extra. The
-// context ends after total in any case. All three count from the end of a blocking upload, if that
-// is within uploadProgressMax. The caller must cancel parent.
-func (a *activity) withSilenceLimit(parent context.Context, limit, extra, total time.Duration) context.Context {
-	ctx, cancel := context.WithCancelCause(parent)
+// WithSilenceLimit returns a context that is canceled once the service has sent nothing for limit.
+// If other requests than the caller's are waiting, a long one may be ahead, so it adds the response
+// timeout. The context ends after total in any case. All three count from the end of a blocking
+// upload, if that is within uploadProgressMax.
+func (s *Service) WithSilenceLimit(limit, total time.Duration) (context.Context, context.CancelFunc) {
+	a := s.activity
+	ctx, cancel := context.WithCancelCause(s.Context)
 	begin := time.Since(a.begin)
 	go func() {
 		for left := limit; left > 0 && ctxtime.Wait(ctx, left); {
 			turn := min(max(begin, time.Duration(a.blocked.Load())), begin+uploadProgressMax)
 			waited := time.Since(a.begin) - turn
 			if waited >= total {
-				cancel(noResponse(total))
+				cancel(NoResponse(total))
 			}
 			left = limit - min(time.Since(a.lastSent()), waited)
 			if left <= 0 && a.waiting.Load() > 1 {
-				left += extra
+				left += s.config.ResponseTimeout
 			}
 			left = min(left, total-waited)
 		}
-		cancel(noResponse(limit))
+		cancel(NoResponse(limit))
 	}()
-	return ctx
+	return ctx, func() { cancel(nil) }
 }
 
-func noResponse(timeout time.Duration) error {
+// NoResponse returns the error for a timeout.
+func NoResponse(timeout time.Duration) error {
 	return fmt.Errorf("no response within %v: %w", timeout, os.ErrDeadlineExceeded)
 }
 
@@ -121,7 +126,7 @@ func (c *watchedConn) Close() error {
 }
 
 // CloseWrite lets a proxy pass on a half-close.
-func (c *watchedConn) CloseWrite() error { return closeWrite(c.Conn) }
+func (c *watchedConn) CloseWrite() error { return httpproxy.CloseWrite(c.Conn) }
 
 // SyscallConn lets the pool check an idle connection.
 func (c *watchedConn) SyscallConn() (syscall.RawConn, error) {

@@ -1,4 +1,4 @@
-package agent
+package routes
 
 import (
 	"cmp"
@@ -15,74 +15,74 @@ import (
 // it before they split it, ignore case, or resolve dots. The agent passes the path on unchanged, so
 // it rejects one that such a service could read as a hook, or as the path of another key.
 
-// rejection is the response to a request that the agent does not pass on.
-type rejection struct {
-	status int
-	text   string
+// Rejection is the response to a request that the agent does not pass on.
+type Rejection struct {
+	Status int
+	Text   string
 }
 
 var (
-	noRoute       = &rejection{http.StatusNotFound, "no route matches this path"}
+	noRoute       = &Rejection{http.StatusNotFound, "no route matches this path"}
 	ambiguousPath = badRequest("the path is ambiguous: once normalized, it matches another route")
 )
 
-func badRequest(format string, args ...any) *rejection {
-	return &rejection{http.StatusBadRequest, fmt.Sprintf(format, args...)}
+func badRequest(format string, args ...any) *Rejection {
+	return &Rejection{http.StatusBadRequest, fmt.Sprintf(format, args...)}
 }
 
-// target is what a request is for.
-type target struct {
-	// id has no key if any copy that hosts its kind may serve the request.
-	id       placement.Identity
-	secret   bool      // the key is a cookie, so it is not logged
-	creation *creation // non-nil if the response may have a new key
-	releases bool      // a successful response ends the key
+// Target is what a request is for.
+type Target struct {
+	// ID has no key if any copy that hosts its kind may serve the request.
+	ID       placement.Identity
+	Secret   bool      // the key is a cookie, so it is not logged
+	Creation *Creation // non-nil if the response may have a new key
+	Releases bool      // a successful response ends the key
 }
 
-// match returns the target of a request.
-func (t *routeTable) match(req *http.Request) (target, *rejection) {
+// Match returns the target of a request.
+func (t *Table) Match(req *http.Request) (Target, *Rejection) {
 	if !strings.HasPrefix(req.URL.EscapedPath(), "/") {
-		return target{}, noRoute
+		return Target{}, noRoute
 	}
 	segments := splitPath(req.URL)
 	normalized, dots := normalize(segments)
 	if t.isHook(normalized) {
-		return target{}, noRoute
+		return Target{}, noRoute
 	}
 	if dots {
-		return target{}, badRequest("the path has a . or .. segment")
+		return Target{}, badRequest("the path has a . or .. segment")
 	}
 	r := t.find(segments, equal)
 	c := t.findCreation(req, normalized)
 	if r == nil && c == nil {
-		return target{}, t.explainMiss(segments)
+		return Target{}, t.explainMiss(segments)
 	}
 	if other := t.find(normalized, strings.EqualFold); other != nil && other != r && other.kind != "" {
-		return target{}, ambiguousPath
+		return Target{}, ambiguousPath
 	}
 
-	var to target
+	var to Target
 	if !isPreflight(req) {
-		to.creation = c
+		to.Creation = c
 	}
 	switch {
 	case r == nil || r.kind == "":
-		to.id.Kind = t.kinds[0]
+		to.ID.Kind = t.Kinds[0]
 	case c != nil && c.shadows(r):
 		if !hasPrefix(segments, c.segments, equal) { // /games/CREATE may be the path of a key
-			return target{}, ambiguousPath
+			return Target{}, ambiguousPath
 		}
 	default:
-		var rejected *rejection
+		var rejected *Rejection
 		optional := r.optional || c != nil || isPreflight(req)
-		if to.id, rejected = r.identity(req, segments, optional); rejected != nil {
-			return target{}, rejected
+		if to.ID, rejected = r.identity(req, segments, optional); rejected != nil {
+			return Target{}, rejected
 		}
-		_, to.secret = r.source.(cookieSource)
-		to.releases = slices.ContainsFunc(t.releases, func(e endpoint) bool { return e.matches(req.Method, normalized) })
+		_, to.Secret = r.source.(cookieSource)
+		to.Releases = slices.ContainsFunc(t.releases, func(e endpoint) bool { return e.matches(req.Method, normalized) })
 	}
-	if c != nil && to.id.Key == "" {
-		to.id.Kind = c.kind
+	if c != nil && to.ID.Key == "" {
+		to.ID.Kind = c.Kind
 	}
 	return to, nil
 }
@@ -115,7 +115,7 @@ func normalize(segments []string) (normalized []string, dots bool) {
 
 func isDotSegment(s string) bool { return s == "." || s == ".." }
 
-func (t *routeTable) isHook(segments []string) bool {
+func (t *Table) isHook(segments []string) bool {
 	return t.hooks != nil && hasPrefix(segments, t.hooks.segments, strings.EqualFold)
 }
 
@@ -126,7 +126,7 @@ func hasPrefix(segments, pattern []string, equal func(a, b string) bool) bool {
 	})
 }
 
-func (t *routeTable) find(segments []string, equal func(a, b string) bool) *route {
+func (t *Table) find(segments []string, equal func(a, b string) bool) *route {
 	for _, r := range t.routes {
 		if hasPrefix(segments, r.segments, equal) {
 			return r
@@ -136,7 +136,7 @@ func (t *routeTable) find(segments []string, equal func(a, b string) bool) *rout
 }
 
 // explainMiss tells a path that lacks only its key from one that has no route.
-func (t *routeTable) explainMiss(segments []string) *rejection {
+func (t *Table) explainMiss(segments []string) *Rejection {
 	for _, r := range t.routes {
 		if i := r.keySegment; i >= 0 && hasPrefix(segments, r.segments[:i], strings.EqualFold) && (len(segments) == i || segments[i] == "") {
 			return badRequest("the key is missing from the path")
@@ -147,7 +147,7 @@ func (t *routeTable) explainMiss(segments []string) *rejection {
 
 // identity reads the key of a request that matches r. If an optional key is missing or empty, the
 // result has only the kind.
-func (r *route) identity(req *http.Request, segments []string, optional bool) (id placement.Identity, _ *rejection) {
+func (r *route) identity(req *http.Request, segments []string, optional bool) (id placement.Identity, _ *Rejection) {
 	for i := range r.segments {
 		if strings.Contains(segments[i], "/") && (i != r.keySegment || !r.keyIsRest) {
 			return id, badRequest("the path has an encoded slash in segment %d", i+1)

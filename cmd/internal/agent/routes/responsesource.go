@@ -1,4 +1,4 @@
-package agent
+package routes
 
 import (
 	"bytes"
@@ -114,7 +114,7 @@ const jsonBytesMax = 1 << 20
 type jsonField []string
 
 func (s jsonField) key(resp *http.Response) (string, error) {
-	if !isSuccess(resp.StatusCode) {
+	if resp.StatusCode/100 != 2 {
 		return "", nil
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, jsonBytesMax+1))
@@ -145,5 +145,3 @@ func (s jsonField) key(resp *http.Response) (string, error) {
 	}
 	return "", fmt.Errorf("the field %s is neither a string nor a number", strings.Join(s, "."))
 }
-
-func isSuccess(status int) bool { return status/100 == 2 }

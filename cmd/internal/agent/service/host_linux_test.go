@@ -1,4 +1,4 @@
-package agent
+package service
 
 import (
 	"errors"
@@ -9,18 +9,18 @@ import (
 )
 
 func TestUpstream_FullBacklog(t *testing.T) {
-	u := upstreamAddress{"unix", t.TempDir() + "/s"}
+	u := Address{"unix", t.TempDir() + "/s"}
 	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = syscall.Close(fd) }()
-	if err := errors.Join(syscall.Bind(fd, &syscall.SockaddrUnix{Name: u.address}), syscall.Listen(fd, 0)); err != nil {
+	if err := errors.Join(syscall.Bind(fd, &syscall.SockaddrUnix{Name: u.Address}), syscall.Listen(fd, 0)); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
 		dial := func() error {
-			conn, err := newOSHost(nil, u).dialService(t.Context(), "", "")
+			conn, err := NewHost(nil, u, 0).DialService(t.Context(), "", "")
 			if err != nil {
 				return err
 			}
@@ -38,7 +38,7 @@ func TestUpstream_FullBacklog(t *testing.T) {
 		}
 		_ = syscall.Listen(fd, 2) // room for one connection, which would block a service with one thread
 		begin := time.Now()
-		if pids := newOSHost(nil, u).workers(t.Context()); len(pids) != 1 || time.Since(begin) > 200*time.Millisecond {
+		if pids := NewHost(nil, u, 0).Workers(t.Context()); len(pids) != 1 || time.Since(begin) > 200*time.Millisecond {
 			t.Errorf("got the workers %v after %v, want one within 200ms", pids, time.Since(begin))
 		}
 	})

@@ -1,52 +1,29 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// A renewal is a request that has a key and creates another, such as a login. Only the first key's
+// A key rotation is a request that has a key and creates another, such as a login. Only the first key's
 // owner can take the second, and the cluster places nothing on a full or cordoned member. So the
-// agent reserves room for renewals, and delays its cordon.
+// agent reserves room for rotations, and delays its cordon.
 
 // roomTimeout is how long a new key waits for the release of replaced ones.
-const roomTimeout = 3 * time.Second
+const roomTimeout, roomRetryDelay = 3 * time.Second, 10 * time.Millisecond
 
-// hasRenewals reports whether a request with a key can match --create.
-func (t *routeTable) hasRenewals() bool {
-	return slices.ContainsFunc(t.creations, func(c *creation) bool {
-		var example []string
-		for _, s := range c.segments {
-			example = append(example, cmp.Or(s, "*"))
-		}
-		r := t.find(example, equal)
-		hasKey := r != nil && r.kind != "" && !c.shadows(r)
-		return hasKey || c.subtree
-	})
-}
-
-// createsAllKinds reports whether each kind has --create, and therefore the strategy prefer-local.
-func (t *routeTable) createsAllKinds() bool {
-	for _, kind := range t.kinds {
-		if !slices.ContainsFunc(t.creations, func(c *creation) bool { return c.kind == kind }) {
-			return false
-		}
-	}
-	return true
-}
-
-// renewalReserve returns the part of the capacity that requests without a key may not use.
-func (t *routeTable) renewalReserve(capacity uint32) int64 {
-	if capacity < 2 || !t.hasRenewals() {
+// rotationReserve returns the part of the capacity that requests without a key may not use.
+func rotationReserve(t *routes.Table, capacity int) int {
+	if capacity < 2 || !t.HasRotations() {
 		return 0
 	}
-	return int64(max(1, capacity/10))
+	return max(1, capacity/10)
 }
 
 // awaitRoom waits until member has room for a key, or for roomTimeout. The caller must call done
@@ -55,7 +32,7 @@ func (c *creator) awaitRoom(ctx context.Context, member *lookupclient.Member) (d
 	capacity := int64(c.config.Member.Capacity)
 	ctx, cancel := context.WithTimeout(ctx, roomTimeout)
 	defer cancel()
-	for ; ; ctxtime.Wait(ctx, creationPollInterval) {
+	for ; ; ctxtime.Wait(ctx, roomRetryDelay) {
 		loadMax := capacity - c.placing.Add(1)
 		if capacity == 0 || ctx.Err() != nil || c.hasAtMost(ctx, member.State(), loadMax) {
 			return func() { c.placing.Add(-1) }
@@ -76,15 +53,4 @@ func (c *creator) hasAtMost(ctx context.Context, member lookupclient.MemberState
 	return !slices.ContainsFunc(list.GetMembers(), func(m *apiv1.Member) bool {
 		return m.Incarnation == uint64(member.Incarnation) && int64(m.Settled+m.Pending) > keys
 	})
-}
-
-// mayRenew reports whether a lingering agent must still be able to take keys. Other agents send it
-// no new ones even without a cordon, because they prefer themselves.
-func (c *creator) mayRenew() bool {
-	for a := range c.held.Range {
-		if !a.(*lookupclient.Activation).Kept() {
-			return c.delaysCordon
-		}
-	}
-	return false
 }

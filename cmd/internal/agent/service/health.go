@@ -1,4 +1,4 @@
-package agent
+package service
 
 import (
 	"cmp"
@@ -17,8 +17,8 @@ const (
 	readyInterval = 50 * time.Millisecond
 )
 
-// awaitReady waits for the first successful health check.
-func (s *service) awaitReady(ctx context.Context) error {
+// AwaitReady waits for the first successful health check.
+func (s *Service) AwaitReady(ctx context.Context) error {
 	deadline := time.Now().Add(s.config.StartTimeout)
 	for {
 		err := s.checkHealth(ctx, min(s.config.HealthInterval, s.config.StartTimeout))
@@ -27,24 +27,24 @@ func (s *service) awaitReady(ctx context.Context) error {
 		}
 		if isTimeout(err) && s.config.Health == "" {
 			err = fmt.Errorf("%w; if the service never responds to GET /, set --health to another path", err)
-			s.report.warn("waiting for the service", "error", err)
+			s.config.Warn("waiting for the service", "error", err)
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-s.ctx.Done():
-			return fmt.Errorf("%v before it was ready", context.Cause(s.ctx))
+		case <-s.Context.Done():
+			return fmt.Errorf("%v before it was ready", context.Cause(s.Context))
 		case <-time.After(readyInterval):
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the service was not ready at --upstream %s within --start-timeout %v: %w", s.address.address, s.config.StartTimeout, err)
+			return fmt.Errorf("the service was not ready at --upstream %s within --start-timeout %v: %w", s.config.Upstream.Address, s.config.StartTimeout, err)
 		}
 	}
 }
 
-// watchHealth retires a service that rejects its health checks, and kills one that hangs. It returns
+// WatchHealth retires a service that rejects its health checks, and kills one that hangs. It returns
 // when ctx is done.
-func (s *service) watchHealth(ctx context.Context) {
+func (s *Service) WatchHealth(ctx context.Context) {
 	ticker := time.NewTicker(s.config.HealthInterval)
 	defer ticker.Stop()
 	var failures, timeouts int // consecutive ones; a timeout is also a failure
@@ -71,11 +71,11 @@ func (s *service) watchHealth(ctx context.Context) {
 			firstFailure = begin
 		}
 		failures++
-		failure := serviceFailure{reasonUnhealthy, fmt.Errorf("the service failed %d health checks: %w", failures, err)}
+		failure := Failure{ReasonUnhealthy, fmt.Errorf("the service failed %d health checks: %w", failures, err)}
 		if !isTimeout(err) {
 			timeouts = 0
 			if failures >= healthFailuresMax {
-				s.retire(failure)
+				s.Retire(failure)
 			}
 			continue
 		}
@@ -89,18 +89,18 @@ func (s *service) watchHealth(ctx context.Context) {
 		silence := min(time.Since(lastAlive), time.Since(lastUpload))
 		mayBeWorking := hadWork && silence < s.config.ResponseTimeout+s.config.HealthInterval
 		if timeouts >= healthFailuresMax && !mayBeWorking {
-			s.kill(failure)
+			s.Kill(failure)
 		}
 	}
 }
 
 // checkHealth makes one health check. Without --health, any response will do. A connection would
 // not, because the kernel accepts those for a process that hangs.
-func (s *service) checkHealth(ctx context.Context, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, noResponse(timeout))
+func (s *Service) checkHealth(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, NoResponse(timeout))
 	defer cancel()
 	_, err := s.call(ctx, s.healthTransport, http.MethodGet, cmp.Or(s.config.Health, "/"), nil)
-	if statusOf(err) != 0 && s.config.Health == "" {
+	if StatusOf(err) != 0 && s.config.Health == "" {
 		return nil
 	}
 	return err

@@ -1,6 +1,7 @@
-package agent
+package service
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,26 +21,27 @@ const (
 	killTimeout = 10 * time.Second
 )
 
-// osProcess implements [process]. One goroutine owns the tree.
+// osProcess implements [Process]. One goroutine owns the tree.
 type osProcess struct {
-	terminated, killed *event
-	patience           time.Duration // for a parent to pass SIGTERM on
-	gone               chan struct{} // closed when no process is left, or err is set
-	err                error         // names the processes that could not be killed
+	terminate, kill context.CancelFunc
+	gone            chan struct{} // closed when no process is left, or err is set
+	err             error         // names the processes that could not be killed
 }
 
-func (p *osProcess) terminate() { p.terminated.fire() }
-func (p *osProcess) kill()      { p.killed.fire() }
+func (p *osProcess) Terminate() { p.terminate() }
+func (p *osProcess) Kill()      { p.kill() }
 
-func (p *osProcess) wait() error {
+func (p *osProcess) Wait() error {
 	<-p.gone
 	return p.err
 }
 
 // startProcess starts a command. If the command exits before it gets a signal, startProcess calls
 // onExit and kills the rest of the tree.
-func startProcess(command, env []string, patience time.Duration, onExit func(status int)) (*osProcess, error) {
-	p := &osProcess{terminated: newEvent(), killed: newEvent(), patience: patience, gone: make(chan struct{})}
+func startProcess(command, env []string, signalDelay time.Duration, onExit func(status int)) (*osProcess, error) {
+	terminated, terminate := context.WithCancel(context.Background())
+	killed, kill := context.WithCancel(context.Background())
+	p := &osProcess{terminate: terminate, kill: kill, gone: make(chan struct{})}
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // Linux kills the command when this thread exits
@@ -55,15 +57,15 @@ func startProcess(command, env []string, patience time.Duration, onExit func(sta
 		tree, err := proctree.Start(cmd, "BERTH_AGENT_RUN")
 		started <- err
 		if err == nil {
-			p.watch(tree, children, onExit)
+			watchTree(tree, children, terminated.Done(), killed.Done(), signalDelay, onExit)
 			p.err = killTree(tree)
 		}
 	}()
 	return p, <-started
 }
 
-// watch reaps children, and returns when the tree has exited after SIGTERM, or must be killed.
-func (p *osProcess) watch(tree *proctree.Tree, children <-chan os.Signal, onExit func(int)) {
+// watchTree reaps children, and returns when the tree has exited after SIGTERM, or must be killed.
+func watchTree(tree *proctree.Tree, children <-chan os.Signal, terminate, kill <-chan struct{}, signalDelay time.Duration, onExit func(int)) {
 	for {
 		select {
 		case <-children:
@@ -72,10 +74,10 @@ func (p *osProcess) watch(tree *proctree.Tree, children <-chan os.Signal, onExit
 				onExit(tree.Status)
 				return
 			}
-		case <-p.terminated.done:
-			terminateTree(tree, p.patience, p.killed.done)
+		case <-terminate:
+			terminateTree(tree, signalDelay, kill)
 			return
-		case <-p.killed.done:
+		case <-kill:
 			return
 		}
 	}
@@ -85,15 +87,15 @@ func (p *osProcess) watch(tree *proctree.Tree, children <-chan os.Signal, onExit
 // It leaves alone those that start later, which may be part of the service's shutdown.
 //
 // A wrapper such as npm passes the signal on, and many programs exit at once at a second one. So a
-// process gets the signal only when its parent has exited, or after patience.
-func terminateTree(tree *proctree.Tree, patience time.Duration, kill <-chan struct{}) {
+// process gets the signal only when its parent has exited, or after signalDelay.
+func terminateTree(tree *proctree.Tree, signalDelay time.Duration, kill <-chan struct{}) {
 	left, running := tree.Remaining()
 	begin, original, sent := time.Now(), map[proctree.ID]bool{}, map[proctree.ID]bool{}
 	for _, p := range left {
 		original[p.ID] = true
 	}
 	for ; running; left, running = tree.Remaining() {
-		if time.Since(begin) < patience {
+		if time.Since(begin) < signalDelay {
 			left = proctree.Roots(left)
 		}
 		proctree.Terminate(slices.DeleteFunc(left, func(p proctree.Process) bool { return !original[p.ID] }), sent)

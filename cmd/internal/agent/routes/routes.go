@@ -1,4 +1,6 @@
-package agent
+// Package routes finds the key of a request, and the key that a response creates. See
+// docs/agent-routes.md.
+package routes
 
 import (
 	"cmp"
@@ -114,24 +116,31 @@ func compareRoutes(a, b *route) int {
 	return 0
 }
 
-// routeTable holds the values of --route, --pass, --hooks, --create and --release.
-type routeTable struct {
+// Table holds the values of --route, --pass, --hooks, --create and --release.
+type Table struct {
 	routes    []*route // the most specific first
-	kinds     []string // of each --route, in the user's order
+	Kinds     []string // of each --route, in the user's order
 	hooks     *route   // nil without --hooks
-	creations []*creation
+	creations []*Creation
 	releases  []endpoint
 }
 
-func newRouteTable(c *Config) (*routeTable, error) {
-	t := &routeTable{}
+// Config has the values of the flags with these names.
+type Config struct {
+	Routes, Pass, Create, Release []string
+	Hooks                         string
+}
+
+// New returns a table. Its error lists the invalid settings.
+func New(c Config) (*Table, error) {
+	t := &Table{}
 	var errs []error
 	if len(c.Routes) == 0 {
 		errs = append(errs, errors.New("--route is required, for example --route 'doc=/docs/{key}'"))
 	}
 	if c.Hooks != "" {
 		if hooks, err := parsePrefix("hooks", c.Hooks); err != nil || len(hooks.segments) == 0 {
-			errs = append(errs, invalid("hooks", c.Hooks, "must be a path below /, such as /berth"))
+			errs = append(errs, fmt.Errorf("invalid --hooks %.200q: must be a path below /, such as /berth", c.Hooks))
 		} else {
 			t.hooks = hooks
 		}
@@ -139,7 +148,7 @@ func newRouteTable(c *Config) (*routeTable, error) {
 	addAll := func(flag string, values []string, add func(text string) error) {
 		for _, text := range values {
 			if err := add(text); err != nil {
-				errs = append(errs, invalid(flag, text, "%v", err))
+				errs = append(errs, fmt.Errorf("invalid --%s %.200q: %w", flag, text, err))
 			}
 		}
 	}
@@ -150,16 +159,16 @@ func newRouteTable(c *Config) (*routeTable, error) {
 	return t, errors.Join(errs...)
 }
 
-func (t *routeTable) addRoute(text string) error {
+func (t *Table) addRoute(text string) error {
 	r, err := parseRoute(text)
 	if err != nil {
 		return err
 	}
-	t.kinds = append(t.kinds, r.kind)
+	t.Kinds = append(t.Kinds, r.kind)
 	return t.add(r)
 }
 
-func (t *routeTable) addPass(text string) error {
+func (t *Table) addPass(text string) error {
 	r, err := parsePrefix("pass", text)
 	if err != nil {
 		return err
@@ -167,14 +176,14 @@ func (t *routeTable) addPass(text string) error {
 	return t.add(r)
 }
 
-func (t *routeTable) checkReachable(segments []string) error {
+func (t *Table) checkReachable(segments []string) error {
 	if t.isHook(segments) {
 		return fmt.Errorf("it is below --hooks %s, which no request may reach", t.hooks.text)
 	}
 	return nil
 }
 
-func (t *routeTable) add(r *route) error {
+func (t *Table) add(r *route) error {
 	if err := t.checkReachable(r.segments); err != nil {
 		return err
 	}

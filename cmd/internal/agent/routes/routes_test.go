@@ -1,23 +1,16 @@
-package agent
+package routes
 
 import (
 	"bufio"
 	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 )
 
-func validConfig() Config {
-	c := Config{
-		Command: []string{"service"}, Upstream: "127.0.0.1:3000", Listen: ":8080", Hooks: "/berth", Routes: []string{"doc=/docs/{key}"}, MaxConnections: 1,
-		StartTimeout: time.Second, HealthInterval: time.Second, HookTimeout: time.Second, ResponseTimeout: time.Second, StopTimeout: time.Second, LeaveTimeout: time.Second,
-	}
-	c.MaxHooks = 64
-	c.Member.Name = "a1"
-	return c
-}
+func validConfig() Config { return Config{Hooks: "/berth", Routes: []string{"doc=/docs/{key}"}} }
 
 func TestInvalidRoutes(t *testing.T) {
 	for route, want := range map[string]string{
@@ -45,7 +38,7 @@ func TestInvalidRoutes(t *testing.T) {
 	} {
 		c := validConfig()
 		c.Routes = append(c.Routes, route)
-		if _, err := newRouteTable(&c); err == nil || !strings.HasPrefix(err.Error(), "invalid --route ") || !strings.Contains(err.Error(), want) {
+		if _, err := New(c); err == nil || !strings.HasPrefix(err.Error(), "invalid --route ") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an invalid --route with %q", route, err, want)
 		}
 	}
@@ -114,18 +107,21 @@ func TestMatch_Sources(t *testing.T) {
 	c := validConfig()
 	c.Routes = []string{"user=/me Cookie:sid={key?}", "shop=/shop Host:{key}.Example.com", "site=/site Host:{key}", "room=/ws?room={key?}"}
 	checkMatches(t, c, map[string]string{
-		"/me\nCookie: a=1; sid=s%3A7":       "user/s:7",
-		"/me\nCookie: sid=\"7\"; sid=7":     "user/7",
-		"/me\nCookie: sid = é%":             "user/é%",
-		"/me\nCookie: sid=7\nCookie: sid=8": "400",
-		"/me\nCookie: xsid=7; sid=":         "pass",
-		"/shop\nHost: ACME.example.com.:80": "shop/acme",
-		"/shop\nHost: a.b.example.com":      "400",
-		"/shop\nHost: example.com":          "400",
-		"/site\nHost: a.test:80":            "site/a.test",
-		"/ws":                               "pass",
-		"/ws?room=7":                        "room/7",
-		"/ws?room=&room=7":                  "400",
+		"/me\nCookie: a=1; sid=s%3A7":         "user/s:7",
+		"/me\nCookie: sid=\"7\"; sid=7":       "user/7",
+		"/me\nCookie: sid = é%":               "user/é%",
+		"/me\nCookie: sid=7\nCookie: sid=8":   "user/7",
+		"/me\nCookie: xsid=7; sid=":           "pass",
+		"/shop\nHost: ACME.example.com.:80":   "shop/acme",
+		"/shop\nHost: a.b.example.com":        "400",
+		"/shop\nHost: example.com":            "400",
+		"/site\nHost: a.test:80":              "site/a.test",
+		"/ws":                                 "pass",
+		"/ws?room=7&fields=a;b&zoom=100%&%=1": "room/7",
+		"/ws?room=7&a=1;room=8":               "400",
+		"/ws?room=7%":                         "400",
+		"/ws?room=7":                          "room/7",
+		"/ws?room=&room=7":                    "400",
 	})
 }
 
@@ -177,7 +173,7 @@ func TestInvalidEndpoints(t *testing.T) {
 		} else {
 			c.Release = []string{test.value}
 		}
-		_, err := newRouteTable(&c)
+		_, err := New(c)
 		if err == nil || !strings.HasPrefix(err.Error(), "invalid --"+test.flag) || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: got %v, want an invalid --%s with %q", test.value, err, test.flag, test.want)
 		}
@@ -187,7 +183,7 @@ func TestInvalidEndpoints(t *testing.T) {
 // checkMatches takes request targets, which header lines may follow, and their results.
 func checkMatches(t *testing.T, c Config, cases map[string]string) {
 	t.Helper()
-	table, err := newRouteTable(&c)
+	table, err := New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,21 +196,34 @@ func checkMatches(t *testing.T, c Config, cases map[string]string) {
 		if err != nil {
 			t.Fatalf("%q: %v", request, err)
 		}
-		to, rejected := table.match(req)
-		got := to.id.String()
+		to, rejected := table.Match(req)
+		got := to.ID.String()
 		if rejected != nil {
-			got = strconv.Itoa(rejected.status)
-		} else if to.id.Key == "" {
+			got = strconv.Itoa(rejected.Status)
+		} else if to.ID.Key == "" {
 			got = "pass"
 		}
-		if to.creation != nil {
+		if to.Creation != nil {
 			got += " creates"
 		}
-		if to.releases {
+		if to.Releases {
 			got += " releases"
 		}
 		if got != want {
 			t.Errorf("%.80q: got %s, want %s", request, got, want)
 		}
+	}
+}
+
+func TestMatch_ServiceSeesOneCookie(t *testing.T) {
+	table, err := New(Config{Routes: []string{"user=/ Cookie:sid={key}"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	req := httptest.NewRequest("GET", "/admin", nil)
+	req.Header["Cookie"] = []string{"a=1; sid=7; sid=8;b=2", "c=3; sid=9"}
+	table.Match(req)
+	if got, want := req.Header["Cookie"], []string{"a=1; sid=7;b=2", "c=3"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

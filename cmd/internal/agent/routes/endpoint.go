@@ -1,6 +1,7 @@
-package agent
+package routes
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,7 +15,7 @@ import (
 type endpoint struct {
 	method   string   // empty for any
 	segments []string // of the path; "" is a wildcard
-	subtree  bool     // it also matches everything below the path
+	Subtree  bool     // it also matches everything below the path
 }
 
 var (
@@ -31,14 +32,14 @@ func parseEndpoint(text string) (e endpoint, rest string, err error) {
 	if err := r.parsePath(restWildcard.ReplaceAllString(path, "/")); err != nil {
 		return e, "", err
 	}
-	return endpoint{method: strings.TrimSpace(method), segments: r.segments, subtree: restWildcard.MatchString(path)}, rest, nil
+	return endpoint{method: strings.TrimSpace(method), segments: r.segments, Subtree: restWildcard.MatchString(path)}, rest, nil
 }
 
 func (e endpoint) matches(method string, segments []string) bool {
 	if e.method != "" && e.method != method {
 		return false
 	}
-	if !e.subtree && len(segments) != len(e.segments) {
+	if !e.Subtree && len(segments) != len(e.segments) {
 		return false
 	}
 	return hasPrefix(segments, e.segments, strings.EqualFold)
@@ -50,18 +51,28 @@ func (e endpoint) shadows(r *route) bool {
 	return r.keySegment >= 0 && r.keySegment < len(e.segments) && e.segments[r.keySegment] != ""
 }
 
-// creation is an endpoint at which the service generates keys.
-type creation struct {
+// Creation is an endpoint at which the service generates keys.
+type Creation struct {
 	endpoint
-	kind   string
+	Kind   string
 	source responseSource
+}
+
+// Key returns the key in a response, or "" if it has none. The body remains readable.
+func (c *Creation) Key(resp *http.Response) (string, error) { return c.source.key(resp) }
+
+// Prepare makes sure that Key can read the response to req.
+func (c *Creation) Prepare(req *http.Request) {
+	if _, inBody := c.source.(jsonField); inBody {
+		req.Header.Set("Accept-Encoding", "identity")
+	}
 }
 
 const createForms = "must be 'KIND=[METHOD] /path SOURCE', where SOURCE is HEADER:{key}, " +
 	"Location:/path/{key}, Set-Cookie:NAME={key} or json:FIELD={key}"
 
 // addCreation adds a value of --create.
-func (t *routeTable) addCreation(text string) error {
+func (t *Table) addCreation(text string) error {
 	kind, pattern, _ := strings.Cut(text, "=")
 	kind = strings.TrimSpace(kind)
 	if strings.Count(pattern, "{key}") != 1 {
@@ -75,18 +86,18 @@ func (t *routeTable) addCreation(text string) error {
 	if err != nil {
 		return err
 	}
-	if !slices.Contains(t.kinds, kind) {
+	if !slices.Contains(t.Kinds, kind) {
 		return fmt.Errorf("no --route has the kind %.80q", kind)
 	}
 	if err := t.checkReachable(e.segments); err != nil {
 		return err
 	}
-	t.creations = append(t.creations, &creation{e, kind, source})
+	t.creations = append(t.creations, &Creation{e, kind, source})
 	return nil
 }
 
 // addRelease adds a value of --release.
-func (t *routeTable) addRelease(text string) error {
+func (t *Table) addRelease(text string) error {
 	e, rest, err := parseEndpoint(text)
 	if err != nil {
 		return err
@@ -100,7 +111,7 @@ func (t *routeTable) addRelease(text string) error {
 			example[i] = "*"
 		}
 	}
-	if e.subtree {
+	if e.Subtree {
 		example = append(example, "*")
 	}
 	if r := t.find(example, strings.EqualFold); r == nil || r.kind == "" {
@@ -112,7 +123,7 @@ func (t *routeTable) addRelease(text string) error {
 
 // findCreation returns the first creation that matches a request, or the request that a CORS
 // preflight announces. It returns nil if there is none.
-func (t *routeTable) findCreation(req *http.Request, segments []string) *creation {
+func (t *Table) findCreation(req *http.Request, segments []string) *Creation {
 	method := req.Method
 	if isPreflight(req) {
 		method = req.Header.Get(headerPreflightMethod)
@@ -130,4 +141,27 @@ const headerPreflightMethod = "Access-Control-Request-Method"
 // isPreflight reports whether req is a CORS preflight, which has no cookies or custom headers.
 func isPreflight(req *http.Request) bool {
 	return req.Method == http.MethodOptions && req.Header[headerPreflightMethod] != nil
+}
+
+// HasRotations reports whether a request with a key can match --create.
+func (t *Table) HasRotations() bool {
+	return slices.ContainsFunc(t.creations, func(c *Creation) bool {
+		var example []string
+		for _, s := range c.segments {
+			example = append(example, cmp.Or(s, "*"))
+		}
+		r := t.find(example, equal)
+		hasKey := r != nil && r.kind != "" && !c.shadows(r)
+		return hasKey || c.Subtree
+	})
+}
+
+// CreatesAllKinds reports whether each kind has --create, and therefore the strategy prefer-local.
+func (t *Table) CreatesAllKinds() bool {
+	for _, kind := range t.Kinds {
+		if !slices.ContainsFunc(t.creations, func(c *Creation) bool { return c.Kind == kind }) {
+			return false
+		}
+	}
+	return true
 }

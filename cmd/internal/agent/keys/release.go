@@ -1,0 +1,184 @@
+package keys
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/berth/berth/cmd/internal/agent/routes"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// This file says why a key is released: see decide. Apart from that, the member releases a key that
+// is moved or drained, or whose agent stops. It also applies --idle-timeout, to created keys only
+// after SIGTERM.
+
+// HeaderRelease is the header with which a response ends its key.
+const HeaderRelease = "Berth-Release"
+
+// rejectedMax is how many rejected keys an agent retains, even if it has room for more.
+const rejectedMax = 10_000
+
+type reason int
+
+const (
+	keep     reason = iota
+	ended           // the service has ended the key
+	expired         // no client will send its cookie again
+	idle            // a created key has had no request for its timeout
+	rejected        // the service has rejected all its requests, so it is released if room is needed
+)
+
+var metricLabels = map[reason]string{ended: "service", expired: "service", rejected: "rejected"}
+
+// usage is what the responses show about a key.
+type usage struct {
+	requested bool
+	hasState  bool // a request was not rejected, or the key is exempt from that rule
+	ended     bool
+	created   bool
+	tentative bool // an error response has created it, and no request for it has succeeded
+	shared    bool // the service gave it to several clients, so one client's cookie does not end it
+	cookie    routes.Cookie
+}
+
+// decide returns why a key is released, and when. The time may have passed. inUse indicates a request,
+// an open socket or an always-on key.
+func decide(c *Config, u *usage, inUse bool, lastUsed time.Time) (reason, time.Time) {
+	timeout := c.CreatedIdleTimeout
+	if u.tentative && c.IdleTimeout > 0 {
+		timeout = min(c.IdleTimeout, cmp.Or(timeout, c.IdleTimeout))
+	}
+	canIdle, idleAt := u.created && timeout > 0, lastUsed.Add(timeout)
+	canExpire := !u.shared && !u.cookie.End.IsZero()
+	switch {
+	case u.ended:
+		return ended, lastUsed
+	case inUse:
+	case canExpire && (!canIdle || u.cookie.End.Before(idleAt)):
+		return expired, u.cookie.End
+	case canIdle:
+		return idle, idleAt
+	case u.requested && !u.hasState:
+		return rejected, lastUsed
+	}
+	return keep, time.Time{}
+}
+
+// needsRoom reports whether a rejected key must go. Until then it stays, because a rejection can leave
+// state too, such as a count of wrong PINs.
+func (t *Table) needsRoom() bool {
+	isNearlyFull := func(capacity int) bool { return capacity > 0 && t.counts.staying > capacity-max(1, capacity/10) }
+	return t.rejected.Len() > rejectedMax || isNearlyFull(t.config.Capacity) || isNearlyFull(t.kindCapacity)
+}
+
+// Observe records the response to a request for a key. resp is nil if there was none.
+func (t *Table) Observe(a *lookupclient.Activation, to routes.Target, resp *http.Response) {
+	t.update(a, func(r *record) {
+		r.requested = true
+		r.hasState = r.hasState || resp == nil || !isRejection(resp)
+		if resp == nil {
+			return
+		}
+		r.tentative = r.tentative && resp.StatusCode >= http.StatusBadRequest
+		r.ended = (to.Releases && resp.StatusCode/100 == 2) || strings.EqualFold(resp.Header.Get(HeaderRelease), "true")
+		if to.Secret {
+			r.cookie.Follow(a.Identity, to.Creation, resp)
+		}
+	})
+}
+
+// ObserveCreation records the response that has created a key, and reports whether it was the first.
+func (t *Table) ObserveCreation(a *lookupclient.Activation, from *routes.Creation, resp *http.Response) (first bool) {
+	t.update(a, func(r *record) {
+		if first = !r.created; first {
+			r.tentative = resp.StatusCode >= http.StatusBadRequest
+		}
+		r.created, r.hasState = true, true
+		r.shared = !first
+		r.cookie.Follow(a.Identity, from, resp)
+	})
+	return first
+}
+
+// isRejection is false for a conflict, a lock and a rate limit, which are evidence of state.
+func isRejection(resp *http.Response) bool {
+	showsState := slices.Contains([]int{http.StatusConflict, http.StatusLocked, http.StatusTooManyRequests}, resp.StatusCode)
+	return resp.Request.Method == http.MethodOptions || (resp.StatusCode/100 == 4 && !showsState)
+}
+
+// settle applies decide after each change of an entry. The caller holds mu.
+func (t *Table) settle(id placement.Identity, e *entry) {
+	if e.record == nil {
+		if e.requests == 0 {
+			delete(t.entries, id)
+		}
+		return
+	}
+	a := e.activation
+	switch why, at := t.reconsider(e); {
+	case why == keep:
+	case why == rejected && !e.checked:
+		e.checked = true
+		e.requests++
+		go t.checkRejected(a)
+	case why == rejected:
+		e.inRejected = t.rejected.PushBack(e)
+	case time.Until(at) > 0:
+		e.timer = time.AfterFunc(time.Until(at), func() { t.update(a, func(*record) {}) })
+	default:
+		t.release(e.record, why)
+	}
+	for t.rejected.Len() > 0 && t.needsRoom() {
+		oldest := t.rejected.Front().Value.(*entry)
+		if why, _ := t.reconsider(oldest); why == rejected {
+			t.release(oldest.record, why)
+		}
+	}
+}
+
+// reconsider discards the previous decision about a key, and returns a new one.
+func (t *Table) reconsider(e *entry) (reason, time.Time) {
+	t.unschedule(e.record)
+	if e.released || e.state > Serving {
+		return keep, time.Time{}
+	}
+	return decide(&t.config, &e.usage, e.requests > 0 || e.activation.Kept(), e.lastUsed)
+}
+
+func (t *Table) unschedule(r *record) {
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+	if r.inRejected != nil {
+		t.rejected.Remove(r.inRejected)
+	}
+	r.timer, r.inRejected = nil, nil
+}
+
+func (t *Table) release(r *record, why reason) {
+	if label := metricLabels[why]; label != "" {
+		t.config.Released.WithLabelValues(label).Inc()
+	}
+	r.released = true
+	t.counts.staying--
+	r.activation.Stop()
+}
+
+// checkRejected exempts a key whose release would undo a move: its next request would place it on
+// its previous owner. It also exempts the key if the servers do not respond, because they could not
+// place it again. The call counts as one of the key's requests.
+func (t *Table) checkRejected(a *lookupclient.Activation) {
+	defer t.Leave(a.Identity)
+	req := &apiv1.LookupRequest{Kind: a.Identity.Kind, Key: a.Identity.Key}
+	resp, err := apiv1.NewPlacementsClient(t.config.Client.Conn()).Lookup(a.Context(), req)
+	kind, _, _ := t.config.Client.Kind(a.Context(), req.Kind)
+	t.update(a, func(r *record) {
+		r.hasState = r.hasState || err != nil || resp.GetPlacement().GetReason() == placement.ReasonMoved.String()
+		t.kindCapacity = int(kind.MemberCapacity)
+	})
+}

@@ -1,0 +1,211 @@
+// Package keys holds one record for each key of an agent, and decides when a key is released.
+package keys
+
+import (
+	"container/list"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
+)
+
+// State is a phase of a key in the service. A key moves only to later states, and may skip any.
+type State int
+
+// The states.
+const (
+	Loading  State = iota // the activate hook runs, or the cluster has yet to confirm the key
+	Serving               // it may have requests
+	Stopping              // its last request has ended, and its deactivate hook follows
+	Held                  // its last request has ended, and it waits for the service's exit
+	Dropped               // the service no longer acts for it
+)
+
+// Config configures a [Table].
+type Config struct {
+	Client   *lookupclient.Client
+	Capacity int                    // for new keys; zero means no limit
+	Released *prometheus.CounterVec // by reason
+
+	IdleTimeout, CreatedIdleTimeout time.Duration
+}
+
+// Table is safe for concurrent use. A request enters it before the member admits the request, so none
+// can be accepted while its key is being released.
+type Table struct {
+	config  Config
+	changed chan struct{}
+
+	mu           sync.Mutex
+	entries      map[placement.Identity]*entry // those with a request or a record
+	counts       Counts
+	rejected     list.List // of each *entry that may make room, the least recently used first
+	kindCapacity int       // the --member-capacity of the latest rejected key's kind
+	heldArrivals uint64
+}
+
+// entry is an identity. Its requests can precede an activation, or be forwarded.
+type entry struct {
+	requests int
+	arrivals uint64
+	lastUsed time.Time
+	*record  // nil without an activation; the member runs one at a time
+}
+
+// record is a key under one epoch.
+type record struct {
+	activation *lookupclient.Activation
+	state      State
+	usage
+	checked, released bool
+	timer             *time.Timer
+	inRejected        *list.Element
+}
+
+// Counts has the numbers of records.
+type Counts struct {
+	InState   [Dropped]int
+	Tentative int
+	staying   int // loading or serving, and not released
+}
+
+func (c *Counts) add(r *record, n int) {
+	c.InState[r.state] += n
+	if r.tentative {
+		c.Tentative += n
+	}
+	if r.state <= Serving && !r.released {
+		c.staying += n
+	}
+}
+
+// NewTable returns an empty table.
+func NewTable(c Config) *Table {
+	return &Table{config: c, changed: make(chan struct{}, 1), entries: map[placement.Identity]*entry{}}
+}
+
+// Changed returns a channel on which one receiver learns that a state has changed, or of Notify.
+func (t *Table) Changed() <-chan struct{} { return t.changed }
+
+// Notify signals a change. It does not block.
+func (t *Table) Notify() {
+	select {
+	case t.changed <- struct{}{}:
+	default:
+	}
+}
+
+// Enter counts a request for id, until Leave is called.
+func (t *Table) Enter(id placement.Identity) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.entry(id)
+	e.requests++
+	e.arrivals++
+	if e.record != nil && e.state == Held {
+		t.heldArrivals++
+	}
+}
+
+// Leave ends a request.
+func (t *Table) Leave(id placement.Identity) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.entries[id]
+	e.requests--
+	e.lastUsed = time.Now()
+	t.settle(id, e)
+}
+
+func (t *Table) entry(id placement.Identity) *entry {
+	if t.entries[id] == nil {
+		t.entries[id] = &entry{}
+	}
+	return t.entries[id]
+}
+
+// Set moves a key to a state. Each key must finally be set to Dropped.
+func (t *Table) Set(a *lookupclient.Activation, s State) {
+	t.update(a, func(r *record) { r.state = s })
+	t.Notify()
+}
+
+// update changes the record of a. It creates one unless a has ended, because the first request can
+// precede the call of Set.
+func (t *Table) update(a *lookupclient.Activation, change func(*record)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.entry(a.Identity)
+	defer t.settle(a.Identity, e)
+	isKnown := e.record != nil && e.activation == a
+	if !isKnown && a.Context().Err() != nil {
+		return
+	}
+	if e.record != nil {
+		t.counts.add(e.record, -1)
+		t.unschedule(e.record)
+	}
+	if !isKnown {
+		e.record = &record{activation: a, state: Serving}
+	}
+	if change(e.record); e.state == Dropped {
+		e.record = nil
+	} else {
+		t.counts.add(e.record, 1)
+	}
+}
+
+// Counts returns the current numbers.
+func (t *Table) Counts() Counts {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.counts
+}
+
+// Arrivals returns a number that grows with each request for id, and for any held key. A long poll
+// for id can make all of those wait.
+func (t *Table) Arrivals(id placement.Identity) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries[id]; e != nil {
+		return e.arrivals + t.heldArrivals
+	}
+	return 0
+}
+
+// Find returns the activation of a key that has not been dropped, or nil.
+func (t *Table) Find(id placement.Identity, epoch placement.Epoch) *lookupclient.Activation {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries[id]; e != nil && e.record != nil && e.activation.Epoch == epoch {
+		return e.activation
+	}
+	return nil
+}
+
+// Activations returns those of all keys.
+func (t *Table) Activations() (all []*lookupclient.Activation) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, e := range t.entries {
+		if e.record != nil {
+			all = append(all, e.activation)
+		}
+	}
+	return all
+}
+
+// CanFinish reports whether a key is left that can end by itself, which an always-on key cannot.
+func (t *Table) CanFinish(onlyCreated bool) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, e := range t.entries {
+		if e.record != nil && (e.created || !onlyCreated) && !e.activation.Kept() {
+			return true
+		}
+	}
+	return false
+}

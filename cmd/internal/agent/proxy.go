@@ -1,0 +1,89 @@
+package agent
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/berth/berth/cmd/internal/agent/routes"
+	"github.com/berth/berth/cmd/internal/agent/service"
+	"github.com/berth/berth/cmd/internal/connpool"
+	"github.com/berth/berth/internal/httpproxy"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/httproute"
+)
+
+// The headers that tell the service what a request is for.
+const (
+	headerIdentity = "Berth-Identity"
+	headerEpoch    = "Berth-Epoch"
+)
+
+// serviceProxy passes requests to one run of the service.
+type serviceProxy struct {
+	*service.Service
+	host     string
+	report   *reporter
+	notify   func()      // that Requests has changed
+	stopping atomic.Bool // other copies should take the requests without a key
+}
+
+// newPool returns a pool that has no Dial yet.
+func newPool(responseTimeout time.Duration, report *reporter) *connpool.Pool {
+	return &connpool.Pool{Timeout: responseTimeout, Unread: connpool.Unread, OnStrayBytes: func(err error) {
+		report.log.Warn("opening a new connection for each request until the service restarts; fix the service, or set --upstream-close", "error", err)
+	}}
+}
+
+// serve proxies a request. a is nil if the request needs no key. inspect may change the response
+// before the client sees it. Its error goes to [reporter.serviceError].
+func (p *serviceProxy) serve(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation, inspect func(*http.Response) error) {
+	p.report.served.Inc()
+	r := p.Requests.Add(w, req, a)
+	p.notify()
+	defer p.notify()
+	defer p.Requests.Remove(r)
+	proxy := httpproxy.Proxy{
+		Transport: p.Pool,
+		Rewrite: func(out *http.Request) {
+			p.rewrite(out, a)
+			r.WatchBody(out)
+		},
+		Fail: p.report.serviceError,
+		Inspect: func(resp *http.Response) error {
+			defer p.notify()
+			defer r.Responded.Store(true)
+			hasEvents := strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
+			r.Subscribed.Store(hasEvents && req.Method == http.MethodGet)
+			return inspect(resp)
+		},
+	}
+	if x := accessOf(req); x != nil && x.poll != nil {
+		defer x.poll.watch(&proxy, r).Stop()
+	}
+	proxy.ServeHTTP(w, r.HTTP)
+}
+
+// delimiterEscaper encodes the characters at which some URL parsers end a segment. The service would
+// otherwise read another key than the agent.
+var delimiterEscaper = strings.NewReplacer(`\`, "%5C", "#", "%23")
+
+// rewrite runs after the hop-by-hop headers are removed, so a client cannot have the agent's headers
+// removed by naming them in Connection.
+func (p *serviceProxy) rewrite(out *http.Request, a *lookupclient.Activation) {
+	out.URL.Scheme, out.URL.Host = "http", p.host
+	out.URL.RawPath = delimiterEscaper.Replace(out.URL.RawPath)
+	out.Close = out.ContentLength != 0 && p.LeavesBodies.Load()
+	header := out.Header
+	for name := range header {
+		if routes.SameHeader(name, headerIdentity) || routes.SameHeader(name, headerEpoch) {
+			delete(header, name)
+		}
+	}
+	if a != nil {
+		header[headerIdentity] = []string{a.Identity.Kind + "/" + httproute.EscapeKey(a.Identity.Key)}
+		header[headerEpoch] = []string{strconv.FormatUint(uint64(a.Epoch), 10)}
+	}
+}

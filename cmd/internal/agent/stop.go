@@ -1,0 +1,248 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/berth/berth/cmd/internal/agent/keys"
+	"github.com/berth/berth/cmd/internal/agent/service"
+	"github.com/berth/berth/lookupclient"
+)
+
+// This file has the states of a graceful stop.
+
+// longRequest is the age at which a request that a draining run has admitted counts as long.
+const longRequest = time.Second
+
+var errSaveIsDue = errors.New("the rest of --leave-timeout is needed to save the key")
+
+// cordonAndLinger takes no new keys, and lets keys and requests finish within --linger.
+func (r *run) cordonAndLinger() (runState, error) {
+	r.report.log.Info("leaving the cluster", "keys", r.member.State().Held, "linger", r.linger.limit)
+	defer context.AfterFunc(r.linger.ctx, r.keys.Notify)()
+	defer context.AfterFunc(r.service.Retired, r.keys.Notify)()
+	lingerUntil := func(done func() bool) {
+		r.wait(lookupclient.LingerMax, func() bool { return r.linger.ctx.Err() != nil || r.service.Retired.Err() != nil || done() })
+	}
+	r.creator.stop()
+	r.finishCreations(r.plan.Save)
+	if r.linger.limit == 0 {
+		return stateDraining, nil
+	}
+	// Without a cordon, the agent can still take rotated keys. Other agents send it no new ones,
+	// because they prefer themselves.
+	delaysCordon := r.routes.HasRotations() && r.routes.CreatesAllKinds()
+	lingerUntil(func() bool { return r.creator.pending.Load() == 0 && !(delaysCordon && r.keys.CanFinish(true)) })
+	r.beginLeave()
+	lingerUntil(func() bool {
+		onlyAlwaysOn := r.plan.SavesOnExit && !r.keys.CanFinish(false)
+		return (r.hasLeft.Load() || onlyAlwaysOn) && r.hasNoKeylessRequest()
+	})
+	return stateDraining, nil
+}
+
+// finishCreations waits for the running requests that may create a key. The cluster places none on
+// a member that is leaving.
+func (r *run) finishCreations(limit time.Duration) {
+	begin := time.Now()
+	mayCreate := func(q *service.Request) bool {
+		return !q.Begin.After(begin) && !q.Responded.Load() && accessOf(q.HTTP).target.Creation != nil
+	}
+	r.wait(min(limit, r.plan.Requests), func() bool {
+		return r.service.Retired.Err() != nil || (r.creator.pending.Load() == 0 && !r.service.Requests.Any(mayCreate))
+	})
+}
+
+// drain serves the keys while long requests run, because a stopped key would have to wait for them.
+func (r *run) drain() (runState, error) {
+	r.stopBegan = r.linger.leaveStart()
+	r.proxy.stopping.Store(r.plan.SavesOnExit)
+	if !r.routes.HasRotations() {
+		r.beginLeave() // only cordons the member, until EndLinger
+	}
+	for begin := time.Now(); !r.hooks.stuck.Load() && r.waitForChange(r.drainTimeLeft(begin)); {
+	}
+	r.finishCreations(r.until(r.plan.Serve))
+	return stateLeaving, nil
+}
+
+// drainTimeLeft returns how much longer the keys may be served. That ends with the last request that
+// was running at begin. It also ends once a later request is long: such requests then overlap, and
+// each further one could be cut. A long poll is no sign of that, because its client expects a cut.
+func (r *run) drainTimeLeft(begin time.Time) time.Duration {
+	left, waits := r.until(r.plan.Serve), false
+	for q := range r.service.Requests.All {
+		mayBePoll := q.Activation != nil && q.HTTP.Method == http.MethodGet && !q.Responded.Load()
+		switch {
+		case q.Activation != nil && q.Subscribed.Load(): // its key's stop ends it
+		case mayBePoll && r.config.RepeatGetAfter > 0: // it moves with its key
+		case !q.Begin.After(begin):
+			waits = waits || mayBePoll || r.plan.SavesOnExit // otherwise it delays only its own key
+		case !mayBePoll:
+			left = min(left, longRequest-time.Since(q.Begin))
+		}
+	}
+	if !waits {
+		return 0
+	}
+	return left
+}
+
+// leave stops all keys, and lets the running requests finish.
+func (r *run) leave() (runState, error) {
+	begin := time.Now()
+	r.holding.Store(r.plan.SavesOnExit)
+	r.member.EndLinger()
+	r.beginLeave()
+	keysStopped := func() bool {
+		n := r.keys.Counts().InState
+		allHeld := n[keys.Held] > 0 && n[keys.Serving] == 0
+		return allHeld || r.hasLeft.Load() || r.hooks.stuck.Load()
+	}
+	if !r.wait(r.until(r.plan.Save), keysStopped) && !r.plan.SavesOnExit {
+		r.abortRequests()
+		r.awaitRelease(r.plan.Release-time.Since(begin), keysStopped)
+	}
+	if r.hooks.stuck.Load() {
+		return stateRescuing, nil
+	}
+	r.finishKeylessRequests(min(r.plan.Requests-time.Since(begin), r.until(r.plan.Save)))
+	return stateTerminating, nil
+}
+
+// runKey implements [lookupclient.Kind.Run] without hooks. The member releases a key only after it
+// has returned, so the service can save on SIGTERM before the next owner loads.
+func (r *run) runKey(a *lookupclient.Activation) {
+	r.keys.Set(a, keys.Serving)
+	defer r.keys.Set(a, keys.Dropped)
+	<-a.Context().Done() // follows the key's last request
+	if r.holding.Load() {
+		r.keys.Set(a, keys.Held)
+		select {
+		case <-r.exited:
+		case <-r.service.Context.Done():
+			_ = r.service.Wait() // if it survives, the member is closed by now
+		}
+	}
+}
+
+// abortRequests ends the long requests that keep stopped keys from their saves.
+func (r *run) abortRequests() {
+	for q := range r.service.Requests.All {
+		if q.Activation == nil || time.Since(q.Begin) < requestMargin {
+			continue
+		}
+		select {
+		case <-q.Activation.Stopping():
+			q.Abort(errSaveIsDue)
+		default:
+		}
+	}
+}
+
+// rescue saves what can be saved before the kill that frees a stuck key.
+func (r *run) rescue() (runState, error) {
+	kill := func() { r.service.Kill(context.Cause(r.service.Retired)) }
+	defer time.AfterFunc(r.until(r.plan.Release), kill).Stop()
+	r.hooks.saveAll()
+	r.finishKeylessRequests(r.plan.Step)
+	kill()
+	return stateEnded, r.stopResult()
+}
+
+// terminate lets a service that has no requests exit.
+func (r *run) terminate() (runState, error) {
+	if r.service.Context.Err() != nil {
+		return stateEnded, r.stopResult()
+	}
+	r.detach()
+	limit := max(r.plan.Step, r.until(r.plan.Exit))
+	killed, err := r.service.Terminate(limit)
+	if killed {
+		r.report.log.Error("killed the service, which did not exit after SIGTERM and may not have saved; if it needs longer, raise --stop-timeout", "waited", limit.Round(time.Millisecond))
+	}
+	if err != nil {
+		return stateEnded, err
+	}
+	return stateReleasing, nil
+}
+
+// release releases the keys that were held for the service's exit.
+func (r *run) release() (runState, error) {
+	close(r.exited)
+	if r.member != nil {
+		r.awaitRelease(max(releaseTime, r.until(r.plan.Release)), r.hasLeft.Load)
+	}
+	return stateEnded, r.stopResult()
+}
+
+// awaitRelease kills the service unless done reports true within limit.
+func (r *run) awaitRelease(limit time.Duration, done func() bool) {
+	if !r.wait(limit, done) {
+		r.service.Kill(fmt.Errorf("--leave-timeout %v has passed", r.config.LeaveTimeout))
+	}
+}
+
+// stopResult returns the result of a run that has tried to stop gracefully.
+func (r *run) stopResult() error {
+	if r.shutdown.Err() == nil {
+		return context.Cause(r.service.Retired)
+	}
+	if err := context.Cause(r.service.Context); err != nil {
+		return fmt.Errorf("killed the service before it had released its keys: %v", err)
+	}
+	return nil
+}
+
+// beginLeave calls Member.Leave in the background, once. A kill closes the member, which ends it.
+func (r *run) beginLeave() {
+	if r.isLeaving {
+		return
+	}
+	r.isLeaving = true
+	go func() {
+		if err := r.member.Leave(context.Background()); err != nil {
+			r.service.Kill(err)
+		}
+		r.hasLeft.Store(true)
+		r.keys.Notify()
+	}()
+}
+
+// finishKeylessRequests sends new requests without a key to other agents, and waits for the running
+// ones.
+func (r *run) finishKeylessRequests(limit time.Duration) {
+	r.proxy.stopping.Store(true)
+	r.wait(limit, r.hasNoKeylessRequest)
+}
+
+func (r *run) hasNoKeylessRequest() bool {
+	return !r.service.Requests.Any(func(q *service.Request) bool { return q.Activation == nil })
+}
+
+// until returns the time that is left until a point of the plan.
+func (r *run) until(point time.Duration) time.Duration { return time.Until(r.stopBegan.Add(point)) }
+
+// wait reports whether done has become true within limit, and before a kill.
+func (r *run) wait(limit time.Duration, done func() bool) bool {
+	for deadline := time.Now().Add(limit); !done(); {
+		if !r.waitForChange(time.Until(deadline)) {
+			return false
+		}
+	}
+	return true
+}
+
+// waitForChange reports whether a key or a request has changed within limit, and before a kill.
+func (r *run) waitForChange(limit time.Duration) bool {
+	select {
+	case <-r.keys.Changed():
+		return limit > 0
+	case <-time.After(limit):
+	case <-r.service.Context.Done():
+	}
+	return false
+}
