@@ -90,7 +90,7 @@ func (x *exchange) run(ctx context.Context, a *lookupclient.Activation, stream b
 		x.beginStream()
 	}
 	defer x.finish()
-	serve(x.writer.withCapabilities(), &x.req, a)
+	serve(fullWriter{&x.writer, flusher{x}, hijacker{x}, closeNotifier{x}}, &x.req, a)
 }
 
 // beginStream makes the exchange end when its activation stops.

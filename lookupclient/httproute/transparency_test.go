@@ -97,6 +97,10 @@ func (s *service) testWriterMethods(t *testing.T) {
 	})
 	routed := owner.router.Handler(firstCart, httproute.Wrap(app))
 	timeout := func(h http.Handler) http.Handler { return http.TimeoutHandler(h, time.Minute, "") }
+	unwrapped := owner.router.Handler(firstCart, func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) { app(w, r) })
+	if got := describePost(startServer(t, timeout(unwrapped), false), "", ""); !strings.Contains(got, "true true true true true") {
+		t.Errorf("without Wrap: got %s, want every method", got)
+	}
 	for _, outer := range []middleware{noMiddleware, timeout} {
 		for _, http2 := range []bool{false, true} {
 			want := describePost(startServer(t, outer(app), http2), "", "")

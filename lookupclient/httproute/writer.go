@@ -58,6 +58,22 @@ func (w *responseWriter) ReadFrom(r io.Reader) (int64, error) {
 	return io.Copy(x.w, r)
 }
 
+// fullWriter has every optional method, so that a [HandlerFunc] can assert it without a check. If the
+// underlying writer lacks one, it does nothing or returns [http.ErrNotSupported].
+type fullWriter struct {
+	*responseWriter
+	flusher
+	hijacker
+	closeNotifier
+}
+
+func (w fullWriter) Push(target string, options *http.PushOptions) error {
+	if p, ok := w.Unwrap().(http.Pusher); ok {
+		return p.Push(target, options)
+	}
+	return http.ErrNotSupported
+}
+
 type flusher struct{ exchange *exchange }
 
 func (w flusher) Flush() { _ = w.FlushError() }
