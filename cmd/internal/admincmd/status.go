@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -43,7 +44,7 @@ that differ and an old backup. They affect neither the exit status nor --wait wi
 READ LEASE is how much longer a server may serve lookups locally. "-" is normal for a server that
 has had no recent lookups.`
 	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the cluster to become healthy")
-	c.Flags().BoolVar(&cmd.strict, "strict", false, "treat warnings as problems")
+	c.Flags().BoolVar(&cmd.strict, "strict", false, "treat warnings as problems, except SHORT_LEASE and SLOW_NETWORK")
 	c.Flags().BoolVar(&cmd.callers, "callers", false, "also show the busiest callers of the past minute")
 	a.AddClientFlags(c)
 	return c
@@ -54,7 +55,7 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 	begin := time.Now()
 	for {
 		resp, err := cli.ClusterStatus(ctx, c, cmd.Timeout)
-		good := err == nil && resp.Healthy && len(resp.Problems) == 0 && (!cmd.strict || len(resp.Warnings) == 0)
+		good := err == nil && resp.Healthy && len(resp.Problems) == 0 && (!cmd.strict || !slices.ContainsFunc(resp.Warnings, isFault))
 		if !good && time.Since(begin) < wait {
 			select {
 			case <-time.After(200 * time.Millisecond):
@@ -239,4 +240,9 @@ func serverTable(r *output.Rows, list []*apiv1.ServerInfo) {
 		}
 		r.Row(s.Name, role, index, behind, lease, cli.ShortDigest(s.Digest), s.GrpcAddress, s.RaftAddress, s.HttpAddress, s.Version)
 	}
+}
+
+// isFault is false for advice about settings that an operator may have chosen. It would never pass.
+func isFault(w *apiv1.Warning) bool {
+	return w.Code != apiv1.Warning_SHORT_LEASE && w.Code != apiv1.Warning_SLOW_NETWORK
 }

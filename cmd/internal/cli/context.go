@@ -63,13 +63,14 @@ func (a *App) checkVariables(c *Context, flags *pflag.FlagSet, fromVariables []*
 	servers := strings.Join(c.Servers, ",")
 	// A context has nothing with which to compare an HTTP address or a snapshot file.
 	isEmpty := func(value string) bool { return value == "" }
+	isPinned := c.Cluster != "" // any other cluster rejects the calls
 	for _, rule := range []struct {
 		flag, inContext string
 		agrees          func(value string) bool
 	}{
-		{"server", servers, func(string) bool { return c.hasAll(a.servers) }},
+		{"server", servers, func(string) bool { return isPinned || c.hasAll(a.servers) }},
 		{"cluster", c.Cluster, func(id string) bool { return id == c.Cluster }},
-		{"tls-ca", c.CA, func(path string) bool { return path == c.CA || sameContents(path, c.CA) }},
+		{"tls-ca", c.CA, func(path string) bool { return isPinned || path == c.CA || sameContents(path, c.CA) }},
 		{"http-server", servers, isEmpty},
 		{"snapshot", servers, isEmpty},
 	} {
