@@ -72,7 +72,7 @@ updateStrategy: RollingUpdate
 
 # Helm reads the namespace's Secrets, ConfigMaps, Pods and StatefulSets for these.
 checks:
-  # Fail if a Secret or ConfigMap for TLS is missing. A dependency of another chart never checks.
+  # Fail if tls.secretName is missing, and warn of other Secrets and ConfigMaps. A dependency of another chart never checks.
   secret: true
   # Fail an upgrade that would stop a server while another is down, or leave no majority.
   readiness: true

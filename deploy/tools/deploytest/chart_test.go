@@ -92,13 +92,14 @@ func TestChart(t *testing.T) {
 
 // testMissing names objects that do not exist.
 func testMissing(t *testing.T) {
+	must(t, kubectl("create secret generic s --from-literal=tls.crt=a --from-literal=tls.key=a --from-literal=ca.crt=a"))
+	defer must(t, kubectl("delete secret s"))
 	for values, want := range map[string]string{
 		"tls.crl.configMapName=a":                                    `tls.crl: there is no ConfigMap "a"`,
 		"tls.caBundle.secretName=a":                                  `tls.caBundle: there is no Secret "a"`,
 		"backup.enabled=true,backup.claimName=c,backup.secretName=a": `backup.secretName: there is no Secret "a"`,
 	} {
-		_, err := output(helm("install --dry-run=server", "tls.secretName=s", values))
-		wantText(t, fmt.Sprint(err), want)
+		wantText(t, must(t, helm("install --dry-run=server", "tls.secretName=s", values)), want)
 	}
 }
 

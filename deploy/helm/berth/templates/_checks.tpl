@@ -3,13 +3,13 @@ These templates read the cluster. helm template sees none, and neither does a fi
 --create-namespace.
 */}}
 
-{{/*
-Fails if a Secret or ConfigMap that pods mount is missing, or if tls.secretName is incomplete. The
-pods would otherwise hang in ContainerCreating.
-A parent chart may create the Secret in the same release.
-*/}}
-{{- define "berth.checkSecret" -}}
-{{- $enabled := and (dig "secret" true (default dict .Values.checks)) (not (contains "/charts/" .Template.BasePath)) -}}
+{{/* Is empty if Secrets are not checked. A parent chart may create them in the same release. */}}
+{{- define "berth.checksSecrets" -}}
+{{- if and (dig "secret" true (default dict .Values.checks)) (not (contains "/charts/" .Template.BasePath)) (lookup "v1" "ServiceAccount" .Release.Namespace "default") -}}true{{- end -}}
+{{- end -}}
+
+{{/* Warns of missing objects that pods mount. Another controller may still create them. */}}
+{{- define "berth.missingObjects" -}}
 {{- $mounted := list -}}
 {{- range $value := list "crl" "caBundle" -}}
 {{- with get $.Values.tls $value -}}
@@ -19,13 +19,16 @@ A parent chart may create the Secret in the same release.
 {{- if and (.Values.backup).enabled (not .Values.insecure) -}}
 {{- $mounted = append $mounted (list "backup.secretName" "Secret" .Values.backup.secretName) -}}
 {{- end -}}
-{{- $enabled = and $enabled (or $mounted .Values.tls.secretName) (lookup "v1" "ServiceAccount" .Release.Namespace "default") -}}
 {{- range $mounted -}}
-{{- if and $enabled (last .) (not (lookup "v1" (index . 1) $.Release.Namespace (last .))) -}}
-{{- fail (printf "%s: there is no %s %q in the namespace %q; create it first, or set checks.secret=false" (first .) (index . 1) (last .) $.Release.Namespace) -}}
+{{- if and (last .) (include "berth.checksSecrets" $) (not (lookup "v1" (index . 1) $.Release.Namespace (last .))) -}}
+{{- printf "\n\nWARNING: %s: there is no %s %q in the namespace %q. Pods that mount it wait until it exists." (first .) (index . 1) (last .) $.Release.Namespace -}}
 {{- end -}}
 {{- end -}}
-{{- if and $enabled .Values.tls.secretName -}}
+{{- end -}}
+
+{{/* Fails if tls.secretName is missing or incomplete. The pods would otherwise hang in ContainerCreating. */}}
+{{- define "berth.checkSecret" -}}
+{{- if and .Values.tls.secretName (include "berth.checksSecrets" .) -}}
 {{- $secret := lookup "v1" "Secret" .Release.Namespace .Values.tls.secretName -}}
 {{- if not $secret -}}
 {{- fail (printf "tls.secretName: there is no Secret %q in the namespace %q; create it with the keys tls.crt, tls.key and ca.crt, for the hosts %s" .Values.tls.secretName .Release.Namespace (include "berth.certificateHosts" .)) -}}
