@@ -48,6 +48,10 @@ func TestCompat(t *testing.T) {
 	// These two have real time limits, so they run before the others load the machine.
 	t.Run("routers", func(t *testing.T) { checkRouters(t, tree.previous, tree) })
 	t.Run("behavior", func(t *testing.T) { checkBehavior(t, releases, tree) })
+	t.Run("strict", func(t *testing.T) {
+		t.Parallel()
+		checkStrict(t, tree)
+	})
 	for _, release := range releases {
 		for _, check := range checks {
 			if release.atLeast(check.since) {

@@ -37,6 +37,7 @@
 //   - rendering: every field that the release's chart renders keeps its value.
 //   - records: each version reads the other's run records and history files.
 //   - revocation: servers of both versions share their CRLs.
+//   - strict: berth status --strict accepts a short lease.
 //   - routers: the last release's own external tests of httproute and grpcroute pass.
 //   - behavior: in each situation of situations_test.go, the agent gets right whatever the agent of
 //     any release did: the clients' responses, the saved state and the exit status. The flag

@@ -76,6 +76,14 @@ var textValues = map[string][]string{
 	"server":        {"127.0.0.1:7420", "s1:7420,s2:7420"},
 }
 
+// changedDefaults differ between releases. The tree must have those of the last one.
+var changedDefaults = []tolerated{
+	{`berth serve: --member-ttl has the default "5s"`, "it still has, except with --timing wan, where a failover cost leases"},
+	{`berth place: --timeout has the default "10s"`, "the call ended before a second member was tried"},
+	{`berth lock acquire: --holder has the default "host and process"`, "the help did not show the value's form"},
+	{`berth lock run: --holder has the default "host and process"`, "the help did not show the value's form"},
+}
+
 func checkFlags(t *testing.T, release, tree *version) {
 	var flags []struct {
 		flagTrial
@@ -106,6 +114,9 @@ func checkFlags(t *testing.T, release, tree *version) {
 		return f
 	}
 	before := observe(release)
+	for _, d := range changedDefaults {
+		delete(before, d.fact)
+	}
 	expect(t, "commands, flags, variables and configuration keys", before, observe(tree), 2500)
 	samples := []string{ // one of each kind
 		"berth get is berth lookup",

@@ -256,6 +256,7 @@ func addMetrics(f facts, text string) {
 		for _, label := range metricLabel.FindAllStringSubmatch(m[2], -1) {
 			f.add("%s has label %s", m[1], label[1])
 			open := slices.Contains([]string{"server", "version", "cluster", "le"}, label[1])
+			open = open || strings.Contains(label[0], " hash ") // of this run's CA
 			if !open && !strings.Contains(m[1], "_duration_") {
 				f.add("%s has %s", m[1], label[0])
 			}
@@ -286,4 +287,11 @@ func startCollector(t *testing.T) (url string, received func() []byte) {
 		defer mu.Unlock()
 		return slices.Clone(all)
 	}
+}
+
+// checkStrict verifies that a new warning fails no script for settings that a release has accepted.
+func checkStrict(t *testing.T, tree *version) {
+	c := newCluster(t)
+	c.serveAll(tree, "--timing=wan", "--member-ttl=8s")
+	c.call(tree, "status", "--strict", "--wait=1m")
 }

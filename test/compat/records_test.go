@@ -18,6 +18,7 @@ func checkRecords(t *testing.T, release, tree *version) {
 		c.servers = c.servers[:1]
 		flags := []string{"--member-ttl=1h", "--history-mib=1", "--snapshot-entries=1"}
 		c.serveAll(writer, flags...)
+		must(t, os.Mkdir(c.path("run"), 0o700))
 		member := start(t, c.command(writer.client(), "recorded", c.addresses(), "crashed"))
 		member.next()
 		start(t, c.command(reader.berth(), append([]string{"member", "reap", "run"}, c.clientFlags()...)...))

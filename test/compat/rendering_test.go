@@ -18,7 +18,7 @@ var installations = map[string]string{
 	"insecure": "insecure=true,replicas=5,bootstrap=false,config.timing=wan",
 	"secret":   "tls.secretName=s,tls.crl.configMapName=c,tls.caBundle.secretName=b,resources.limits.memory=4Gi",
 	"issuer":   "tls.certManager.issuerRef.name=i,serviceMonitor.enabled=true,backup.enabled=true,backup.claimName=c",
-	"restore":  "insecure=true,backup.claimName=c,restore.from=latest",
+	"restore":  "insecure=true,replicas=0,backup.claimName=c,restore.from=latest",
 }
 
 // checkRendering verifies that every field that the release's chart renders keeps its value.

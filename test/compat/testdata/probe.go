@@ -92,7 +92,12 @@ func probeTry(root *Command, trial flagTrial, add func(format string, args ...an
 			add(": -%s is %s", trial.Shorthand, long)
 		}
 	}
-	add(": %s has the default %q", long, f.DefValue)
+	switch f.DefValue {
+	case "", "[]", "0", "0s":
+		add(": %s has no default", long)
+	default:
+		add(": %s has the default %q", long, f.DefValue)
+	}
 	if f.NoOptDefVal == "" {
 		add(": %s takes the next argument", long)
 	} else {
