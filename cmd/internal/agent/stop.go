@@ -14,8 +14,12 @@ import (
 
 // This file has the states of a graceful stop.
 
-// longRequest is the age at which a request that a draining run has admitted counts as long.
-const longRequest = time.Second
+const (
+	// longRequest is the age at which a request that a draining run has admitted counts as long.
+	longRequest = time.Second
+	// keyStopTime lets the keys stop and quick requests finish, even if the save is due.
+	keyStopTime = 90 * time.Millisecond
+)
 
 var errSaveIsDue = errors.New("the rest of --leave-timeout is needed to save the key")
 
@@ -102,7 +106,7 @@ func (r *run) leave() (runState, error) {
 		allHeld := n[keys.Held] > 0 && n[keys.Serving] == 0
 		return allHeld || r.hasLeft.Load() || r.hooks.stuck.Load()
 	}
-	if !r.wait(r.until(r.plan.Save), keysStopped) && !r.plan.SavesOnExit {
+	if !r.wait(max(r.until(r.plan.Save), keyStopTime), keysStopped) && !r.plan.SavesOnExit {
 		r.abortRequests()
 		r.awaitRelease(r.plan.Release-time.Since(begin), keysStopped)
 	}
