@@ -9,7 +9,7 @@ import (
 )
 
 // Unread returns how many bytes were written to conn, and a process on this machine has yet to read.
-// It is exact only if the kernel has sock_diag(7), which needs no privilege. It is 0 if conn is closed,
+// It is exact only for TCP, if the kernel has sock_diag(7). It is 0 if conn is closed,
 // and can be -1 if the kernel cannot tell.
 func Unread(conn net.Conn) (bytes int) {
 	socket, ok := conn.(syscall.Conn)
@@ -21,7 +21,7 @@ func Unread(conn net.Conn) (bytes int) {
 			if peer, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 				bytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQNSD)
 				bytes += receiveQueue(peer, conn.LocalAddr().(*net.TCPAddr))
-			} else if bytes, ok = unixPeerQueue(int(fd)); !ok {
+			} else {
 				bytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) // whole buffers, with their overhead
 			}
 		})
@@ -64,35 +64,6 @@ func receiveQueue(local, remote *net.TCPAddr) int {
 		return -1
 	}
 	return int(resp.ReceiveQueue)
-}
-
-// unixPeerQueue returns the unread bytes at the other end of a Unix socket, once that is accepted.
-func unixPeerQueue(fd int) (bytes int, ok bool) {
-	const peer, queueLengths = 2, 4 // UNIX_DIAG_PEER and UNIX_DIAG_RQLEN
-	var stat unix.Stat_t
-	_ = unix.Fstat(fd, &stat)
-	inode, ok := unixAttribute(uint32(stat.Ino), peer)
-	if !ok {
-		return 0, false
-	}
-	n, ok := unixAttribute(inode, queueLengths)
-	return int(n), ok
-}
-
-func unixAttribute(inode uint32, attribute uint16) (value uint32, ok bool) {
-	req := struct { // unix_diag_req
-		Family      uint8
-		_           [7]byte
-		Inode, Show uint32
-		Cookie      int64
-	}{Family: unix.AF_UNIX, Inode: inode, Show: 1 << attribute, Cookie: anyCookie}
-	var resp struct {
-		_ [16]byte // unix_diag_msg
-		unix.NlAttr
-		Value uint32
-	}
-	ok = querySocket(req, &resp) && resp.Type == attribute
-	return resp.Value, ok
 }
 
 // querySocket sends one request to sock_diag, and decodes the start of its response.
