@@ -2,10 +2,12 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"path"
 	"strings"
@@ -45,7 +47,7 @@ type Agent struct {
 	runDir   *runrecord.Dir // nil without --run-dir
 
 	front    *frontend
-	servers  []*http.Server
+	servers  map[*http.Server]net.Listener
 	rejected atomic.Bool // the cluster rejects this gateway
 }
 
@@ -109,7 +111,7 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 		// Load balancers must notice that /readyz fails, and other agents that the keys have moved.
 		// Closing a port resets the requests that are arriving at it.
 		time.Sleep(min(a.plan.Delay, a.plan.End-time.Since(a.linger.leaveStart())))
-		a.linger.awaitConnections()
+		a.awaitConnections()
 		forwardTime = a.plan.forwardTime(time.Since(a.linger.leaveStart()))
 	}
 	return err
@@ -119,6 +121,7 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 // later, it calls fail.
 func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(error)) (peerAddress string, err error) {
 	c := &a.config
+	a.servers = map[*http.Server]net.Listener{}
 	for _, port := range []struct {
 		flag, address string
 		handler       http.Handler
@@ -144,10 +147,7 @@ func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(erro
 			l = &limitListener{Listener: l, limit: int64(c.MaxConnections), secure: port.trust != nil, report: a.report, emptied: make(chan struct{}, 1)}
 		}
 		server := &http.Server{Handler: closeAfter(ctx, port.handler), ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: headerBytesMax, IdleTimeout: keepAliveTimeout, ErrorLog: a.report.httpLog}
-		a.servers = append(a.servers, server)
-		if counted, ok := l.(*limitListener); ok {
-			a.linger.track(server, counted)
-		}
+		a.servers[server] = l
 		go func() { fail(fmt.Errorf("--%s: %w", port.flag, server.Serve(port.trust.Listener(l)))) }()
 	}
 	return peerAddress, nil
@@ -164,6 +164,26 @@ func closeAfter(ctx context.Context, next http.Handler) http.Handler {
 	})
 }
 
+// awaitConnections accepts no more connections, and waits until the open ones have closed or the
+// linger has ended. An agent that owns no key may still carry the sockets of other agents' keys.
+func (a *Agent) awaitConnections() {
+	var waiting sync.WaitGroup
+	for server, l := range a.servers {
+		if port, ok := l.(*limitListener); ok {
+			waiting.Go(func() {
+				_ = server.Shutdown(a.linger.ctx) // fails only if the linger has ended, and ignores WebSockets
+				for port.open.Load() > 0 && a.linger.ctx.Err() == nil {
+					select {
+					case <-port.emptied:
+					case <-a.linger.ctx.Done():
+					}
+				}
+			})
+		}
+	}
+	waiting.Wait()
+}
+
 // closeServers lets the requests that this agent forwards finish within limit. It ends the forwarded
 // WebSockets and subscriptions.
 func (a *Agent) closeServers(limit time.Duration) {
@@ -171,7 +191,7 @@ func (a *Agent) closeServers(limit time.Duration) {
 	defer cancel()
 	var closing sync.WaitGroup
 	closing.Go(func() { _ = a.front.router.Shutdown(ctx) })
-	for _, server := range a.servers {
+	for server := range a.servers {
 		closing.Go(func() {
 			if server.Shutdown(ctx) != nil {
 				_ = server.Close()
@@ -186,7 +206,10 @@ func (a *Agent) adminHandler(ctx context.Context) http.Handler {
 	a.report.addGauge("berth_agent_keys", "Keys that this agent's service owns.", func() float64 { return float64(a.front.memberState().Held) })
 	a.report.addGauge("berth_agent_lease_remaining_seconds", "Time left on the member's lease.", func() float64 { return a.front.memberState().LeaseLeft.Seconds() })
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /busiest-keys", a.front.serveBusiestKeys)
+	mux.HandleFunc("GET /busiest-keys", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(map[string]any{"keys": a.front.busy.Top()}) // fails only if the client has left
+	})
 	mux.Handle("GET /metrics", promhttp.HandlerFor(a.report.registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok\n") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"strings"
@@ -62,11 +63,6 @@ type loadedKey struct {
 	dropErr  error
 }
 
-func (h *hooks) call(ctx context.Context, name string, key *loadedKey, save *bool) error {
-	_, err := h.post(ctx, name, key, save)
-	return err
-}
-
 // post calls a hook, and returns the start of its response.
 func (h *hooks) post(ctx context.Context, name string, key *loadedKey, save *bool) ([]byte, error) {
 	body, err := json.Marshal(hookRequest{key.Identity.Kind, key.Identity.Key, uint64(key.Epoch), save})
@@ -89,7 +85,7 @@ func (h *hooks) activate(ctx context.Context, a *lookupclient.Activation) error 
 	h.keys.Set(a, keys.Loading)
 	loading, cancel := context.WithTimeoutCause(h.service.Context, h.config.HookTimeout, service.NoResponse(h.config.HookTimeout))
 	defer cancel()
-	err := h.call(loading, "activate", key, nil)
+	_, err := h.post(loading, "activate", key, nil)
 	if err == nil {
 		h.hasActivated.Store(true)
 		return nil
@@ -132,7 +128,7 @@ func (h *hooks) start(key *loadedKey) error {
 	}
 	ctx, cancel := h.service.WithSilenceLimit(h.config.HookTimeout, h.plan.hookLimit(h.config.HookTimeout))
 	defer cancel()
-	err := h.call(ctx, "start", key, nil)
+	_, err := h.post(ctx, "start", key, nil)
 	if err == nil || service.StatusOf(err) == http.StatusNotFound { // the hook is optional
 		return nil
 	}
@@ -184,7 +180,7 @@ func (h *hooks) retryDeactivate(key *loadedKey, save bool) error {
 	delays := &backoff.ExponentialBackOff{InitialInterval: retryDelayMin, MaxInterval: retryDelayMax, Multiplier: 2, RandomizationFactor: 0.5}
 	drops, lastDrop := h.drops.Load(), time.Now()
 	for {
-		err := h.call(ctx, "deactivate", key, &save)
+		_, err := h.post(ctx, "deactivate", key, &save)
 		if err == nil {
 			h.drops.Add(1)
 			return nil
@@ -204,7 +200,7 @@ func (h *hooks) retryDeactivate(key *loadedKey, save bool) error {
 func (h *hooks) saveAll() {
 	var saves errgroup.Group
 	saves.SetLimit(h.config.MaxHooks)
-	for _, a := range h.keys.Activations() {
+	for a := range maps.Collect(h.keys.All) {
 		key := a.Value.(*loadedKey)
 		saves.Go(func() error {
 			key.Stop()

@@ -2,8 +2,6 @@ package agent
 
 import (
 	"context"
-	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -15,12 +13,6 @@ type linger struct {
 	ctx   context.Context // done once the agent no longer waits for them
 	end   context.CancelFunc
 	ended atomic.Pointer[time.Time]
-	ports []lingerPort // only the goroutine of Agent.Run uses it
-}
-
-type lingerPort struct {
-	server   *http.Server
-	listener *limitListener
 }
 
 func newLinger(limit time.Duration) *linger {
@@ -44,26 +36,3 @@ func (a *Agent) EndLinger() { a.linger.end() }
 
 // begin starts the countdown.
 func (g *linger) begin() { time.AfterFunc(g.limit, g.end) }
-
-// track adds a server whose connections awaitConnections waits for.
-func (g *linger) track(server *http.Server, l *limitListener) {
-	g.ports = append(g.ports, lingerPort{server, l})
-}
-
-// awaitConnections accepts no more connections, and waits until the open ones have closed or the
-// linger has ended. An agent that owns no key may still carry the sockets of other agents' keys.
-func (g *linger) awaitConnections() {
-	var waiting sync.WaitGroup
-	for _, port := range g.ports {
-		waiting.Go(func() {
-			_ = port.server.Shutdown(g.ctx) // fails only if the linger has ended, and ignores WebSockets
-			for port.listener.open.Load() > 0 && g.ctx.Err() == nil {
-				select {
-				case <-port.listener.emptied:
-				case <-g.ctx.Done():
-				}
-			}
-		})
-	}
-	waiting.Wait()
-}

@@ -43,6 +43,7 @@ type conn struct {
 	reads  int       // from the socket, since then
 	head   []byte    // the first bytes of those reads, up to the length of versionPrefix
 
+	late     [len(timeoutStatus)]byte
 	lastRead time.Time
 	freed    time.Time     // when it became idle
 	rest     time.Duration // from then until it may be reused
@@ -91,28 +92,19 @@ func (c *conn) hasReceived() bool { return len(c.head) > 0 }
 func (c *conn) hasStrayHead() bool { return !strings.HasPrefix(versionPrefix, string(c.head)) }
 
 // checkIdle returns an error if the service has closed c, or sent anything since its last response.
-func (c *conn) checkIdle() (err error) {
-	if c.in.Buffered() > 0 {
-		late, _ := c.in.Peek(min(c.in.Buffered(), len(timeoutStatus)))
-		return lateBytesError(string(late))
-	}
-	if c.raw != nil {
+func (c *conn) checkIdle() error {
+	late, _ := c.in.Peek(min(c.in.Buffered(), len(timeoutStatus)))
+	isQuiet := len(late) == 0
+	if isQuiet && c.raw != nil {
 		_ = c.raw.Control(func(fd uintptr) {
-			var late [len(timeoutStatus)]byte
-			n, readErr := syscall.Read(int(fd), late[:]) // Go's sockets do not block
-			if n > 0 {
-				err = lateBytesError(string(late[:n]))
-			} else if readErr != syscall.EAGAIN {
-				err = errClosedIdle
-			}
+			n, err := syscall.Read(int(fd), c.late[:]) // Go's sockets do not block
+			late, isQuiet = c.late[:max(0, n)], err == syscall.EAGAIN
 		})
 	}
-	return err
-}
-
-// lateBytesError classifies the first bytes after a response.
-func lateBytesError(late string) error {
-	if late == timeoutStatus {
+	switch {
+	case isQuiet:
+		return nil
+	case len(late) == 0, string(late) == timeoutStatus:
 		return errClosedIdle
 	}
 	return errStrayBytes

@@ -186,24 +186,21 @@ func (t *Table) Find(id placement.Identity, epoch placement.Epoch) *lookupclient
 	return nil
 }
 
-// Activations returns those of all keys.
-func (t *Table) Activations() (all []*lookupclient.Activation) {
+// All yields the activation of each key, and whether a response has created it. It holds the lock.
+func (t *Table) All(yield func(a *lookupclient.Activation, created bool) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range t.entries {
-		if e.record != nil {
-			all = append(all, e.activation)
+		if e.record != nil && !yield(e.activation, e.created) {
+			return
 		}
 	}
-	return all
 }
 
 // CanFinish reports whether a key is left that can end by itself, which an always-on key cannot.
 func (t *Table) CanFinish(onlyCreated bool) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, e := range t.entries {
-		if e.record != nil && (e.created || !onlyCreated) && !e.activation.Kept() {
+	for a, created := range t.All {
+		if (created || !onlyCreated) && !a.Kept() {
 			return true
 		}
 	}

@@ -2,6 +2,7 @@ package routes
 
 import (
 	"bufio"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -226,4 +227,16 @@ func TestMatch_ServiceSeesOneCookie(t *testing.T) {
 	if got, want := req.Header["Cookie"], []string{"a=1; sid=7;b=2", "c=3"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
+}
+
+// Whatever surrounds the key neither changes it nor causes a rejection.
+func TestMatch_OnlyTheKeyIsJudged(t *testing.T) {
+	c := Config{Routes: []string{"k=/path/{key}", "k=/query?id={key}", "k=/header Id:{key}", "k=/cookie Cookie:id={key}", "k=/host Host:{key}.test"}}
+	cases := map[string]string{}
+	for _, source := range []string{"path", "query", "header", "cookie", "host"} {
+		for _, noise := range []string{"", "a", "a=1;b=2", "a=%", "%zz=1", "a=id=8", "xid=8", "a=é|[]", "a=1&&a=2", `a="`} {
+			cases[fmt.Sprintf("/%s/7/x?%s&id=7&%[2]s\nId: 7\nOther: %[2]s\nCookie: %[2]s; id=7; %[2]s\nHost: 7.test", source, noise)] = "k/7"
+		}
+	}
+	checkMatches(t, c, cases)
 }
