@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,36 +23,70 @@ import (
 	"github.com/berth/berth/internal/underrace"
 )
 
-// BenchmarkAgent_Requests compares the request rates of four proxies in front of one service: the
-// owner's agent, a gateway in front of that, httputil.ReverseProxy, and nginx. An agent with
-// --upstream-close runs a second copy of the service. Each proxy has its own process. They take
-// turns, and the results are the medians of the rounds.
-func BenchmarkAgent_Requests(b *testing.B) {
-	l := newAgentLab(b)
+// startProxies starts an agent, a gateway in front of it, and httputil.ReverseProxy and nginx in front
+// of its service. An agent with --upstream-close and one of the last release run further copies of the
+// service. Each proxy has its own process.
+func startProxies(b *testing.B) (l *agentLab, addresses map[string]string, agents map[string]*proctest.Agent) {
+	l = newAgentLab(b)
 	l.StartServers(1)
-	owner := l.StartAgents(1, docService, docRoute)[0]
-	gateway := l.NewAgent("gateway", nil, docRoute)
-	gateway.Start()
-	gateway.AwaitReady()
-	closing := l.NewAgent("closing", docService, "--route=closing=/docs/{key}", "--upstream-close")
-	closing.Start()
-	closing.AwaitReady()
-	plain := l.Address()
-	l.Command("plain", docService("")[0], "plain-proxy", plain, owner.Upstream).Start()
-	l.AwaitListener("tcp", plain)
-	names := []string{"agent", "forwarded", "closing", "go", "nginx"}
-	addresses := []string{owner.Listen, gateway.Listen, closing.Listen, plain, l.startNginx(owner.Upstream)}
-	for _, address := range addresses {
-		l.requestRate(address) // places the keys, and opens connections
+	agents = map[string]*proctest.Agent{
+		"agent":     l.NewAgent("agent", docService, docRoute),
+		"forwarded": l.NewAgent("gateway", nil, docRoute),
+		"closing":   l.NewAgent("closing", docService, "--route=closing=/docs/{key}", "--upstream-close"),
 	}
+	l.Binary = l.buildLastRelease()
+	agents["release"] = l.NewAgent("release", docService, "--route=release=/docs/{key}")
+	addresses = map[string]string{"go": l.Address()}
+	for name, a := range agents {
+		a.Start()
+		a.AwaitReady()
+		addresses[name] = a.Listen
+	}
+	l.Command("plain", docService("")[0], "plain-proxy", addresses["go"], agents["agent"].Upstream).Start()
+	l.AwaitListener("tcp", addresses["go"])
+	addresses["nginx"] = l.startNginx(agents["agent"].Upstream)
+	for _, address := range addresses {
+		l.Must(sendRequests(address, "GET", 16, 500, 0)) // places the keys
+	}
+	return l, addresses, agents
+}
+
+// buildLastRelease returns the path of the binary that the compatibility checks build.
+func (l *agentLab) buildLastRelease() string {
+	releases, err := os.ReadFile("../compat/releases.txt")
+	l.Must(err)
+	words := strings.Fields(string(releases))
+	version := words[len(words)-2]
+	if log, err := exec.Command("go", "-C", "../compat", "test", "-count=1", "-run", "TestCompat/build/"+version).CombinedOutput(); err != nil {
+		l.T.Fatalf("build %s: %v\n%s", version, err, log)
+	}
+	path, err := filepath.Abs("../../.ci/cache/compat/" + version + "/berth")
+	l.Must(err)
+	return path
+}
+
+// BenchmarkAgent_Requests compares the proxies' request rates. They take turns, and the results are the
+// medians of the rounds. It then compares the agents' CPU time at 20 requests a second.
+func BenchmarkAgent_Requests(b *testing.B) {
+	l, addresses, agents := startProxies(b)
+	for _, method := range []string{"GET", "POST"} {
+		b.Run(method, func(b *testing.B) { compareRates(b, l, method, addresses) })
+		b.Run(method+"-20-a-second", func(b *testing.B) { compareCPU(b, l, method, agents["agent"], agents["release"]) })
+	}
+}
+
+func compareRates(b *testing.B, l *agentLab, method string, addresses map[string]string) {
+	const connections, requests = 16, 500
 	results := map[string][]float64{}
 	for b.Loop() {
 		rates := map[string]float64{}
-		for i, name := range names {
-			rates[name] = l.requestRate(addresses[i])
+		for name, address := range addresses {
+			begin := time.Now()
+			l.Must(sendRequests(address, method, connections, requests, 0))
+			rates[name] = connections * requests / time.Since(begin).Seconds()
 			results[name+"-req/s"] = append(results[name+"-req/s"], rates[name])
 		}
-		for _, peer := range []string{"closing", "go", "nginx"} {
+		for _, peer := range []string{"release", "closing", "go", "nginx"} {
 			results["agent/"+peer] = append(results["agent/"+peer], rates["agent"]/rates[peer])
 		}
 	}
@@ -60,11 +96,30 @@ func BenchmarkAgent_Requests(b *testing.B) {
 	}
 }
 
-// requestRate returns the requests per second of 16 connections, each with its own key.
-func (l *agentLab) requestRate(address string) float64 {
-	const connections, requests = 16, 500
+// compareCPU includes what an agent spends on its lease and its health checks.
+func compareCPU(b *testing.B, l *agentLab, method string, agents ...*proctest.Agent) {
+	const requests, cpu = 60, "process_cpu_seconds_total"
+	for _, a := range agents {
+		before := a.Metric(cpu)
+		defer func() { b.ReportMetric((a.Metric(cpu)-before)*1e6/float64(b.N*requests), a.Name+"-cpu-µs/req") }()
+	}
+	for b.Loop() {
+		var clients errgroup.Group
+		for _, a := range agents {
+			clients.Go(func() error { return sendRequests(a.Listen, method, 1, requests, time.Second/20) })
+		}
+		l.Must(clients.Wait())
+	}
+	b.ReportMetric(0, "ns/op")
+}
+
+// sendRequests sends requests on each connection, which has its own key. A POST has 100 bytes.
+func sendRequests(address, method string, connections, requests int, gap time.Duration) error {
+	rest := "\r\n"
+	if method == "POST" {
+		rest = "Content-Length: 100\r\n\r\n" + strings.Repeat("x", 100)
+	}
 	var clients errgroup.Group
-	begin := time.Now()
 	for i := range connections {
 		clients.Go(func() error {
 			conn, err := net.Dial("tcp", address)
@@ -72,8 +127,9 @@ func (l *agentLab) requestRate(address string) float64 {
 				return err
 			}
 			defer func() { _ = conn.Close() }()
-			request, in := fmt.Appendf(nil, "GET /docs/%d/ok HTTP/1.1\r\nHost: docs\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n", i), bufio.NewReader(conn)
+			request, in := fmt.Appendf(nil, "%s /docs/%d/ok HTTP/1.1\r\nHost: docs\r\nUser-Agent: bench\r\nAccept: */*\r\n%s", method, i, rest), bufio.NewReader(conn)
 			for range requests {
+				time.Sleep(gap)
 				_, _ = conn.Write(request) // the read fails too
 				resp, err := http.ReadResponse(in, nil)
 				if err != nil {
@@ -86,8 +142,7 @@ func (l *agentLab) requestRate(address string) float64 {
 			return nil
 		})
 	}
-	l.Must(clients.Wait())
-	return connections * requests / time.Since(begin).Seconds()
+	return clients.Wait()
 }
 
 // BenchmarkAgent_IdleSockets reports the resident memory that each of 5,000 idle WebSockets adds to
