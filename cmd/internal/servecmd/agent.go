@@ -49,10 +49,10 @@ accepts every request, and forwards it to the key's owner. Without a command, it
 
 A route matches a path and everything below it, and says where the key is:
 
-  doc=/docs/{key}                   in the path; {key...} takes the rest of it
+  doc=/docs/{key}                   in the path; {key...} takes the rest
   room=/ws?room={key}               in a query parameter
   'cart=/api X-Cart:{key}'          in a header
-  'user=/ Cookie:sid={key?}'        in a cookie; with {key?}, any copy serves a request without it
+  'user=/ Cookie:sid={key?}'        in a cookie; {key?} makes it optional
   'shop=/ Host:{key}.example.com'   in the host name
 
 If the service generates its keys, --create says where they are in the response:
@@ -71,11 +71,22 @@ it. On SIGTERM the service saves its keys before the agent releases them: in the
 without hooks when it gets SIGTERM itself. On SIGHUP the agent
 reloads log-level from the file in --config. With --tls-cert, --tls-key and --tls-ca, agents connect
 to each other's --peer-listen with mutual TLS.`
-	c.Example = `  berth agent --name docs-1 --listen :8080 --upstream 127.0.0.1:3000 --route 'doc=/docs/{key}' -- node server.js
+	c.Example = `  berth agent --name docs-1 --listen :8080 --upstream 127.0.0.1:3000 \
+      --route 'doc=/docs/{key}' -- node server.js
   berth agent --config agent.yaml --name docs-1 -- node server.js
   berth agent --listen :8080 --route 'doc=/docs/{key}'`
 	g.addFlags(c.Flags())
 	a.AddClientFlags(c)
+	cli.GroupFlags(c,
+		cli.FlagGroup{Title: "Basics", Flags: "name listen upstream route config check"},
+		cli.FlagGroup{Title: "Cluster", Flags: "server context cluster timeout advertise label weight capacity"},
+		cli.FlagGroup{Title: "Keys", Flags: "pass create release idle-timeout created-idle-timeout"},
+		cli.FlagGroup{Title: "Service", Flags: "health health-interval start-timeout response-timeout upstream-close max-connections run-dir"},
+		cli.FlagGroup{Title: "Hooks", Flags: "hooks hook-timeout max-hooks alarms"},
+		cli.FlagGroup{Title: "Shutdown", Flags: "stop-timeout leave-timeout leave-rate linger shutdown-delay repeat-get-after"},
+		cli.FlagGroup{Title: "Security", Flags: "tls-cert tls-key tls-ca peer-listen tls-crl require-roles grant"},
+		cli.FlagGroup{Title: "Monitoring", Flags: "admin-listen access-log log-level log-format otlp-endpoint"},
+	)
 	return c
 }
 

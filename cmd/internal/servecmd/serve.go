@@ -70,9 +70,11 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	c.Example = `  berth serve --name s1 --data-dir /var/lib/berth
   berth serve --config /etc/berth/berth.yaml
   berth serve --config /etc/berth/berth.yaml --check
-  berth serve --name s1 --data-dir /var/lib/berth --raft-addr s1.berth:7421 --grpc-addr s1.berth:7420 --http-addr s1.berth:7422 \
-              --join s1.berth:7421,s2.berth:7421,s3.berth:7421 --expect 3 \
-              --tls-cert certs/s1.crt --tls-key certs/s1.key --tls-ca certs/ca.crt --require-roles`
+  berth serve --name s1 --data-dir /var/lib/berth --raft-addr s1.berth:7421 \
+      --grpc-addr s1.berth:7420 --http-addr s1.berth:7422 \
+      --join s1.berth:7421,s2.berth:7421,s3.berth:7421 --expect 3 \
+      --tls-cert certs/s1.crt --tls-key certs/s1.key --tls-ca certs/ca.crt \
+      --require-roles`
 	f := c.Flags()
 	cli.AddConfigFlag(f)
 	f.BoolVar(&s.check, "check", false, "validate the settings and the TLS files, and exit without starting")
@@ -117,6 +119,15 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	addUntilEOFFlag(f, &s.eof)
 	f.Uint64Var(&s.config.Seams.SnapshotEntries, "snapshot-entries", 0, "number of log entries between snapshots (for tests)")
 	_ = f.MarkHidden("snapshot-entries")
+	cli.GroupFlags(c,
+		cli.FlagGroup{Title: "Basics", Flags: "name data-dir config check"},
+		cli.FlagGroup{Title: "Addresses", Flags: "raft-addr grpc-addr http-addr advertise allowed-hosts"},
+		cli.FlagGroup{Title: "Cluster", Flags: "join expect slot join-cluster"},
+		cli.FlagGroup{Title: "Security", Flags: "tls-cert tls-key tls-ca tls-crl require-roles grant insecure"},
+		cli.FlagGroup{Title: "Timing", Flags: "timing member-ttl activation-timeout read-lease read-leases"},
+		cli.FlagGroup{Title: "Limits", Flags: "max-placements max-alarms max-connections"},
+		cli.FlagGroup{Title: "Monitoring", Flags: "log-level log-format otlp-endpoint history-mib max-backup-age pprof"},
+	)
 	return c
 }
 
