@@ -3,7 +3,9 @@ package lookupclient
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient/internal/lazyctx"
@@ -78,10 +80,18 @@ func (a *Activation) awaitTurn(r *request, turn <-chan struct{}) error {
 	timeout := time.NewTimer(a.kind.QueueTimeout)
 	defer timeout.Stop()
 	canceled := r.Done()
+	var deadlocked <-chan struct{}
+	if callers := routing.Turns(r.Parent); len(callers) > 0 {
+		var stop func()
+		deadlocked, stop = a.kind.table.m.deadlocks.Watch(callers, func() uint64 { return a.turnAhead(r) })
+		defer stop()
+	}
 	for {
 		select {
 		case <-turn:
 			return nil
+		case <-deadlocked:
+			return fmt.Errorf("%w: %v", ErrDeadlock, a.Identity)
 		case <-canceled:
 			if !r.isCleanup() {
 				return fmt.Errorf("%w: %v: %w", ErrBusy, a.Identity, context.Cause(r))
@@ -91,6 +101,17 @@ func (a *Activation) awaitTurn(r *request, turn <-chan struct{}) error {
 			return fmt.Errorf("%w: %v: the request waited for %v", ErrBusy, a.Identity, a.kind.QueueTimeout)
 		}
 	}
+}
+
+// turnAhead returns the ID of the turn behind which r is queued. It returns zero if that turn has
+// made no call, or r no longer waits.
+func (a *Activation) turnAhead(r *request) uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if r.turn == nil || r.next == nil {
+		return 0
+	}
+	return a.gate.calls.first.turnID.Load()
 }
 
 // isCleanup reports whether r comes from a subscriber that is still running after its stream has
@@ -125,7 +146,7 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 		}
 	case !takesTurn || a.gate.calls.first == nil:
 	case a.gate.calls.first == outer:
-		return nil, fmt.Errorf("%w: %v: a handler of a serial kind called its own identity", ErrBusy, a.Identity)
+		return nil, fmt.Errorf("%w: %v: a handler of a serial kind called its own identity", ErrDeadlock, a.Identity)
 	case int(a.gate.count) > a.kind.MaxQueued && !cleanup:
 		return nil, fmt.Errorf("%w: %v: %d requests are waiting", ErrBusy, a.Identity, a.kind.MaxQueued)
 	default:
@@ -250,6 +271,7 @@ type request struct {
 	lazyctx.Context
 	activation *Activation
 	mode       requestMode
+	turnID     atomic.Uint64 // zero until the handler makes a call
 
 	prev, next *request      // nil outside a list
 	turn       chan struct{} // non-nil while the request waits; closed when it may run or is rejected
@@ -297,6 +319,13 @@ func (r *request) Value(key any) any {
 		return r
 	case key == routing.ChainKey{} && !r.IsClosed():
 		return append(slices.Clip(routing.Chain(r.Parent)), r.activation.Epoch)
+	case key == routing.TurnsKey{} && r.IsClosed():
+		return nil
+	case key == routing.TurnsKey{} && !r.activation.kind.Serial:
+		return routing.Turns(r.Parent)
+	case key == routing.TurnsKey{}:
+		r.turnID.CompareAndSwap(0, rand.Uint64()|1)
+		return append(slices.Clip(routing.Turns(r.Parent)), r.turnID.Load())
 	}
 	return r.Context.Value(key)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/deadlock"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
@@ -121,6 +122,7 @@ type Member struct {
 	endLingerRequested atomic.Bool             // see EndLinger
 	relayed            atomic.Int64            // streams that its routers relay to other members
 	busy               busiest.Keys            // counts the calls of Do
+	deadlocks          *deadlock.Reporter
 
 	mu          sync.Mutex
 	state       MemberState       // as the loop last published it
@@ -173,6 +175,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
+	x.deadlocks = deadlock.NewReporter(x.ctx, apiv1.NewMembersClient(c.conn))
 	x.loop = newMemberLoop(x)
 	x.table = newActivationTable(x, x.loop.send)
 	x.loop.table = x.table

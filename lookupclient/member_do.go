@@ -16,6 +16,13 @@ import (
 // [Kind.Serial] kind was busy with other requests, or a stopping one waits for the caller itself.
 var ErrBusy = errors.New("the activation is busy")
 
+// ErrDeadlock is the [ErrBusy] of a call that would wait for its own caller, because handlers of
+// serial kinds call each other in a cycle. One call of the cycle gets it, after about 250ms, and the
+// others continue once its caller has returned. A call is attributed to the handler whose context it
+// uses, except through [context.WithoutCancel]. If the cluster has no leader, the calls wait for
+// [Kind.QueueTimeout] instead.
+var ErrDeadlock = fmt.Errorf("%w: identities call each other in a cycle", ErrBusy)
+
 // PanicError is a panic that the member recovered from a handler or from a callback of a [Kind].
 type PanicError struct {
 	// Value is the argument of panic, and Stack is the goroutine's stack at that moment.
@@ -44,7 +51,7 @@ func (e *PanicError) Error() string { return safetext.Line(fmt.Sprintf("panic: %
 //   - An error that wraps [ErrGone] if this member does not own id under that epoch, or the
 //     activation is stopping. Pass that on, so that the requester looks up the owner again.
 //   - An error that wraps [ErrBusy] if the kind is [Kind.Serial] and the request could not wait
-//     for its turn. A handler that calls its own identity with its ctx gets this immediately.
+//     for its turn. If it would wait for its own caller, the error is [ErrDeadlock].
 //   - An error that wraps [ErrNoSuchIdentity] if the request waited for [Kind.Activate], and that
 //     returned it.
 //   - A [*PanicError] if the handler panics. The activation then stops, as a crash.

@@ -57,6 +57,7 @@ var table = map[string]Info{
 	apiv1.Members_CordonMember_FullMethodName:       {LeaderOnly: true, Write: true, RequestID: true},
 	apiv1.Members_ExpireMember_FullMethodName:       {LeaderOnly: true, Write: true},
 	apiv1.Members_DeclareStopped_FullMethodName:     {LeaderOnly: true, Write: true},
+	apiv1.Members_ReportWaits_FullMethodName:        {LeaderOnly: true, Direct: true},
 	apiv1.Members_Session_FullMethodName:            {},
 	apiv1.Blocks_ListBlocks_FullMethodName:          {},
 	apiv1.Blocks_Block_FullMethodName:               {LeaderOnly: true, Write: true, RequestID: true},

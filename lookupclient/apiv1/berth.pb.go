@@ -336,7 +336,7 @@ func (x KindBalance_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KindBalance_State.Descriptor instead.
 func (KindBalance_State) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63, 0}
 }
 
 type LockMode_Name int32
@@ -388,7 +388,7 @@ func (x LockMode_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockMode_Name.Descriptor instead.
 func (LockMode_Name) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76, 0}
 }
 
 type LockClaim_Loss int32
@@ -439,7 +439,7 @@ func (x LockClaim_Loss) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockClaim_Loss.Descriptor instead.
 func (LockClaim_Loss) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78, 0}
 }
 
 type AlarmReport_Type int32
@@ -495,7 +495,7 @@ func (x AlarmReport_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AlarmReport_Type.Descriptor instead.
 func (AlarmReport_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119, 0}
 }
 
 type Warning_Code int32
@@ -590,7 +590,7 @@ func (x Warning_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Warning_Code.Descriptor instead.
 func (Warning_Code) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130, 0}
 }
 
 type LockChange_Type int32
@@ -642,7 +642,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 0}
 }
 
 type SnapshotChange_Type int32
@@ -700,7 +700,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -767,7 +767,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
 }
 
 type PlacementEvent_Type int32
@@ -830,7 +830,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 0}
 }
 
 type WatchReset_Why int32
@@ -890,7 +890,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164, 0}
 }
 
 type Event_Type int32
@@ -1042,7 +1042,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166, 0}
 }
 
 type Identity struct {
@@ -4575,6 +4575,170 @@ func (x *DeclareStoppedResponse) GetRead() *Read {
 	return nil
 }
 
+type ReportWaitsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A random number that is the same in all reports of a member.
+	Reporter uint64 `protobuf:"fixed64,1,opt,name=reporter,proto3" json:"reporter,omitempty"`
+	// At most 1,000. They replace the reporter's earlier waits.
+	Waits         []*TurnWait `protobuf:"bytes,2,rep,name=waits,proto3" json:"waits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportWaitsRequest) Reset() {
+	*x = ReportWaitsRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportWaitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportWaitsRequest) ProtoMessage() {}
+
+func (x *ReportWaitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportWaitsRequest.ProtoReflect.Descriptor instead.
+func (*ReportWaitsRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ReportWaitsRequest) GetReporter() uint64 {
+	if x != nil {
+		return x.Reporter
+	}
+	return 0
+}
+
+func (x *ReportWaitsRequest) GetWaits() []*TurnWait {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+// TurnWait states that a turn cannot end before another has. A turn is one run of a handler of a
+// serial kind, and its ID is a random number.
+type TurnWait struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The turn that has made a call, directly or through other handlers.
+	Caller uint64 `protobuf:"fixed64,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The turn behind which that call is queued.
+	Holder uint64 `protobuf:"fixed64,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	// The call has waited for 250ms. Only a cycle with such a call is a deadlock.
+	Overdue       bool `protobuf:"varint,3,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TurnWait) Reset() {
+	*x = TurnWait{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TurnWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TurnWait) ProtoMessage() {}
+
+func (x *TurnWait) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TurnWait.ProtoReflect.Descriptor instead.
+func (*TurnWait) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *TurnWait) GetCaller() uint64 {
+	if x != nil {
+		return x.Caller
+	}
+	return 0
+}
+
+func (x *TurnWait) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
+func (x *TurnWait) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+type ReportWaitsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The waits whose calls the member must reject to end a deadlock.
+	Victims       []*TurnWait `protobuf:"bytes,1,rep,name=victims,proto3" json:"victims,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportWaitsResponse) Reset() {
+	*x = ReportWaitsResponse{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportWaitsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportWaitsResponse) ProtoMessage() {}
+
+func (x *ReportWaitsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportWaitsResponse.ProtoReflect.Descriptor instead.
+func (*ReportWaitsResponse) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ReportWaitsResponse) GetVictims() []*TurnWait {
+	if x != nil {
+		return x.Victims
+	}
+	return nil
+}
+
 // BlockEntry is an entry of the block list, for either a member or an identity.
 type BlockEntry struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -4595,7 +4759,7 @@ type BlockEntry struct {
 
 func (x *BlockEntry) Reset() {
 	*x = BlockEntry{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4607,7 +4771,7 @@ func (x *BlockEntry) String() string {
 func (*BlockEntry) ProtoMessage() {}
 
 func (x *BlockEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4620,7 +4784,7 @@ func (x *BlockEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockEntry.ProtoReflect.Descriptor instead.
 func (*BlockEntry) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *BlockEntry) GetMember() string {
@@ -4691,7 +4855,7 @@ type ListBlocksRequest struct {
 
 func (x *ListBlocksRequest) Reset() {
 	*x = ListBlocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4703,7 +4867,7 @@ func (x *ListBlocksRequest) String() string {
 func (*ListBlocksRequest) ProtoMessage() {}
 
 func (x *ListBlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4716,7 +4880,7 @@ func (x *ListBlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlocksRequest.ProtoReflect.Descriptor instead.
 func (*ListBlocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListBlocksRequest) GetPageSize() uint32 {
@@ -4745,7 +4909,7 @@ type ListBlocksResponse struct {
 
 func (x *ListBlocksResponse) Reset() {
 	*x = ListBlocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4757,7 +4921,7 @@ func (x *ListBlocksResponse) String() string {
 func (*ListBlocksResponse) ProtoMessage() {}
 
 func (x *ListBlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4770,7 +4934,7 @@ func (x *ListBlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlocksResponse.ProtoReflect.Descriptor instead.
 func (*ListBlocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListBlocksResponse) GetBlocks() []*BlockEntry {
@@ -4813,7 +4977,7 @@ type BlockRequest struct {
 
 func (x *BlockRequest) Reset() {
 	*x = BlockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4825,7 +4989,7 @@ func (x *BlockRequest) String() string {
 func (*BlockRequest) ProtoMessage() {}
 
 func (x *BlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4838,7 +5002,7 @@ func (x *BlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRequest.ProtoReflect.Descriptor instead.
 func (*BlockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BlockRequest) GetMember() string {
@@ -4904,7 +5068,7 @@ type BlockResponse struct {
 
 func (x *BlockResponse) Reset() {
 	*x = BlockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4916,7 +5080,7 @@ func (x *BlockResponse) String() string {
 func (*BlockResponse) ProtoMessage() {}
 
 func (x *BlockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4929,7 +5093,7 @@ func (x *BlockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockResponse.ProtoReflect.Descriptor instead.
 func (*BlockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BlockResponse) GetBlock() *BlockEntry {
@@ -4972,7 +5136,7 @@ type UnblockRequest struct {
 
 func (x *UnblockRequest) Reset() {
 	*x = UnblockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4984,7 +5148,7 @@ func (x *UnblockRequest) String() string {
 func (*UnblockRequest) ProtoMessage() {}
 
 func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4997,7 +5161,7 @@ func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockRequest.ProtoReflect.Descriptor instead.
 func (*UnblockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UnblockRequest) GetMember() string {
@@ -5039,7 +5203,7 @@ type UnblockResponse struct {
 
 func (x *UnblockResponse) Reset() {
 	*x = UnblockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5051,7 +5215,7 @@ func (x *UnblockResponse) String() string {
 func (*UnblockResponse) ProtoMessage() {}
 
 func (x *UnblockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5064,7 +5228,7 @@ func (x *UnblockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockResponse.ProtoReflect.Descriptor instead.
 func (*UnblockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *UnblockResponse) GetChanged() bool {
@@ -5112,7 +5276,7 @@ type Kind struct {
 
 func (x *Kind) Reset() {
 	*x = Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5124,7 +5288,7 @@ func (x *Kind) String() string {
 func (*Kind) ProtoMessage() {}
 
 func (x *Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5137,7 +5301,7 @@ func (x *Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kind.ProtoReflect.Descriptor instead.
 func (*Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Kind) GetName() string {
@@ -5229,7 +5393,7 @@ type ListKindsRequest struct {
 
 func (x *ListKindsRequest) Reset() {
 	*x = ListKindsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5241,7 +5405,7 @@ func (x *ListKindsRequest) String() string {
 func (*ListKindsRequest) ProtoMessage() {}
 
 func (x *ListKindsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5254,7 +5418,7 @@ func (x *ListKindsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKindsRequest.ProtoReflect.Descriptor instead.
 func (*ListKindsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListKindsRequest) GetPageSize() uint32 {
@@ -5283,7 +5447,7 @@ type ListKindsResponse struct {
 
 func (x *ListKindsResponse) Reset() {
 	*x = ListKindsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5295,7 +5459,7 @@ func (x *ListKindsResponse) String() string {
 func (*ListKindsResponse) ProtoMessage() {}
 
 func (x *ListKindsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5308,7 +5472,7 @@ func (x *ListKindsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKindsResponse.ProtoReflect.Descriptor instead.
 func (*ListKindsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListKindsResponse) GetKinds() []*Kind {
@@ -5363,7 +5527,7 @@ type SetKindRequest struct {
 
 func (x *SetKindRequest) Reset() {
 	*x = SetKindRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5375,7 +5539,7 @@ func (x *SetKindRequest) String() string {
 func (*SetKindRequest) ProtoMessage() {}
 
 func (x *SetKindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5388,7 +5552,7 @@ func (x *SetKindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKindRequest.ProtoReflect.Descriptor instead.
 func (*SetKindRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SetKindRequest) GetName() string {
@@ -5480,7 +5644,7 @@ type SetKindResponse struct {
 
 func (x *SetKindResponse) Reset() {
 	*x = SetKindResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5492,7 +5656,7 @@ func (x *SetKindResponse) String() string {
 func (*SetKindResponse) ProtoMessage() {}
 
 func (x *SetKindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5505,7 +5669,7 @@ func (x *SetKindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKindResponse.ProtoReflect.Descriptor instead.
 func (*SetKindResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SetKindResponse) GetKind() *Kind {
@@ -5550,7 +5714,7 @@ type RebalancerSettings struct {
 
 func (x *RebalancerSettings) Reset() {
 	*x = RebalancerSettings{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5562,7 +5726,7 @@ func (x *RebalancerSettings) String() string {
 func (*RebalancerSettings) ProtoMessage() {}
 
 func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5575,7 +5739,7 @@ func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalancerSettings.ProtoReflect.Descriptor instead.
 func (*RebalancerSettings) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RebalancerSettings) GetPaused() bool {
@@ -5625,7 +5789,7 @@ type GetRebalancerRequest struct {
 
 func (x *GetRebalancerRequest) Reset() {
 	*x = GetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5637,7 +5801,7 @@ func (x *GetRebalancerRequest) String() string {
 func (*GetRebalancerRequest) ProtoMessage() {}
 
 func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5650,7 +5814,7 @@ func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*GetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetRebalancerRequest) GetPageSize() uint32 {
@@ -5688,7 +5852,7 @@ type GetRebalancerResponse struct {
 
 func (x *GetRebalancerResponse) Reset() {
 	*x = GetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5700,7 +5864,7 @@ func (x *GetRebalancerResponse) String() string {
 func (*GetRebalancerResponse) ProtoMessage() {}
 
 func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5713,7 +5877,7 @@ func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*GetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -5791,7 +5955,7 @@ type KindBalance struct {
 
 func (x *KindBalance) Reset() {
 	*x = KindBalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5803,7 +5967,7 @@ func (x *KindBalance) String() string {
 func (*KindBalance) ProtoMessage() {}
 
 func (x *KindBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5816,7 +5980,7 @@ func (x *KindBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance.ProtoReflect.Descriptor instead.
 func (*KindBalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *KindBalance) GetName() string {
@@ -5879,7 +6043,7 @@ type SetRebalancerRequest struct {
 
 func (x *SetRebalancerRequest) Reset() {
 	*x = SetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5891,7 +6055,7 @@ func (x *SetRebalancerRequest) String() string {
 func (*SetRebalancerRequest) ProtoMessage() {}
 
 func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5904,7 +6068,7 @@ func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SetRebalancerRequest) GetPaused() bool {
@@ -5961,7 +6125,7 @@ type SetRebalancerResponse struct {
 
 func (x *SetRebalancerResponse) Reset() {
 	*x = SetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5973,7 +6137,7 @@ func (x *SetRebalancerResponse) String() string {
 func (*SetRebalancerResponse) ProtoMessage() {}
 
 func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5986,7 +6150,7 @@ func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -6032,7 +6196,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6044,7 +6208,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6057,7 +6221,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Session) GetId() uint64 {
@@ -6124,7 +6288,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6136,7 +6300,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6149,7 +6313,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -6190,7 +6354,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6202,7 +6366,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6215,7 +6379,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *OpenSessionResponse) GetSession() *Session {
@@ -6241,7 +6405,7 @@ type KeepSessionRequest struct {
 
 func (x *KeepSessionRequest) Reset() {
 	*x = KeepSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6253,7 +6417,7 @@ func (x *KeepSessionRequest) String() string {
 func (*KeepSessionRequest) ProtoMessage() {}
 
 func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6266,7 +6430,7 @@ func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionRequest.ProtoReflect.Descriptor instead.
 func (*KeepSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *KeepSessionRequest) GetSession() uint64 {
@@ -6287,7 +6451,7 @@ type KeepSessionResponse struct {
 
 func (x *KeepSessionResponse) Reset() {
 	*x = KeepSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6299,7 +6463,7 @@ func (x *KeepSessionResponse) String() string {
 func (*KeepSessionResponse) ProtoMessage() {}
 
 func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6312,7 +6476,7 @@ func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionResponse.ProtoReflect.Descriptor instead.
 func (*KeepSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *KeepSessionResponse) GetTtl() *durationpb.Duration {
@@ -6340,7 +6504,7 @@ type LostLock struct {
 
 func (x *LostLock) Reset() {
 	*x = LostLock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6352,7 +6516,7 @@ func (x *LostLock) String() string {
 func (*LostLock) ProtoMessage() {}
 
 func (x *LostLock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6365,7 +6529,7 @@ func (x *LostLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostLock.ProtoReflect.Descriptor instead.
 func (*LostLock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *LostLock) GetName() string {
@@ -6392,7 +6556,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6404,7 +6568,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6417,7 +6581,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -6443,7 +6607,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6455,7 +6619,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6468,7 +6632,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *CloseSessionResponse) GetRead() *Read {
@@ -6490,7 +6654,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6502,7 +6666,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6515,7 +6679,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListSessionsRequest) GetPageSize() uint32 {
@@ -6544,7 +6708,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6556,7 +6720,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6569,7 +6733,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*Session {
@@ -6601,7 +6765,7 @@ type LockMode struct {
 
 func (x *LockMode) Reset() {
 	*x = LockMode{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6613,7 +6777,7 @@ func (x *LockMode) String() string {
 func (*LockMode) ProtoMessage() {}
 
 func (x *LockMode) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6626,7 +6790,7 @@ func (x *LockMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockMode.ProtoReflect.Descriptor instead.
 func (*LockMode) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
 }
 
 // Lock is a lock that has a holder or a waiter.
@@ -6646,7 +6810,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6658,7 +6822,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6671,7 +6835,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Lock) GetName() string {
@@ -6732,7 +6896,7 @@ type LockClaim struct {
 
 func (x *LockClaim) Reset() {
 	*x = LockClaim{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6744,7 +6908,7 @@ func (x *LockClaim) String() string {
 func (*LockClaim) ProtoMessage() {}
 
 func (x *LockClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6757,7 +6921,7 @@ func (x *LockClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockClaim.ProtoReflect.Descriptor instead.
 func (*LockClaim) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LockClaim) GetToken() uint64 {
@@ -6849,7 +7013,7 @@ type AcquireLockRequest struct {
 
 func (x *AcquireLockRequest) Reset() {
 	*x = AcquireLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6861,7 +7025,7 @@ func (x *AcquireLockRequest) String() string {
 func (*AcquireLockRequest) ProtoMessage() {}
 
 func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6874,7 +7038,7 @@ func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockRequest.ProtoReflect.Descriptor instead.
 func (*AcquireLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *AcquireLockRequest) GetName() string {
@@ -6964,7 +7128,7 @@ type AcquireLockResponse struct {
 
 func (x *AcquireLockResponse) Reset() {
 	*x = AcquireLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6976,7 +7140,7 @@ func (x *AcquireLockResponse) String() string {
 func (*AcquireLockResponse) ProtoMessage() {}
 
 func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6989,7 +7153,7 @@ func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockResponse.ProtoReflect.Descriptor instead.
 func (*AcquireLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *AcquireLockResponse) GetName() string {
@@ -7046,7 +7210,7 @@ type RenewLockRequest struct {
 
 func (x *RenewLockRequest) Reset() {
 	*x = RenewLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7058,7 +7222,7 @@ func (x *RenewLockRequest) String() string {
 func (*RenewLockRequest) ProtoMessage() {}
 
 func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7071,7 +7235,7 @@ func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockRequest.ProtoReflect.Descriptor instead.
 func (*RenewLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RenewLockRequest) GetName() string {
@@ -7108,7 +7272,7 @@ type RenewLockResponse struct {
 
 func (x *RenewLockResponse) Reset() {
 	*x = RenewLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7120,7 +7284,7 @@ func (x *RenewLockResponse) String() string {
 func (*RenewLockResponse) ProtoMessage() {}
 
 func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7133,7 +7297,7 @@ func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockResponse.ProtoReflect.Descriptor instead.
 func (*RenewLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RenewLockResponse) GetToken() uint64 {
@@ -7179,7 +7343,7 @@ type ReleaseLockRequest struct {
 
 func (x *ReleaseLockRequest) Reset() {
 	*x = ReleaseLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7191,7 +7355,7 @@ func (x *ReleaseLockRequest) String() string {
 func (*ReleaseLockRequest) ProtoMessage() {}
 
 func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7204,7 +7368,7 @@ func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ReleaseLockRequest) GetName() string {
@@ -7265,7 +7429,7 @@ type ReleaseLockResponse struct {
 
 func (x *ReleaseLockResponse) Reset() {
 	*x = ReleaseLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7277,7 +7441,7 @@ func (x *ReleaseLockResponse) String() string {
 func (*ReleaseLockResponse) ProtoMessage() {}
 
 func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7290,7 +7454,7 @@ func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReleaseLockResponse) GetRead() *Read {
@@ -7312,7 +7476,7 @@ type BreakLockRequest struct {
 
 func (x *BreakLockRequest) Reset() {
 	*x = BreakLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7324,7 +7488,7 @@ func (x *BreakLockRequest) String() string {
 func (*BreakLockRequest) ProtoMessage() {}
 
 func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7337,7 +7501,7 @@ func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockRequest.ProtoReflect.Descriptor instead.
 func (*BreakLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *BreakLockRequest) GetName() string {
@@ -7376,7 +7540,7 @@ type BreakLockResponse struct {
 
 func (x *BreakLockResponse) Reset() {
 	*x = BreakLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7388,7 +7552,7 @@ func (x *BreakLockResponse) String() string {
 func (*BreakLockResponse) ProtoMessage() {}
 
 func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7401,7 +7565,7 @@ func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockResponse.ProtoReflect.Descriptor instead.
 func (*BreakLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *BreakLockResponse) GetLock() *Lock {
@@ -7441,7 +7605,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7453,7 +7617,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7466,7 +7630,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetLockRequest) GetName() string {
@@ -7486,7 +7650,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7498,7 +7662,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7511,7 +7675,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -7542,7 +7706,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7554,7 +7718,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7567,7 +7731,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListLocksRequest) GetPageSize() uint32 {
@@ -7603,7 +7767,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7615,7 +7779,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7628,7 +7792,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -7670,7 +7834,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7682,7 +7846,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7695,7 +7859,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Held) GetKind() string {
@@ -7759,7 +7923,7 @@ type FromMember struct {
 
 func (x *FromMember) Reset() {
 	*x = FromMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7771,7 +7935,7 @@ func (x *FromMember) String() string {
 func (*FromMember) ProtoMessage() {}
 
 func (x *FromMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7784,7 +7948,7 @@ func (x *FromMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromMember.ProtoReflect.Descriptor instead.
 func (*FromMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FromMember) GetMessage() isFromMember_Message {
@@ -8031,7 +8195,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8043,7 +8207,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8056,7 +8220,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Join) GetMember() *Member {
@@ -8122,7 +8286,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8134,7 +8298,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8147,7 +8311,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Resume) GetIncarnation() uint64 {
@@ -8213,7 +8377,7 @@ type Keepalive struct {
 
 func (x *Keepalive) Reset() {
 	*x = Keepalive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8225,7 +8389,7 @@ func (x *Keepalive) String() string {
 func (*Keepalive) ProtoMessage() {}
 
 func (x *Keepalive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8238,7 +8402,7 @@ func (x *Keepalive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keepalive.ProtoReflect.Descriptor instead.
 func (*Keepalive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Keepalive) GetNonce() uint64 {
@@ -8267,7 +8431,7 @@ type Confirm struct {
 
 func (x *Confirm) Reset() {
 	*x = Confirm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8279,7 +8443,7 @@ func (x *Confirm) String() string {
 func (*Confirm) ProtoMessage() {}
 
 func (x *Confirm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8292,7 +8456,7 @@ func (x *Confirm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirm.ProtoReflect.Descriptor instead.
 func (*Confirm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Confirm) GetHeld() []*Held {
@@ -8319,7 +8483,7 @@ type Failed struct {
 
 func (x *Failed) Reset() {
 	*x = Failed{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8331,7 +8495,7 @@ func (x *Failed) String() string {
 func (*Failed) ProtoMessage() {}
 
 func (x *Failed) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8344,7 +8508,7 @@ func (x *Failed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failed.ProtoReflect.Descriptor instead.
 func (*Failed) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Failed) GetFailures() []*Failure {
@@ -8372,7 +8536,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8384,7 +8548,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8397,7 +8561,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Failure) GetHeld() *Held {
@@ -8448,7 +8612,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8460,7 +8624,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8473,7 +8637,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Released) GetHeld() []*Held {
@@ -8501,7 +8665,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8513,7 +8677,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8526,7 +8690,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Drain) GetRate() uint32 {
@@ -8546,7 +8710,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8558,7 +8722,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8571,7 +8735,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
 }
 
 // Starting follows a Resume. It lists the activations that the member is starting and, during the
@@ -8587,7 +8751,7 @@ type Starting struct {
 
 func (x *Starting) Reset() {
 	*x = Starting{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8599,7 +8763,7 @@ func (x *Starting) String() string {
 func (*Starting) ProtoMessage() {}
 
 func (x *Starting) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8612,7 +8776,7 @@ func (x *Starting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Starting.ProtoReflect.Descriptor instead.
 func (*Starting) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Starting) GetHeld() []*Held {
@@ -8634,7 +8798,7 @@ type Started struct {
 
 func (x *Started) Reset() {
 	*x = Started{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8646,7 +8810,7 @@ func (x *Started) String() string {
 func (*Started) ProtoMessage() {}
 
 func (x *Started) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8659,7 +8823,7 @@ func (x *Started) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Started.ProtoReflect.Descriptor instead.
 func (*Started) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Started) GetHeld() []*Held {
@@ -8681,7 +8845,7 @@ type Overflow struct {
 
 func (x *Overflow) Reset() {
 	*x = Overflow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8693,7 +8857,7 @@ func (x *Overflow) String() string {
 func (*Overflow) ProtoMessage() {}
 
 func (x *Overflow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8706,7 +8870,7 @@ func (x *Overflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overflow.ProtoReflect.Descriptor instead.
 func (*Overflow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Overflow) GetHeld() []*Held {
@@ -8728,7 +8892,7 @@ type DeclareStopped struct {
 
 func (x *DeclareStopped) Reset() {
 	*x = DeclareStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8740,7 +8904,7 @@ func (x *DeclareStopped) String() string {
 func (*DeclareStopped) ProtoMessage() {}
 
 func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8753,7 +8917,7 @@ func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStopped.ProtoReflect.Descriptor instead.
 func (*DeclareStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DeclareStopped) GetIncarnation() uint64 {
@@ -8776,7 +8940,7 @@ type DeclaredStopped struct {
 
 func (x *DeclaredStopped) Reset() {
 	*x = DeclaredStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8788,7 +8952,7 @@ func (x *DeclaredStopped) String() string {
 func (*DeclaredStopped) ProtoMessage() {}
 
 func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8801,7 +8965,7 @@ func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclaredStopped.ProtoReflect.Descriptor instead.
 func (*DeclaredStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DeclaredStopped) GetIncarnation() uint64 {
@@ -8850,7 +9014,7 @@ type ToMember struct {
 
 func (x *ToMember) Reset() {
 	*x = ToMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8862,7 +9026,7 @@ func (x *ToMember) String() string {
 func (*ToMember) ProtoMessage() {}
 
 func (x *ToMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8875,7 +9039,7 @@ func (x *ToMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToMember.ProtoReflect.Descriptor instead.
 func (*ToMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ToMember) GetMessage() isToMember_Message {
@@ -9105,7 +9269,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9117,7 +9281,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9130,7 +9294,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Welcome) GetIncarnation() uint64 {
@@ -9197,7 +9361,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9209,7 +9373,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9222,7 +9386,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Alive) GetNonce() uint64 {
@@ -9257,7 +9421,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9269,7 +9433,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9282,7 +9446,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Gone) GetReason() string {
@@ -9303,7 +9467,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9315,7 +9479,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9328,7 +9492,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Activate) GetHeld() []*Held {
@@ -9350,7 +9514,7 @@ type Owned struct {
 
 func (x *Owned) Reset() {
 	*x = Owned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9362,7 +9526,7 @@ func (x *Owned) String() string {
 func (*Owned) ProtoMessage() {}
 
 func (x *Owned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9375,7 +9539,7 @@ func (x *Owned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owned.ProtoReflect.Descriptor instead.
 func (*Owned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Owned) GetHeld() []*Held {
@@ -9396,7 +9560,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9408,7 +9572,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9421,7 +9585,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Stop) GetHeld() []*Held {
@@ -9445,7 +9609,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9457,7 +9621,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9470,7 +9634,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
@@ -9499,7 +9663,7 @@ type HeldOutcome struct {
 
 func (x *HeldOutcome) Reset() {
 	*x = HeldOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9511,7 +9675,7 @@ func (x *HeldOutcome) String() string {
 func (*HeldOutcome) ProtoMessage() {}
 
 func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9524,7 +9688,7 @@ func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldOutcome.ProtoReflect.Descriptor instead.
 func (*HeldOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *HeldOutcome) GetHeld() *Held {
@@ -9567,7 +9731,7 @@ type AlarmOrders struct {
 
 func (x *AlarmOrders) Reset() {
 	*x = AlarmOrders{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9579,7 +9743,7 @@ func (x *AlarmOrders) String() string {
 func (*AlarmOrders) ProtoMessage() {}
 
 func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9592,7 +9756,7 @@ func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrders.ProtoReflect.Descriptor instead.
 func (*AlarmOrders) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *AlarmOrders) GetOrders() []*AlarmOrder {
@@ -9613,7 +9777,7 @@ type AlarmOrder struct {
 
 func (x *AlarmOrder) Reset() {
 	*x = AlarmOrder{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9625,7 +9789,7 @@ func (x *AlarmOrder) String() string {
 func (*AlarmOrder) ProtoMessage() {}
 
 func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9638,7 +9802,7 @@ func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrder.ProtoReflect.Descriptor instead.
 func (*AlarmOrder) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *AlarmOrder) GetHeld() *Held {
@@ -9668,7 +9832,7 @@ type AlarmReports struct {
 
 func (x *AlarmReports) Reset() {
 	*x = AlarmReports{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9680,7 +9844,7 @@ func (x *AlarmReports) String() string {
 func (*AlarmReports) ProtoMessage() {}
 
 func (x *AlarmReports) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9693,7 +9857,7 @@ func (x *AlarmReports) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReports.ProtoReflect.Descriptor instead.
 func (*AlarmReports) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *AlarmReports) GetReports() []*AlarmReport {
@@ -9722,7 +9886,7 @@ type AlarmReport struct {
 
 func (x *AlarmReport) Reset() {
 	*x = AlarmReport{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9734,7 +9898,7 @@ func (x *AlarmReport) String() string {
 func (*AlarmReport) ProtoMessage() {}
 
 func (x *AlarmReport) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9747,7 +9911,7 @@ func (x *AlarmReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReport.ProtoReflect.Descriptor instead.
 func (*AlarmReport) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *AlarmReport) GetType() AlarmReport_Type {
@@ -9795,7 +9959,7 @@ type AlarmOutcomes struct {
 
 func (x *AlarmOutcomes) Reset() {
 	*x = AlarmOutcomes{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9807,7 +9971,7 @@ func (x *AlarmOutcomes) String() string {
 func (*AlarmOutcomes) ProtoMessage() {}
 
 func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9820,7 +9984,7 @@ func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcomes.ProtoReflect.Descriptor instead.
 func (*AlarmOutcomes) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *AlarmOutcomes) GetOutcomes() []*AlarmOutcome {
@@ -9850,7 +10014,7 @@ type AlarmOutcome struct {
 
 func (x *AlarmOutcome) Reset() {
 	*x = AlarmOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9862,7 +10026,7 @@ func (x *AlarmOutcome) String() string {
 func (*AlarmOutcome) ProtoMessage() {}
 
 func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9875,7 +10039,7 @@ func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcome.ProtoReflect.Descriptor instead.
 func (*AlarmOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *AlarmOutcome) GetNonce() uint64 {
@@ -9917,7 +10081,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9929,7 +10093,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9942,7 +10106,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Redirect) GetServer() string {
@@ -9970,7 +10134,7 @@ type Left struct {
 
 func (x *Left) Reset() {
 	*x = Left{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9982,7 +10146,7 @@ func (x *Left) String() string {
 func (*Left) ProtoMessage() {}
 
 func (x *Left) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9995,7 +10159,7 @@ func (x *Left) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Left.ProtoReflect.Descriptor instead.
 func (*Left) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Left) GetDraining() bool {
@@ -10015,7 +10179,7 @@ type Cordon struct {
 
 func (x *Cordon) Reset() {
 	*x = Cordon{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10027,7 +10191,7 @@ func (x *Cordon) String() string {
 func (*Cordon) ProtoMessage() {}
 
 func (x *Cordon) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10040,7 +10204,7 @@ func (x *Cordon) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordon.ProtoReflect.Descriptor instead.
 func (*Cordon) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 type Cordoned struct {
@@ -10054,7 +10218,7 @@ type Cordoned struct {
 
 func (x *Cordoned) Reset() {
 	*x = Cordoned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10066,7 +10230,7 @@ func (x *Cordoned) String() string {
 func (*Cordoned) ProtoMessage() {}
 
 func (x *Cordoned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10079,7 +10243,7 @@ func (x *Cordoned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordoned.ProtoReflect.Descriptor instead.
 func (*Cordoned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Cordoned) GetUnsupported() string {
@@ -10097,7 +10261,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10109,7 +10273,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10122,7 +10286,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 type StatusResponse struct {
@@ -10177,7 +10341,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10189,7 +10353,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10202,7 +10366,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -10401,7 +10565,7 @@ type KeptWait struct {
 
 func (x *KeptWait) Reset() {
 	*x = KeptWait{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10413,7 +10577,7 @@ func (x *KeptWait) String() string {
 func (*KeptWait) ProtoMessage() {}
 
 func (x *KeptWait) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10426,7 +10590,7 @@ func (x *KeptWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptWait.ProtoReflect.Descriptor instead.
 func (*KeptWait) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *KeptWait) GetKind() string {
@@ -10472,7 +10636,7 @@ type PendingUpgrade struct {
 
 func (x *PendingUpgrade) Reset() {
 	*x = PendingUpgrade{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10484,7 +10648,7 @@ func (x *PendingUpgrade) String() string {
 func (*PendingUpgrade) ProtoMessage() {}
 
 func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10497,7 +10661,7 @@ func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingUpgrade.ProtoReflect.Descriptor instead.
 func (*PendingUpgrade) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PendingUpgrade) GetFeatureLevel() uint32 {
@@ -10536,7 +10700,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10548,7 +10712,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10561,7 +10725,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *Warning) GetCode() Warning_Code {
@@ -10606,7 +10770,7 @@ type CallerRate struct {
 
 func (x *CallerRate) Reset() {
 	*x = CallerRate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10618,7 +10782,7 @@ func (x *CallerRate) String() string {
 func (*CallerRate) ProtoMessage() {}
 
 func (x *CallerRate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10631,7 +10795,7 @@ func (x *CallerRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
 func (*CallerRate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *CallerRate) GetCaller() string {
@@ -10670,7 +10834,7 @@ type RequestFailures struct {
 
 func (x *RequestFailures) Reset() {
 	*x = RequestFailures{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10682,7 +10846,7 @@ func (x *RequestFailures) String() string {
 func (*RequestFailures) ProtoMessage() {}
 
 func (x *RequestFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10695,7 +10859,7 @@ func (x *RequestFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestFailures.ProtoReflect.Descriptor instead.
 func (*RequestFailures) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RequestFailures) GetMethod() string {
@@ -10754,7 +10918,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10766,7 +10930,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10779,7 +10943,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -10876,7 +11040,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10888,7 +11052,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10901,7 +11065,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ServerStatusRequest) GetListServers() bool {
@@ -10949,7 +11113,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10961,7 +11125,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10974,7 +11138,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -11132,7 +11296,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11144,7 +11308,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11157,7 +11321,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 type DiscoverResponse struct {
@@ -11170,7 +11334,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11182,7 +11346,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11195,7 +11359,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -11218,7 +11382,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11230,7 +11394,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11243,7 +11407,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -11268,7 +11432,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11280,7 +11444,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11293,7 +11457,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 type WatchLeaderResponse struct {
@@ -11311,7 +11475,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11323,7 +11487,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11336,7 +11500,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -11376,7 +11540,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11388,7 +11552,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11401,7 +11565,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -11420,7 +11584,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11432,7 +11596,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11445,7 +11609,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -11465,7 +11629,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11477,7 +11641,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11490,7 +11654,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -11509,7 +11673,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11521,7 +11685,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11534,7 +11698,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -11552,7 +11716,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11564,7 +11728,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11577,7 +11741,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -11595,7 +11759,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11607,7 +11771,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11620,7 +11784,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -11668,7 +11832,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11680,7 +11844,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11693,7 +11857,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -11726,7 +11890,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11738,7 +11902,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11751,7 +11915,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -11805,7 +11969,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11817,7 +11981,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11830,7 +11994,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -12034,7 +12198,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12046,7 +12210,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12059,7 +12223,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -12145,7 +12309,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12157,7 +12321,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12170,7 +12334,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -12279,7 +12443,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12291,7 +12455,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12304,7 +12468,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -12357,7 +12521,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12369,7 +12533,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12382,7 +12546,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -12477,7 +12641,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12489,7 +12653,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12502,7 +12666,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Plan) GetCluster() string {
@@ -12579,7 +12743,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12591,7 +12755,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12604,7 +12768,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -12677,7 +12841,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12689,7 +12853,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12702,7 +12866,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -12811,7 +12975,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12823,7 +12987,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12836,7 +13000,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -12916,7 +13080,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12928,7 +13092,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12941,7 +13105,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -12990,7 +13154,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13002,7 +13166,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13015,7 +13179,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -13084,7 +13248,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13096,7 +13260,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13109,7 +13273,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -13230,7 +13394,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13242,7 +13406,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13255,7 +13419,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -13334,7 +13498,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13346,7 +13510,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13359,7 +13523,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -13414,7 +13578,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13426,7 +13590,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13439,7 +13603,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -13489,7 +13653,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13501,7 +13665,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13514,7 +13678,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -13547,7 +13711,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13559,7 +13723,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13572,7 +13736,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -13673,7 +13837,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13685,7 +13849,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13698,7 +13862,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -13884,7 +14048,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13896,7 +14060,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13909,7 +14073,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -13963,7 +14127,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13975,7 +14139,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13988,7 +14152,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -14059,7 +14223,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14071,7 +14235,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14084,7 +14248,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *Call) GetId() uint64 {
@@ -14156,7 +14320,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14168,7 +14332,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14181,7 +14345,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -14240,7 +14404,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14252,7 +14416,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14265,7 +14429,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -14309,7 +14473,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14321,7 +14485,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14334,7 +14498,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -14399,7 +14563,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14411,7 +14575,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14424,7 +14588,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -14508,7 +14672,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14520,7 +14684,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14611,7 +14775,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14623,7 +14787,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14636,7 +14800,7 @@ func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance_Member.ProtoReflect.Descriptor instead.
 func (*KindBalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63, 0}
 }
 
 func (x *KindBalance_Member) GetName() string {
@@ -14692,7 +14856,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14704,7 +14868,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14717,7 +14881,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -14761,7 +14925,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14773,7 +14937,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14786,7 +14950,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -14849,7 +15013,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14861,7 +15025,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14874,7 +15038,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -14908,7 +15072,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14920,7 +15084,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14933,7 +15097,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -14987,7 +15151,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14999,7 +15163,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15012,7 +15176,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -15076,7 +15240,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15088,7 +15252,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15101,7 +15265,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -15166,7 +15330,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15178,7 +15342,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15191,7 +15355,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -15231,7 +15395,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15243,7 +15407,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15256,7 +15420,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -15302,7 +15466,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15314,7 +15478,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15327,7 +15491,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -15707,7 +15871,16 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x16DeclareStoppedResponse\x12\x14\n" +
 	"\x05ended\x18\x01 \x01(\bR\x05ended\x12\x1b\n" +
 	"\twaits_for\x18\x02 \x01(\tR\bwaitsFor\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xee\x01\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"Z\n" +
+	"\x12ReportWaitsRequest\x12\x1a\n" +
+	"\breporter\x18\x01 \x01(\x06R\breporter\x12(\n" +
+	"\x05waits\x18\x02 \x03(\v2\x12.berth.v1.TurnWaitR\x05waits\"T\n" +
+	"\bTurnWait\x12\x16\n" +
+	"\x06caller\x18\x01 \x01(\x06R\x06caller\x12\x16\n" +
+	"\x06holder\x18\x02 \x01(\x06R\x06holder\x12\x18\n" +
+	"\aoverdue\x18\x03 \x01(\bR\aoverdue\"C\n" +
+	"\x13ReportWaitsResponse\x12,\n" +
+	"\avictims\x18\x01 \x03(\v2\x12.berth.v1.TurnWaitR\avictims\"\xee\x01\n" +
 	"\n" +
 	"BlockEntry\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x12\n" +
@@ -16697,14 +16870,15 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\n" +
 	"ClearAlarm\x12\x1b.berth.v1.ClearAlarmRequest\x1a\x1c.berth.v1.ClearAlarmResponse\"+\x82\xd3\xe4\x93\x02%:\x01*\" /v1/alarms/{kind}/{key=**}:clear\x12c\n" +
 	"\aHistory\x12\x18.berth.v1.HistoryRequest\x1a\x19.berth.v1.HistoryResponse\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/v1/history/{kind}/{key=**}\x12X\n" +
-	"\x05Watch\x12\x16.berth.v1.WatchRequest\x1a\x17.berth.v1.WatchResponse\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/v1/placements:watch0\x012\x82\x05\n" +
+	"\x05Watch\x12\x16.berth.v1.WatchRequest\x1a\x17.berth.v1.WatchResponse\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/v1/placements:watch0\x012\xf2\x05\n" +
 	"\aMembers\x12_\n" +
 	"\vListMembers\x12\x1c.berth.v1.ListMembersRequest\x1a\x1d.berth.v1.ListMembersResponse\"\x13\x82\xd3\xe4\x93\x02\r\x12\v/v1/members\x12o\n" +
 	"\vDrainMember\x12\x1c.berth.v1.DrainMemberRequest\x1a\x1d.berth.v1.DrainMemberResponse\"#\x82\xd3\xe4\x93\x02\x1d:\x01*\"\x18/v1/members/{name}:drain\x12s\n" +
 	"\fCordonMember\x12\x1d.berth.v1.CordonMemberRequest\x1a\x1e.berth.v1.CordonMemberResponse\"$\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/members/{name}:cordon\x12s\n" +
 	"\fExpireMember\x12\x1d.berth.v1.ExpireMemberRequest\x1a\x1e.berth.v1.ExpireMemberResponse\"$\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/members/{name}:expire\x12\x81\x01\n" +
 	"\x0eDeclareStopped\x12\x1f.berth.v1.DeclareStoppedRequest\x1a .berth.v1.DeclareStoppedResponse\",\x82\xd3\xe4\x93\x02&:\x01*\"!/v1/members/{name}:declareStopped\x127\n" +
-	"\aSession\x12\x14.berth.v1.FromMember\x1a\x12.berth.v1.ToMember(\x010\x012\x94\x02\n" +
+	"\aSession\x12\x14.berth.v1.FromMember\x1a\x12.berth.v1.ToMember(\x010\x01\x12n\n" +
+	"\vReportWaits\x12\x1c.berth.v1.ReportWaitsRequest\x1a\x1d.berth.v1.ReportWaitsResponse\"\"\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/members:reportWaits2\x94\x02\n" +
 	"\x06Blocks\x12[\n" +
 	"\n" +
 	"ListBlocks\x12\x1b.berth.v1.ListBlocksRequest\x1a\x1c.berth.v1.ListBlocksResponse\"\x12\x82\xd3\xe4\x93\x02\f\x12\n" +
@@ -16758,7 +16932,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 190)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 193)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -16820,183 +16994,186 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*ExpireMemberResponse)(nil),       // 57: berth.v1.ExpireMemberResponse
 	(*DeclareStoppedRequest)(nil),      // 58: berth.v1.DeclareStoppedRequest
 	(*DeclareStoppedResponse)(nil),     // 59: berth.v1.DeclareStoppedResponse
-	(*BlockEntry)(nil),                 // 60: berth.v1.BlockEntry
-	(*ListBlocksRequest)(nil),          // 61: berth.v1.ListBlocksRequest
-	(*ListBlocksResponse)(nil),         // 62: berth.v1.ListBlocksResponse
-	(*BlockRequest)(nil),               // 63: berth.v1.BlockRequest
-	(*BlockResponse)(nil),              // 64: berth.v1.BlockResponse
-	(*UnblockRequest)(nil),             // 65: berth.v1.UnblockRequest
-	(*UnblockResponse)(nil),            // 66: berth.v1.UnblockResponse
-	(*Kind)(nil),                       // 67: berth.v1.Kind
-	(*ListKindsRequest)(nil),           // 68: berth.v1.ListKindsRequest
-	(*ListKindsResponse)(nil),          // 69: berth.v1.ListKindsResponse
-	(*SetKindRequest)(nil),             // 70: berth.v1.SetKindRequest
-	(*SetKindResponse)(nil),            // 71: berth.v1.SetKindResponse
-	(*RebalancerSettings)(nil),         // 72: berth.v1.RebalancerSettings
-	(*GetRebalancerRequest)(nil),       // 73: berth.v1.GetRebalancerRequest
-	(*GetRebalancerResponse)(nil),      // 74: berth.v1.GetRebalancerResponse
-	(*KindBalance)(nil),                // 75: berth.v1.KindBalance
-	(*SetRebalancerRequest)(nil),       // 76: berth.v1.SetRebalancerRequest
-	(*SetRebalancerResponse)(nil),      // 77: berth.v1.SetRebalancerResponse
-	(*Session)(nil),                    // 78: berth.v1.Session
-	(*OpenSessionRequest)(nil),         // 79: berth.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 80: berth.v1.OpenSessionResponse
-	(*KeepSessionRequest)(nil),         // 81: berth.v1.KeepSessionRequest
-	(*KeepSessionResponse)(nil),        // 82: berth.v1.KeepSessionResponse
-	(*LostLock)(nil),                   // 83: berth.v1.LostLock
-	(*CloseSessionRequest)(nil),        // 84: berth.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),       // 85: berth.v1.CloseSessionResponse
-	(*ListSessionsRequest)(nil),        // 86: berth.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 87: berth.v1.ListSessionsResponse
-	(*LockMode)(nil),                   // 88: berth.v1.LockMode
-	(*Lock)(nil),                       // 89: berth.v1.Lock
-	(*LockClaim)(nil),                  // 90: berth.v1.LockClaim
-	(*AcquireLockRequest)(nil),         // 91: berth.v1.AcquireLockRequest
-	(*AcquireLockResponse)(nil),        // 92: berth.v1.AcquireLockResponse
-	(*RenewLockRequest)(nil),           // 93: berth.v1.RenewLockRequest
-	(*RenewLockResponse)(nil),          // 94: berth.v1.RenewLockResponse
-	(*ReleaseLockRequest)(nil),         // 95: berth.v1.ReleaseLockRequest
-	(*ReleaseLockResponse)(nil),        // 96: berth.v1.ReleaseLockResponse
-	(*BreakLockRequest)(nil),           // 97: berth.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),          // 98: berth.v1.BreakLockResponse
-	(*GetLockRequest)(nil),             // 99: berth.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 100: berth.v1.GetLockResponse
-	(*ListLocksRequest)(nil),           // 101: berth.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 102: berth.v1.ListLocksResponse
-	(*Held)(nil),                       // 103: berth.v1.Held
-	(*FromMember)(nil),                 // 104: berth.v1.FromMember
-	(*Join)(nil),                       // 105: berth.v1.Join
-	(*Resume)(nil),                     // 106: berth.v1.Resume
-	(*Keepalive)(nil),                  // 107: berth.v1.Keepalive
-	(*Confirm)(nil),                    // 108: berth.v1.Confirm
-	(*Failed)(nil),                     // 109: berth.v1.Failed
-	(*Failure)(nil),                    // 110: berth.v1.Failure
-	(*Released)(nil),                   // 111: berth.v1.Released
-	(*Drain)(nil),                      // 112: berth.v1.Drain
-	(*Leave)(nil),                      // 113: berth.v1.Leave
-	(*Starting)(nil),                   // 114: berth.v1.Starting
-	(*Started)(nil),                    // 115: berth.v1.Started
-	(*Overflow)(nil),                   // 116: berth.v1.Overflow
-	(*DeclareStopped)(nil),             // 117: berth.v1.DeclareStopped
-	(*DeclaredStopped)(nil),            // 118: berth.v1.DeclaredStopped
-	(*ToMember)(nil),                   // 119: berth.v1.ToMember
-	(*Welcome)(nil),                    // 120: berth.v1.Welcome
-	(*Alive)(nil),                      // 121: berth.v1.Alive
-	(*Gone)(nil),                       // 122: berth.v1.Gone
-	(*Activate)(nil),                   // 123: berth.v1.Activate
-	(*Owned)(nil),                      // 124: berth.v1.Owned
-	(*Stop)(nil),                       // 125: berth.v1.Stop
-	(*Outcome)(nil),                    // 126: berth.v1.Outcome
-	(*HeldOutcome)(nil),                // 127: berth.v1.HeldOutcome
-	(*AlarmOrders)(nil),                // 128: berth.v1.AlarmOrders
-	(*AlarmOrder)(nil),                 // 129: berth.v1.AlarmOrder
-	(*AlarmReports)(nil),               // 130: berth.v1.AlarmReports
-	(*AlarmReport)(nil),                // 131: berth.v1.AlarmReport
-	(*AlarmOutcomes)(nil),              // 132: berth.v1.AlarmOutcomes
-	(*AlarmOutcome)(nil),               // 133: berth.v1.AlarmOutcome
-	(*Redirect)(nil),                   // 134: berth.v1.Redirect
-	(*Left)(nil),                       // 135: berth.v1.Left
-	(*Cordon)(nil),                     // 136: berth.v1.Cordon
-	(*Cordoned)(nil),                   // 137: berth.v1.Cordoned
-	(*StatusRequest)(nil),              // 138: berth.v1.StatusRequest
-	(*StatusResponse)(nil),             // 139: berth.v1.StatusResponse
-	(*KeptWait)(nil),                   // 140: berth.v1.KeptWait
-	(*PendingUpgrade)(nil),             // 141: berth.v1.PendingUpgrade
-	(*Warning)(nil),                    // 142: berth.v1.Warning
-	(*CallerRate)(nil),                 // 143: berth.v1.CallerRate
-	(*RequestFailures)(nil),            // 144: berth.v1.RequestFailures
-	(*ServerInfo)(nil),                 // 145: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 146: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 147: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 148: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 149: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 150: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 151: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 152: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 153: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 154: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 155: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 156: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 157: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 158: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 159: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 160: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 161: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 162: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 163: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 164: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 165: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 166: berth.v1.Plan
-	(*PlanMove)(nil),                   // 167: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 168: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 169: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 170: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 171: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 172: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 173: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 174: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 175: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 176: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 177: berth.v1.WatchRecord
-	(*Event)(nil),                      // 178: berth.v1.Event
-	(*CallBatch)(nil),                  // 179: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 180: berth.v1.CallGroup
-	(*Call)(nil),                       // 181: berth.v1.Call
-	(*ResultBatch)(nil),                // 182: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 183: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 184: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 185: berth.v1.CallResult
-	nil,                                // 186: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 187: berth.v1.Explanation.Candidate
-	nil,                                // 188: berth.v1.Member.LabelsEntry
-	nil,                                // 189: berth.v1.Kind.RequireEntry
-	nil,                                // 190: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 191: berth.v1.KindBalance.Member
-	nil,                                // 192: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 193: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 194: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 195: berth.v1.Resume.IdleTimeoutMsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 196: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 197: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 198: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 199: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 200: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 201: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 202: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 203: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 204: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 205: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 206: google.protobuf.Duration
+	(*ReportWaitsRequest)(nil),         // 60: berth.v1.ReportWaitsRequest
+	(*TurnWait)(nil),                   // 61: berth.v1.TurnWait
+	(*ReportWaitsResponse)(nil),        // 62: berth.v1.ReportWaitsResponse
+	(*BlockEntry)(nil),                 // 63: berth.v1.BlockEntry
+	(*ListBlocksRequest)(nil),          // 64: berth.v1.ListBlocksRequest
+	(*ListBlocksResponse)(nil),         // 65: berth.v1.ListBlocksResponse
+	(*BlockRequest)(nil),               // 66: berth.v1.BlockRequest
+	(*BlockResponse)(nil),              // 67: berth.v1.BlockResponse
+	(*UnblockRequest)(nil),             // 68: berth.v1.UnblockRequest
+	(*UnblockResponse)(nil),            // 69: berth.v1.UnblockResponse
+	(*Kind)(nil),                       // 70: berth.v1.Kind
+	(*ListKindsRequest)(nil),           // 71: berth.v1.ListKindsRequest
+	(*ListKindsResponse)(nil),          // 72: berth.v1.ListKindsResponse
+	(*SetKindRequest)(nil),             // 73: berth.v1.SetKindRequest
+	(*SetKindResponse)(nil),            // 74: berth.v1.SetKindResponse
+	(*RebalancerSettings)(nil),         // 75: berth.v1.RebalancerSettings
+	(*GetRebalancerRequest)(nil),       // 76: berth.v1.GetRebalancerRequest
+	(*GetRebalancerResponse)(nil),      // 77: berth.v1.GetRebalancerResponse
+	(*KindBalance)(nil),                // 78: berth.v1.KindBalance
+	(*SetRebalancerRequest)(nil),       // 79: berth.v1.SetRebalancerRequest
+	(*SetRebalancerResponse)(nil),      // 80: berth.v1.SetRebalancerResponse
+	(*Session)(nil),                    // 81: berth.v1.Session
+	(*OpenSessionRequest)(nil),         // 82: berth.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 83: berth.v1.OpenSessionResponse
+	(*KeepSessionRequest)(nil),         // 84: berth.v1.KeepSessionRequest
+	(*KeepSessionResponse)(nil),        // 85: berth.v1.KeepSessionResponse
+	(*LostLock)(nil),                   // 86: berth.v1.LostLock
+	(*CloseSessionRequest)(nil),        // 87: berth.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 88: berth.v1.CloseSessionResponse
+	(*ListSessionsRequest)(nil),        // 89: berth.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 90: berth.v1.ListSessionsResponse
+	(*LockMode)(nil),                   // 91: berth.v1.LockMode
+	(*Lock)(nil),                       // 92: berth.v1.Lock
+	(*LockClaim)(nil),                  // 93: berth.v1.LockClaim
+	(*AcquireLockRequest)(nil),         // 94: berth.v1.AcquireLockRequest
+	(*AcquireLockResponse)(nil),        // 95: berth.v1.AcquireLockResponse
+	(*RenewLockRequest)(nil),           // 96: berth.v1.RenewLockRequest
+	(*RenewLockResponse)(nil),          // 97: berth.v1.RenewLockResponse
+	(*ReleaseLockRequest)(nil),         // 98: berth.v1.ReleaseLockRequest
+	(*ReleaseLockResponse)(nil),        // 99: berth.v1.ReleaseLockResponse
+	(*BreakLockRequest)(nil),           // 100: berth.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),          // 101: berth.v1.BreakLockResponse
+	(*GetLockRequest)(nil),             // 102: berth.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 103: berth.v1.GetLockResponse
+	(*ListLocksRequest)(nil),           // 104: berth.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 105: berth.v1.ListLocksResponse
+	(*Held)(nil),                       // 106: berth.v1.Held
+	(*FromMember)(nil),                 // 107: berth.v1.FromMember
+	(*Join)(nil),                       // 108: berth.v1.Join
+	(*Resume)(nil),                     // 109: berth.v1.Resume
+	(*Keepalive)(nil),                  // 110: berth.v1.Keepalive
+	(*Confirm)(nil),                    // 111: berth.v1.Confirm
+	(*Failed)(nil),                     // 112: berth.v1.Failed
+	(*Failure)(nil),                    // 113: berth.v1.Failure
+	(*Released)(nil),                   // 114: berth.v1.Released
+	(*Drain)(nil),                      // 115: berth.v1.Drain
+	(*Leave)(nil),                      // 116: berth.v1.Leave
+	(*Starting)(nil),                   // 117: berth.v1.Starting
+	(*Started)(nil),                    // 118: berth.v1.Started
+	(*Overflow)(nil),                   // 119: berth.v1.Overflow
+	(*DeclareStopped)(nil),             // 120: berth.v1.DeclareStopped
+	(*DeclaredStopped)(nil),            // 121: berth.v1.DeclaredStopped
+	(*ToMember)(nil),                   // 122: berth.v1.ToMember
+	(*Welcome)(nil),                    // 123: berth.v1.Welcome
+	(*Alive)(nil),                      // 124: berth.v1.Alive
+	(*Gone)(nil),                       // 125: berth.v1.Gone
+	(*Activate)(nil),                   // 126: berth.v1.Activate
+	(*Owned)(nil),                      // 127: berth.v1.Owned
+	(*Stop)(nil),                       // 128: berth.v1.Stop
+	(*Outcome)(nil),                    // 129: berth.v1.Outcome
+	(*HeldOutcome)(nil),                // 130: berth.v1.HeldOutcome
+	(*AlarmOrders)(nil),                // 131: berth.v1.AlarmOrders
+	(*AlarmOrder)(nil),                 // 132: berth.v1.AlarmOrder
+	(*AlarmReports)(nil),               // 133: berth.v1.AlarmReports
+	(*AlarmReport)(nil),                // 134: berth.v1.AlarmReport
+	(*AlarmOutcomes)(nil),              // 135: berth.v1.AlarmOutcomes
+	(*AlarmOutcome)(nil),               // 136: berth.v1.AlarmOutcome
+	(*Redirect)(nil),                   // 137: berth.v1.Redirect
+	(*Left)(nil),                       // 138: berth.v1.Left
+	(*Cordon)(nil),                     // 139: berth.v1.Cordon
+	(*Cordoned)(nil),                   // 140: berth.v1.Cordoned
+	(*StatusRequest)(nil),              // 141: berth.v1.StatusRequest
+	(*StatusResponse)(nil),             // 142: berth.v1.StatusResponse
+	(*KeptWait)(nil),                   // 143: berth.v1.KeptWait
+	(*PendingUpgrade)(nil),             // 144: berth.v1.PendingUpgrade
+	(*Warning)(nil),                    // 145: berth.v1.Warning
+	(*CallerRate)(nil),                 // 146: berth.v1.CallerRate
+	(*RequestFailures)(nil),            // 147: berth.v1.RequestFailures
+	(*ServerInfo)(nil),                 // 148: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 149: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 150: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 151: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 152: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 153: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 154: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 155: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 156: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 157: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 158: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 159: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 160: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 161: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 162: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 163: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 164: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 165: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 166: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 167: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 168: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 169: berth.v1.Plan
+	(*PlanMove)(nil),                   // 170: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 171: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 172: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 173: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 174: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 175: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 176: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 177: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 178: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 179: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 180: berth.v1.WatchRecord
+	(*Event)(nil),                      // 181: berth.v1.Event
+	(*CallBatch)(nil),                  // 182: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 183: berth.v1.CallGroup
+	(*Call)(nil),                       // 184: berth.v1.Call
+	(*ResultBatch)(nil),                // 185: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 186: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 187: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 188: berth.v1.CallResult
+	nil,                                // 189: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 190: berth.v1.Explanation.Candidate
+	nil,                                // 191: berth.v1.Member.LabelsEntry
+	nil,                                // 192: berth.v1.Kind.RequireEntry
+	nil,                                // 193: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 194: berth.v1.KindBalance.Member
+	nil,                                // 195: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 196: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 197: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 198: berth.v1.Resume.IdleTimeoutMsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 199: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 200: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 201: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 202: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 203: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 204: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 205: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 206: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 207: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 208: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 209: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	205, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	208, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	206, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	206, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	186, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	206, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	209, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	209, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	189, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	209, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	206, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	209, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	205, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	205, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	205, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	205, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	187, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	205, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	208, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	208, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	208, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	208, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	190, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	208, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	41,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	44,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	206, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	206, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	206, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	209, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	209, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	209, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	206, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	209, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -17010,15 +17187,15 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 38: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	34,  // 39: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	19,  // 40: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	184, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	187, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
 	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	206, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	209, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	206, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	209, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -17027,18 +17204,18 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	24,  // 55: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
 	16,  // 56: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	29,  // 57: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	205, // 58: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	208, // 58: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	41,  // 59: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	19,  // 60: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	205, // 61: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	206, // 62: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	208, // 61: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	209, // 62: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	44,  // 63: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	19,  // 64: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
 	28,  // 65: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
 	19,  // 66: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
-	188, // 67: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	191, // 67: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 68: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	206, // 69: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	209, // 69: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	49,  // 70: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	19,  // 71: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
 	28,  // 72: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
@@ -17047,313 +17224,317 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 75: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	49,  // 76: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	19,  // 77: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	206, // 78: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	209, // 78: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	19,  // 79: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	19,  // 80: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
-	205, // 81: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	205, // 82: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
-	60,  // 83: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
-	19,  // 84: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	206, // 85: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
-	28,  // 86: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
-	60,  // 87: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
-	16,  // 88: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
-	19,  // 89: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
-	28,  // 90: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
-	19,  // 91: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	189, // 92: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	206, // 93: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
-	67,  // 94: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
-	19,  // 95: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
-	28,  // 96: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	190, // 97: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	206, // 98: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
-	67,  // 99: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
-	19,  // 100: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	206, // 101: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
-	72,  // 102: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	75,  // 103: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
-	19,  // 104: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
-	4,   // 105: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	191, // 106: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	206, // 107: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
-	28,  // 108: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
-	72,  // 109: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	19,  // 110: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	206, // 111: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	206, // 112: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	206, // 113: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	28,  // 114: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
-	78,  // 115: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
-	19,  // 116: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	206, // 117: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
-	83,  // 118: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
-	28,  // 119: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
-	19,  // 120: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
-	78,  // 121: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
-	19,  // 122: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
-	90,  // 123: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
-	5,   // 124: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
-	6,   // 125: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	206, // 126: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	205, // 127: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
-	5,   // 128: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	206, // 129: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	206, // 130: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
-	28,  // 131: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	206, // 132: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	206, // 133: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
-	19,  // 134: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	206, // 135: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
-	83,  // 136: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
-	28,  // 137: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
-	19,  // 138: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
-	28,  // 139: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
-	89,  // 140: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	206, // 141: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
-	19,  // 142: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
-	89,  // 143: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
-	19,  // 144: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
-	89,  // 145: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
-	19,  // 146: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
-	105, // 147: berth.v1.FromMember.join:type_name -> berth.v1.Join
-	106, // 148: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
-	107, // 149: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
-	108, // 150: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
-	109, // 151: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
-	111, // 152: berth.v1.FromMember.released:type_name -> berth.v1.Released
-	112, // 153: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
-	113, // 154: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	136, // 155: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
-	114, // 156: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	115, // 157: berth.v1.FromMember.started:type_name -> berth.v1.Started
-	116, // 158: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
-	117, // 159: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	130, // 160: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
-	49,  // 161: berth.v1.Join.member:type_name -> berth.v1.Member
-	28,  // 162: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	192, // 163: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	193, // 164: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	194, // 165: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	195, // 166: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
-	103, // 167: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	110, // 168: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	103, // 169: berth.v1.Failure.held:type_name -> berth.v1.Held
-	103, // 170: berth.v1.Released.held:type_name -> berth.v1.Held
-	110, // 171: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	103, // 172: berth.v1.Starting.held:type_name -> berth.v1.Held
-	103, // 173: berth.v1.Started.held:type_name -> berth.v1.Held
-	103, // 174: berth.v1.Overflow.held:type_name -> berth.v1.Held
-	120, // 175: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	121, // 176: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	122, // 177: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	123, // 178: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	125, // 179: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	126, // 180: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	134, // 181: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	135, // 182: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	137, // 183: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
-	118, // 184: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	124, // 185: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
-	128, // 186: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
-	132, // 187: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	206, // 188: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	206, // 189: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	150, // 190: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	103, // 191: berth.v1.Activate.held:type_name -> berth.v1.Held
-	103, // 192: berth.v1.Owned.held:type_name -> berth.v1.Held
-	103, // 193: berth.v1.Stop.held:type_name -> berth.v1.Held
-	127, // 194: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	103, // 195: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	129, // 196: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
-	103, // 197: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
-	131, // 198: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
-	7,   // 199: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
-	103, // 200: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
-	133, // 201: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	145, // 202: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	19,  // 203: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	24,  // 204: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	140, // 205: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	142, // 206: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	205, // 207: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	144, // 208: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	141, // 209: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	143, // 210: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	8,   // 211: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 212: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	206, // 213: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 214: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	205, // 215: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	206, // 216: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	206, // 217: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	145, // 218: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	150, // 219: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	19,  // 220: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 221: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	196, // 222: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	49,  // 223: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	67,  // 224: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	161, // 225: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	161, // 226: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	161, // 227: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	197, // 228: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	197, // 229: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	198, // 230: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	199, // 231: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	164, // 232: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 233: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	90,  // 234: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	90,  // 235: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 236: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 237: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 238: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	164, // 239: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	198, // 240: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	199, // 241: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	200, // 242: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	201, // 243: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	202, // 244: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	203, // 245: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	169, // 246: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 247: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 248: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	172, // 249: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 250: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	205, // 251: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 252: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 253: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	176, // 254: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	177, // 255: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	178, // 256: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	175, // 257: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	205, // 258: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 259: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 260: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	49,  // 261: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	89,  // 262: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	78,  // 263: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	67,  // 264: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	60,  // 265: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	205, // 266: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 267: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	49,  // 268: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 269: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	60,  // 270: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	205, // 271: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	181, // 272: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	180, // 273: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	181, // 274: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 275: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 276: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	91,  // 277: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	95,  // 278: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	185, // 279: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 280: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	184, // 281: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	183, // 282: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 283: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 284: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 285: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 286: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	92,  // 287: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	96,  // 288: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	67,  // 289: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	67,  // 290: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	204, // 291: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 292: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 293: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 294: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 295: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 296: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 297: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 298: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	42,  // 299: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	45,  // 300: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	47,  // 301: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	170, // 302: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	173, // 303: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	50,  // 304: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	52,  // 305: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	54,  // 306: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	56,  // 307: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	58,  // 308: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	104, // 309: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	61,  // 310: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	63,  // 311: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	65,  // 312: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	68,  // 313: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	70,  // 314: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	73,  // 315: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	76,  // 316: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	79,  // 317: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	81,  // 318: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	84,  // 319: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	86,  // 320: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	91,  // 321: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	93,  // 322: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	95,  // 323: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	97,  // 324: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	99,  // 325: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	101, // 326: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	138, // 327: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	146, // 328: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	148, // 329: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	151, // 330: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	153, // 331: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	155, // 332: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	157, // 333: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	159, // 334: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	179, // 335: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 336: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 337: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 338: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 339: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 340: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 341: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 342: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	43,  // 343: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	46,  // 344: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	48,  // 345: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	171, // 346: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	174, // 347: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	51,  // 348: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	53,  // 349: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	55,  // 350: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	57,  // 351: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	59,  // 352: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	119, // 353: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	62,  // 354: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	64,  // 355: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	66,  // 356: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	69,  // 357: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	71,  // 358: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	74,  // 359: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	77,  // 360: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	80,  // 361: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	82,  // 362: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	85,  // 363: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	87,  // 364: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	92,  // 365: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	94,  // 366: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	96,  // 367: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	98,  // 368: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	100, // 369: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	102, // 370: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	139, // 371: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	147, // 372: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	149, // 373: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	152, // 374: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	154, // 375: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	156, // 376: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	158, // 377: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	160, // 378: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	182, // 379: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	336, // [336:380] is the sub-list for method output_type
-	292, // [292:336] is the sub-list for method input_type
-	292, // [292:292] is the sub-list for extension type_name
-	292, // [292:292] is the sub-list for extension extendee
-	0,   // [0:292] is the sub-list for field type_name
+	61,  // 81: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
+	61,  // 82: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
+	208, // 83: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	208, // 84: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	63,  // 85: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
+	19,  // 86: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
+	209, // 87: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	28,  // 88: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
+	63,  // 89: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
+	16,  // 90: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
+	19,  // 91: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
+	28,  // 92: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
+	19,  // 93: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
+	192, // 94: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	209, // 95: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	70,  // 96: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
+	19,  // 97: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
+	28,  // 98: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
+	193, // 99: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	209, // 100: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	70,  // 101: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
+	19,  // 102: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
+	209, // 103: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	75,  // 104: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	78,  // 105: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
+	19,  // 106: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
+	4,   // 107: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
+	194, // 108: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	209, // 109: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	28,  // 110: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
+	75,  // 111: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	19,  // 112: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
+	209, // 113: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	209, // 114: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	209, // 115: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	28,  // 116: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
+	81,  // 117: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
+	19,  // 118: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
+	209, // 119: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	86,  // 120: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 121: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
+	19,  // 122: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
+	81,  // 123: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
+	19,  // 124: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
+	93,  // 125: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
+	5,   // 126: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
+	6,   // 127: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
+	209, // 128: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	208, // 129: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	5,   // 130: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
+	209, // 131: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	209, // 132: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	28,  // 133: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
+	209, // 134: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	209, // 135: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	19,  // 136: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
+	209, // 137: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	86,  // 138: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 139: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
+	19,  // 140: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
+	28,  // 141: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
+	92,  // 142: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
+	209, // 143: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	19,  // 144: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
+	92,  // 145: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
+	19,  // 146: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
+	92,  // 147: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
+	19,  // 148: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
+	108, // 149: berth.v1.FromMember.join:type_name -> berth.v1.Join
+	109, // 150: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
+	110, // 151: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
+	111, // 152: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
+	112, // 153: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
+	114, // 154: berth.v1.FromMember.released:type_name -> berth.v1.Released
+	115, // 155: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
+	116, // 156: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
+	139, // 157: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
+	117, // 158: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
+	118, // 159: berth.v1.FromMember.started:type_name -> berth.v1.Started
+	119, // 160: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
+	120, // 161: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	133, // 162: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
+	49,  // 163: berth.v1.Join.member:type_name -> berth.v1.Member
+	28,  // 164: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	195, // 165: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	196, // 166: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	197, // 167: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	198, // 168: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	106, // 169: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	113, // 170: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	106, // 171: berth.v1.Failure.held:type_name -> berth.v1.Held
+	106, // 172: berth.v1.Released.held:type_name -> berth.v1.Held
+	113, // 173: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	106, // 174: berth.v1.Starting.held:type_name -> berth.v1.Held
+	106, // 175: berth.v1.Started.held:type_name -> berth.v1.Held
+	106, // 176: berth.v1.Overflow.held:type_name -> berth.v1.Held
+	123, // 177: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	124, // 178: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	125, // 179: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	126, // 180: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	128, // 181: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	129, // 182: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	137, // 183: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	138, // 184: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	140, // 185: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
+	121, // 186: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	127, // 187: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
+	131, // 188: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
+	135, // 189: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
+	209, // 190: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	209, // 191: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	153, // 192: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	106, // 193: berth.v1.Activate.held:type_name -> berth.v1.Held
+	106, // 194: berth.v1.Owned.held:type_name -> berth.v1.Held
+	106, // 195: berth.v1.Stop.held:type_name -> berth.v1.Held
+	130, // 196: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	106, // 197: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	132, // 198: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	106, // 199: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	134, // 200: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	7,   // 201: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	106, // 202: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	136, // 203: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	148, // 204: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	19,  // 205: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	24,  // 206: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	143, // 207: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	145, // 208: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	208, // 209: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	147, // 210: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	144, // 211: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	146, // 212: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	8,   // 213: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 214: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	209, // 215: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 216: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	208, // 217: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	209, // 218: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	209, // 219: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	148, // 220: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	153, // 221: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	19,  // 222: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 223: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	199, // 224: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	49,  // 225: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	70,  // 226: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	164, // 227: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	164, // 228: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	164, // 229: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	200, // 230: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	200, // 231: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	201, // 232: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	202, // 233: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	167, // 234: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 235: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	93,  // 236: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	93,  // 237: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 238: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 239: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 240: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	167, // 241: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	201, // 242: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	202, // 243: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	203, // 244: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	204, // 245: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	205, // 246: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	206, // 247: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	172, // 248: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 249: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 250: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	175, // 251: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 252: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	208, // 253: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 254: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 255: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	179, // 256: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	180, // 257: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	181, // 258: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	178, // 259: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	208, // 260: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 261: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 262: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	49,  // 263: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	92,  // 264: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	81,  // 265: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	70,  // 266: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	63,  // 267: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	208, // 268: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 269: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	49,  // 270: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 271: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	63,  // 272: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	208, // 273: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	184, // 274: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	183, // 275: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	184, // 276: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 277: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 278: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	94,  // 279: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	98,  // 280: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	188, // 281: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 282: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	187, // 283: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	186, // 284: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 285: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 286: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 287: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 288: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	95,  // 289: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	99,  // 290: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	70,  // 291: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	70,  // 292: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	207, // 293: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 294: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 295: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 296: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 297: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 298: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 299: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 300: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	42,  // 301: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	45,  // 302: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	47,  // 303: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	173, // 304: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	176, // 305: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	50,  // 306: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	52,  // 307: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	54,  // 308: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	56,  // 309: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	58,  // 310: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	107, // 311: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	60,  // 312: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	64,  // 313: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	66,  // 314: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	68,  // 315: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	71,  // 316: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	73,  // 317: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	76,  // 318: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	79,  // 319: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	82,  // 320: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	84,  // 321: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	87,  // 322: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	89,  // 323: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	94,  // 324: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	96,  // 325: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	98,  // 326: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	100, // 327: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	102, // 328: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	104, // 329: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	141, // 330: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	149, // 331: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	151, // 332: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	154, // 333: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	156, // 334: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	158, // 335: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	160, // 336: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	162, // 337: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	182, // 338: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 339: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 340: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 341: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 342: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 343: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 344: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 345: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	43,  // 346: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	46,  // 347: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	48,  // 348: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	174, // 349: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	177, // 350: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	51,  // 351: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	53,  // 352: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	55,  // 353: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	57,  // 354: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	59,  // 355: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	122, // 356: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	62,  // 357: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	65,  // 358: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	67,  // 359: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	69,  // 360: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	72,  // 361: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	74,  // 362: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	77,  // 363: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	80,  // 364: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	83,  // 365: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	85,  // 366: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	88,  // 367: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	90,  // 368: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	95,  // 369: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	97,  // 370: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	99,  // 371: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	101, // 372: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	103, // 373: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	105, // 374: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	142, // 375: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	150, // 376: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	152, // 377: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	155, // 378: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	157, // 379: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	159, // 380: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	161, // 381: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	163, // 382: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	185, // 383: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	339, // [339:384] is the sub-list for method output_type
+	294, // [294:339] is the sub-list for method input_type
+	294, // [294:294] is the sub-list for extension type_name
+	294, // [294:294] is the sub-list for extension extendee
+	0,   // [0:294] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -17361,9 +17542,9 @@ func file_lookupclient_apiv1_berth_proto_init() {
 	if File_lookupclient_apiv1_berth_proto != nil {
 		return
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[55].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[61].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[89].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[58].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[64].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[92].OneofWrappers = []any{
 		(*FromMember_Join)(nil),
 		(*FromMember_Resume)(nil),
 		(*FromMember_Keepalive)(nil),
@@ -17379,8 +17560,8 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_DeclareStopped)(nil),
 		(*FromMember_AlarmReports)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[92].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[104].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[95].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[107].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
 		(*ToMember_Alive)(nil),
 		(*ToMember_Gone)(nil),
@@ -17395,17 +17576,17 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_AlarmOrders)(nil),
 		(*ToMember_AlarmOutcomes)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[124].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[132].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[158].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[176].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[127].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[135].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[161].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[179].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   190,
+			NumMessages:   193,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

@@ -714,6 +714,7 @@ const (
 	Members_ExpireMember_FullMethodName   = "/berth.v1.Members/ExpireMember"
 	Members_DeclareStopped_FullMethodName = "/berth.v1.Members/DeclareStopped"
 	Members_Session_FullMethodName        = "/berth.v1.Members/Session"
+	Members_ReportWaits_FullMethodName    = "/berth.v1.Members/ReportWaits"
 )
 
 // MembersClient is the client API for Members service.
@@ -778,6 +779,12 @@ type MembersClient interface {
 	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN,
 	// NO_LEADER (the relay failed).
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FromMember, ToMember], error)
+	// ReportWaits finds deadlocks between identities whose handlers take turns and call each other.
+	// While such calls wait on a member, it reports them about every 20ms, and then sends one empty
+	// report. The leader keeps each member's last report in memory for a second. Using it is optional.
+	//
+	// Errors: INVALID_ARGUMENT, LIMIT_REACHED, NO_LEADER.
+	ReportWaits(ctx context.Context, in *ReportWaitsRequest, opts ...grpc.CallOption) (*ReportWaitsResponse, error)
 }
 
 type membersClient struct {
@@ -851,6 +858,16 @@ func (c *membersClient) Session(ctx context.Context, opts ...grpc.CallOption) (g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Members_SessionClient = grpc.BidiStreamingClient[FromMember, ToMember]
 
+func (c *membersClient) ReportWaits(ctx context.Context, in *ReportWaitsRequest, opts ...grpc.CallOption) (*ReportWaitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportWaitsResponse)
+	err := c.cc.Invoke(ctx, Members_ReportWaits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MembersServer is the server API for Members service.
 // All implementations must embed UnimplementedMembersServer
 // for forward compatibility.
@@ -913,6 +930,12 @@ type MembersServer interface {
 	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN,
 	// NO_LEADER (the relay failed).
 	Session(grpc.BidiStreamingServer[FromMember, ToMember]) error
+	// ReportWaits finds deadlocks between identities whose handlers take turns and call each other.
+	// While such calls wait on a member, it reports them about every 20ms, and then sends one empty
+	// report. The leader keeps each member's last report in memory for a second. Using it is optional.
+	//
+	// Errors: INVALID_ARGUMENT, LIMIT_REACHED, NO_LEADER.
+	ReportWaits(context.Context, *ReportWaitsRequest) (*ReportWaitsResponse, error)
 	mustEmbedUnimplementedMembersServer()
 }
 
@@ -940,6 +963,9 @@ func (UnimplementedMembersServer) DeclareStopped(context.Context, *DeclareStoppe
 }
 func (UnimplementedMembersServer) Session(grpc.BidiStreamingServer[FromMember, ToMember]) error {
 	return status.Error(codes.Unimplemented, "method Session not implemented")
+}
+func (UnimplementedMembersServer) ReportWaits(context.Context, *ReportWaitsRequest) (*ReportWaitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportWaits not implemented")
 }
 func (UnimplementedMembersServer) mustEmbedUnimplementedMembersServer() {}
 func (UnimplementedMembersServer) testEmbeddedByValue()                 {}
@@ -1059,6 +1085,24 @@ func _Members_Session_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Members_SessionServer = grpc.BidiStreamingServer[FromMember, ToMember]
 
+func _Members_ReportWaits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportWaitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembersServer).ReportWaits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Members_ReportWaits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembersServer).ReportWaits(ctx, req.(*ReportWaitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Members_ServiceDesc is the grpc.ServiceDesc for Members service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1085,6 +1129,10 @@ var Members_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeclareStopped",
 			Handler:    _Members_DeclareStopped_Handler,
+		},
+		{
+			MethodName: "ReportWaits",
+			Handler:    _Members_ReportWaits_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -205,6 +205,7 @@ func hideMarks(options []grpc.CallOption) {
 		case grpc.TrailerCallOption:
 			delete(*o.TrailerAddr, keyAccepted)
 			delete(*o.TrailerAddr, keyNotHandled)
+			delete(*o.TrailerAddr, keyDeadlock)
 		}
 	}
 }

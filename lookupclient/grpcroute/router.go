@@ -69,13 +69,15 @@ func (c ownerConn) reach(ctx context.Context, try func(ctx context.Context, a *a
 		}
 		a := &attempt{router: c.router, owners: route.OwnersOf(c.router.client), conn: conn}
 		a.target = route.Target{Identity: c.id, Epoch: p.Epoch, Member: p.Member, Address: p.Address, LastKnown: p.LastKnown}
-		a.header, a.id = a.buffer.Encode(c.id, p.Epoch, hops, route.Chain(ctx)...)
+		a.header, a.id = a.buffer.Encode(ctx, c.id, p.Epoch, hops)
 		result = try(ctx, a)
 		switch code := status.Code(result); {
 		case result == nil || a.sent && !a.rejected():
 			return nil
 		case code == codes.Unavailable, a.aborted.Load():
 			return fmt.Errorf("%w: %w", lookupclient.ErrGone, result)
+		case a.sent && len(a.trailer[keyDeadlock]) > 0:
+			return fmt.Errorf("%w: %v", lookupclient.ErrDeadlock, c.id)
 		case a.sent && rejections[code] != nil:
 			return fmt.Errorf("%w: %w", rejections[code], result)
 		}

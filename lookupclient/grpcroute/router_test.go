@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -66,7 +67,7 @@ func newService(t *testing.T) *service {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := cluster.Join(lookupclient.MemberConfig{Name: name, Address: l.Addr().String(), Kinds: map[string]lookupclient.Kind{"cart": {}}})
+		m := cluster.Join(lookupclient.MemberConfig{Name: name, Address: l.Addr().String(), Kinds: map[string]lookupclient.Kind{"cart": {}, "wallet": {Serial: true}}})
 		server := grpc.NewServer(grpc.ChainUnaryInterceptor(grpcroute.UnaryInterceptor(m)), grpc.ChainStreamInterceptor(grpcroute.StreamInterceptor(m)))
 		pb.RegisterTestServiceServer(server, &handlers{service: s, name: name})
 		go func() { _ = server.Serve(l) }()
@@ -337,6 +338,44 @@ func TestCancel(t *testing.T) {
 		})
 		if _, err := call(ctx, s.router.Conn(cart("1"))); status.Code(err) != codes.Canceled || errors.Is(err, grpcroute.ErrNotHandled) {
 			t.Errorf("got %v, want Canceled without ErrNotHandled", err)
+		}
+	})
+}
+
+// Two serial identities call each other at the same time.
+func TestDeadlock(t *testing.T) {
+	both(t, func(t *testing.T, s *service, call call) {
+		wallet := func(key string) grpc.ClientConnInterface {
+			return s.router.Conn(placement.Identity{Kind: "wallet", Key: key})
+		}
+		payees := map[string]string{"a": "b", "b": "a"}
+		var holding, tasks sync.WaitGroup
+		var deadlocks atomic.Int64
+		holding.Add(len(payees))
+		s.do(func(ctx context.Context) error {
+			a, err := grpcroute.Activation(ctx)
+			if err != nil || s.handled.Load() > 2 {
+				return err
+			}
+			holding.Done()
+			holding.Wait()
+			_, err = call(ctx, wallet(payees[a.Identity.Key]))
+			if errors.Is(err, lookupclient.ErrDeadlock) && status.Code(err) == codes.ResourceExhausted {
+				deadlocks.Add(1)
+				return nil
+			}
+			return err
+		})
+		for key := range payees {
+			tasks.Go(func() {
+				if _, err := call(t.Context(), wallet(key)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		tasks.Wait()
+		if got := deadlocks.Load(); got != 1 {
+			t.Errorf("got %d deadlocks, want 1", got)
 		}
 	})
 }

@@ -20,6 +20,7 @@ import (
 const (
 	keyRoute      = "berth-route"
 	keyNotHandled = "berth-not-handled" // a trailer
+	keyDeadlock   = "berth-deadlock"    // a trailer, beside keyNotHandled
 	keyAccepted   = "berth-accepted"    // a response header of streams, and a trailer of unary calls
 )
 
@@ -137,6 +138,9 @@ func serve(ctx context.Context, m *lookupclient.Member, subscriber bool, handler
 // reject marks a call whose handler did not start. Code Unavailable makes the sender retry.
 func reject(ctx context.Context, attempt string, err error) error {
 	_ = grpc.SetTrailer(ctx, metadata.Pairs(keyNotHandled, attempt)) // fails only if the call has ended
+	if errors.Is(err, lookupclient.ErrDeadlock) {
+		_ = grpc.SetTrailer(ctx, metadata.Pairs(keyDeadlock, "1"))
+	}
 	if errors.Is(err, lookupclient.ErrGone) {
 		return status.Error(codes.Unavailable, publicText(err))
 	}

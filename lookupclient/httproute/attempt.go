@@ -62,7 +62,7 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	}
 	a.url.Scheme, a.url.Host = cmp.Or(r.Scheme, req.URL.Scheme, "http"), p.Address
 	ctx := req.Context()
-	a.header[0], a.id = a.buffer.Encode(p.Identity, p.Epoch, hops, route.Chain(ctx)...)
+	a.header[0], a.id = a.buffer.Encode(ctx, p.Identity, p.Epoch, hops)
 
 	t, plain := a.transport.(*http.Transport)
 	_, ofAgent := a.transport.(*httpproxy.Transport)
@@ -196,6 +196,9 @@ func (a *attempt) rejection(resp *http.Response) error {
 	case http.StatusMisdirectedRequest:
 		return fmt.Errorf("%w: %w", lookupclient.ErrGone, err)
 	case http.StatusTooManyRequests:
+		if len(resp.Header[headerDeadlock]) > 0 {
+			return fmt.Errorf("%w: %v", lookupclient.ErrDeadlock, a.target.Identity)
+		}
 		return fmt.Errorf("%w: %w", lookupclient.ErrBusy, err)
 	case http.StatusNotFound:
 		return fmt.Errorf("%w: %w", lookupclient.ErrNoSuchIdentity, err)

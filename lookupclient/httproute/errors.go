@@ -22,6 +22,9 @@ func reject(w http.ResponseWriter, req *http.Request, attempt string, err error)
 		httpproxy.CloseAfterResponse(w) // or net/http would wait for the body before it responds
 	}
 	w.Header().Set(headerNotHandled, attempt)
+	if errors.Is(err, lookupclient.ErrDeadlock) {
+		w.Header().Set(headerDeadlock, "1")
+	}
 	w.Header().Set("Cache-Control", "no-store")
 	text := publicText(err)
 	if errors.Is(err, route.ErrInvalidRoute) {

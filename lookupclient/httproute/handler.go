@@ -74,7 +74,7 @@ func (r *Router) SubscriberHandler(identify IdentityFunc, serve HandlerFunc) htt
 }
 
 // Forward returns a handler that forwards each request to the owner of its identity, for a gateway
-// that is not a member. Of a routing header in the request, it uses only the hops and the chain.
+// that is not a member. Of a routing header in the request, it uses only the hops, chain and turns.
 func (r *Router) Forward(identify IdentityFunc) http.Handler {
 	f := &forwarder{router: r, streams: r.relayedStreams()}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {

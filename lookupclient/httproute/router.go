@@ -43,6 +43,7 @@ const (
 const (
 	headerRoute      = "Berth-Route"
 	headerNotHandled = "Berth-Not-Handled"
+	headerDeadlock   = "Berth-Deadlock"
 	headerAccepted   = "Berth-Accepted"
 )
 

@@ -27,7 +27,7 @@ const HopsMax = 16
 const attemptBytesMax = 64
 
 // Route is the routing header of a request. Its text is
-// "kind/key;epoch=N;hops=N;chain=N.N;attempt=ID;mark". It is one header because each one adds
+// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;attempt=ID;mark". It is one header because each one adds
 // measurably to a call over loopback.
 type Route struct {
 	Identity placement.Identity
@@ -35,6 +35,7 @@ type Route struct {
 	Attempt  string
 	Hops     int    // before this one
 	Chain    string // the epochs of the activations that wait for the request; see ChainKey
+	Turns    string // the turns that they hold; see TurnsKey
 	Mark     bool   // the sender wants the response marked as the owner's
 }
 
@@ -45,17 +46,15 @@ type Buffer [96]byte
 
 // Encode returns the header for a new attempt, and the attempt's ID. It asks for a mark. The results
 // share memory with buf, so Encode may be called only once for each Buffer.
-func (buf *Buffer) Encode(id placement.Identity, epoch placement.Epoch, hops int, chain ...placement.Epoch) (header, attempt string) {
+func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch placement.Epoch, hops int) (header, attempt string) {
 	b := buf[:0]
 	b = append(append(append(b, id.Kind...), '/'), EscapeKey(id.Key)...)
 	b = strconv.AppendUint(append(b, ";epoch="...), uint64(epoch), 10)
 	if hops > 0 {
 		b = strconv.AppendInt(append(b, ";hops="...), int64(hops), 10)
 	}
-	separator := ";chain="
-	for _, e := range chain[max(0, len(chain)-HopsMax):] {
-		b, separator = strconv.AppendUint(append(b, separator...), uint64(e), 10), "."
-	}
+	b = appendList(b, ";chain=", Chain(ctx))
+	b = appendList(b, ";turns=", Turns(ctx))
 	b = append(b, ";attempt="...)
 	start := len(b)
 	b = append(strconv.AppendUint(b, rand.Uint64(), 32), markParameter...)
@@ -82,6 +81,8 @@ func Parse(values []string) (r Route, err error) {
 			hops = value
 		case name == "chain":
 			r.Chain = value
+		case name == "turns":
+			r.Turns = value
 		case name == "mark":
 			r.Mark = true
 		case name == "attempt" && len(value) <= attemptBytesMax:

@@ -66,6 +66,7 @@ var needs = map[string]role.Role{
 	apiv1.Locks_ReleaseLock_FullMethodName:     role.Client,
 
 	apiv1.Members_DeclareStopped_FullMethodName: role.Member,
+	apiv1.Members_ReportWaits_FullMethodName:    role.Member,
 	apiv1.Members_Session_FullMethodName:        role.Member,
 
 	apiv1.Placements_Move_FullMethodName:      role.Operator,

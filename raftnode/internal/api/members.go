@@ -18,12 +18,14 @@ import (
 	"github.com/berth/berth/raftnode/internal/memberstream"
 	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/internal/serving"
+	"github.com/berth/berth/raftnode/internal/waitgraph"
 )
 
 // memberService implements the Members service.
 type memberService struct {
 	apiv1.UnimplementedMembersServer
 	*serving.Base
+	waits waitgraph.Graph
 }
 
 // ListMembers returns the members, sorted by name and incarnation, with their remaining lease times

@@ -34,7 +34,7 @@ import (
 var wantRoles = map[role.Role]string{
 	role.Reader:   "Lookup BatchLookup List ListKept ListAlarms History Watch ListMembers ListBlocks ListKinds ListSessions GetLock ListLocks Status ServerStatus Discover WatchLeader Exchange GetRebalancer",
 	role.Client:   "Place BatchPlace Remove OpenSession KeepSession CloseSession AcquireLock RenewLock ReleaseLock",
-	role.Member:   "DeclareStopped Session",
+	role.Member:   "DeclareStopped ReportWaits Session",
 	role.Operator: "Move DrainMember CordonMember ExpireMember Block Unblock SetKind BreakLock SetRebalancer ClearAlarm",
 	role.Admin:    "RemoveServer TransferLeadership FinalizeUpgrade Save",
 }

@@ -115,7 +115,7 @@ func (r requestMaker) value(f protoreflect.FieldDescriptor, empty func() protore
 		return protoreflect.ValueOfBool(true), true
 	case protoreflect.Uint32Kind:
 		return protoreflect.ValueOfUint32(uint32(n)), n
-	case protoreflect.Uint64Kind:
+	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 		return protoreflect.ValueOfUint64(1<<63 + uint64(n)), uint64(1<<63) + uint64(n)
 	case protoreflect.EnumKind:
 		v := f.Enum().Values().Get(1 + r.IntN(f.Enum().Values().Len()-1))

@@ -36,6 +36,7 @@ var itemLimits = map[protoreflect.FullName]itemLimit{
 	"berth.v1.CallGroup.tokens":                 callLimit,
 	"berth.v1.CallBatch.cancel":                 {maxItems: apiv1.BatchMax, noun: "cancellations", scope: " in one batch"},
 	"berth.v1.ExpireMemberRequest.incarnations": {maxItems: apimsg.HeldMax, noun: "incarnations"},
+	"berth.v1.ReportWaitsRequest.waits":         {maxItems: apiv1.BatchMax, noun: "waits"},
 	"berth.v1.SetKindRequest.require":           {maxItems: placement.RequireMax, noun: "labels", distinct: true},
 	"berth.v1.Member.kinds":                     {maxItems: placement.MemberKindsMax, noun: "kinds", distinct: true},
 	"berth.v1.Member.unhealthy_kinds":           {maxItems: placement.MemberKindsMax, noun: "kinds"},
