@@ -136,6 +136,7 @@ modules: ## Releases: make the nested modules that users import require the last
 testdrivers: databases # the part of test-system that tests fencing and the tutorial's service in real databases
 	$(GO) -C $(DRIVERS) test -count=1 ./...
 	$(GO) -C $(CART) test -count=1 -tags system .
+	$(GO) -C examples/quickstart test -count=1 .
 
 # protoactor-go has data races of its own, which the suppressions list. The tests mostly wait. The adapter must also
 # build with a newer version, which has changed some types. That compiles berth again, so it needs TEST_LONG.
@@ -149,7 +150,7 @@ agenttools: jstools pytools # what the system tests of berth agent run
 	@$(call install,command -v nginx && command -v redis-server && command -v setsid && command -v $${CHROMIUM:-chromium},nginx-light redis-server util-linux chromium)
 
 databases:
-	@$(call install,command -v redis-server && ls /usr/lib/postgresql/*/bin/initdb,redis-server postgresql)
+	@$(call install,command -v redis-server && ls /usr/lib/postgresql/*/bin/initdb /usr/sbin/mariadbd,redis-server postgresql mariadb-server-core)
 
 # test32 builds for 386. If the kernel cannot run 386 binaries, it emulates arm instead, because qemu
 # runs Go's 386 binaries incorrectly. Emulation is slow, so it skips the tests that fill tables.

@@ -1,5 +1,6 @@
 // Package lookupclient is the Go client for berth, which gives each identity exactly one owner among
-// your processes. A service needs three calls, and each has an example:
+// your processes. For an HTTP service, start with packages service and sqlstate. They build on three
+// calls, and each has an example:
 //
 //   - [Client.Join] makes the process a member, which the cluster can choose as an owner.
 //   - [Member.Do] serves a request on the owner. The identity does not move until it has returned.
@@ -7,7 +8,7 @@
 //
 // Together, with a [Client] from [Open] and a [State] for what is stored:
 //
-//	carts := &lookupclient.State[[]string]{Claim: claimCart, Write: writeCart} // see package fence
+//	carts, err := sqlstate.Open[[]string](ctx, db)
 //	m, err := c.Join(ctx, lookupclient.MemberConfig{
 //		Name: "host-1", Address: "host-1:9000",
 //		Kinds: map[string]lookupclient.Kind{"cart": carts.Kind(lookupclient.Kind{})},
@@ -15,11 +16,8 @@
 //
 //	// On the owner, for each request. It returns ErrGone if m is not the owner.
 //	err = m.Do(ctx, id, epoch, func(ctx context.Context, a *lookupclient.Activation) error {
-//		items, err := carts.Get(a)
-//		if err != nil {
-//			return err
-//		}
-//		return carts.Set(ctx, a, append(items, item))
+//		_, err := carts.Update(ctx, a, func(items *[]string) error { *items = append(*items, item); return nil })
+//		return err
 //	})
 //
 //	// In any process. It retries while the function returns ErrGone.

@@ -44,7 +44,7 @@ type Kind struct {
 	//
 	// A call can be early, repeated or needless, so compare the stored deadlines with the clock.
 	// Alarm runs like a handler of [Activation.Do]: it takes a turn if the kind is Serial, may call
-	// [State.Set], and does not restart IdleTimeout.
+	// [State.Update], and does not restart IdleTimeout.
 	Alarm func(ctx context.Context, a *Activation) (next time.Time, err error)
 	// AlarmTimeout is when the context of a call of Alarm is canceled. Default: 1 minute.
 	AlarmTimeout time.Duration

@@ -8,21 +8,30 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/lookupclient/fence"
+	"github.com/berth/berth/lookupclient/internal/deepcopy"
+	"github.com/berth/berth/lookupclient/internal/outcome"
 	"github.com/berth/berth/placement"
 )
 
 // defaultWriteTimeout is the default of [State.WriteTimeout].
 const defaultWriteTimeout = 10 * time.Second
 
+// ErrNotWritten means that a write of a [State] has certainly had no effect.
+var ErrNotWritten = outcome.ErrNotWritten
+
 // State is the typed, fenced state of a kind's activations. Each activation claims and loads its
 // value once, keeps it in memory, and writes each change to your storage. Host the result of
-// [State.Kind], and call Get and Set in handlers. Package fence has the functions that Claim and
-// Write need. Do not change or copy a State after you have called Kind.
+// [State.Kind], and call Get and Update in handlers. Package sqlstate returns a State for a SQL
+// database. For other storage, build Claim and Write with package fence. Do not change or copy a State
+// after you have called Kind.
 type State[T any] struct {
 	// Claim records the epoch in the storage and reads the value, in one step. It is required, and
 	// follows the rules of [Kind.Activate]. It may return [ErrNoSuchIdentity].
 	Claim func(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error)
 	// Write stores v, and must fail if the storage has recorded a larger epoch. It is required.
+	// If it has certainly stored nothing, its error should wrap [ErrNotWritten]. The error of
+	// [fence.WriteSQL] or [fence.WritePgx] with ctx needs no wrapping, if Write stores nothing else.
 	Write func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) error
 	// WriteTimeout limits each call of Write. Default: 10s.
 	WriteTimeout time.Duration
@@ -81,8 +90,8 @@ func (s *State[T]) cellOf(a *Activation) (*stateCell[T], error) {
 	return cell, nil
 }
 
-// Get returns the value that a last loaded or wrote. Do not modify what the value refers to: pass a
-// new value to Set. Get returns [ErrInvalid] if the kind of a does not come from s.Kind, and another
+// Get returns the value that a last loaded or wrote. Do not modify what the value refers to: use
+// Update. Get returns [ErrInvalid] if the kind of a does not come from s.Kind, and another
 // error after a failed write.
 func (s *State[T]) Get(a *Activation) (T, error) {
 	var zero T
@@ -97,43 +106,86 @@ func (s *State[T]) Get(a *Activation) (T, error) {
 	return *v, nil
 }
 
-// Set writes v, and only then keeps it. Call it in a handler of [Member.Do] or [Activation.Do], or
-// in [Kind.Deactivate] with [Deactivation.Context].
+// Update passes a copy of the value to change, writes the result, and only then keeps and returns
+// it. Call it in a handler of [Member.Do] or [Activation.Do], or in [Kind.Deactivate] with
+// [Deactivation.Context]. change runs at most once, and may call [Activation.WakeBy]. The copy is deep
+// and includes unexported fields, so the value must be data, without connections or the like.
 //
 // Write gets the values of ctx, but a client that disconnects does not cancel it. Only WriteTimeout
 // and the end of the activation do.
 //
-// If Write fails, it may still have been applied. Set then returns an error that wraps both that
-// error and [ErrOutcomeUnknown], and stops the activation, so that the next request loads the value
-// again. After any other error, nothing was written: these are the errors of Get and of
-// [Activation.Check], and [ErrInvalid] if two calls overlap.
+// After an error or a panic, no part of the change is in memory. Update returns:
+//   - The error of change, unchanged.
+//   - [ErrNotWritten] if the storage has rejected the write. The activation continues, unless the
+//     cause is a [*fence.StaleError].
+//   - [ErrOutcomeUnknown] if Write has failed otherwise, and may have been applied. The activation
+//     stops, so that the next request loads the value again.
+//   - The errors of Get and of [Activation.Check], and [ErrInvalid] if two calls overlap. Nothing
+//     was written.
+func (s *State[T]) Update(ctx context.Context, a *Activation, change func(v *T) error) (T, error) {
+	var v, zero T
+	err := s.replace(ctx, a, true, func(current T) (T, error) {
+		v = deepcopy.Of(current)
+		err := change(&v)
+		return v, err
+	})
+	if err != nil {
+		return zero, err
+	}
+	return v, nil
+}
+
+// Delete is [State.Update] to the zero value. The storage keeps the epoch, so an earlier owner still
+// cannot write.
+func (s *State[T]) Delete(ctx context.Context, a *Activation) error {
+	return s.replace(ctx, a, true, func(T) (zero T, _ error) { return zero, nil })
+}
+
+// Set is like [State.Update] for a whole new value, and copies nothing. Any failed write stops the
+// activation, because v may share memory with the current value.
 func (s *State[T]) Set(ctx context.Context, a *Activation, v T) error {
+	return s.replace(ctx, a, false, func(T) (T, error) { return v, nil })
+}
+
+// replace writes and keeps the result of next. intact indicates that making it cannot have modified
+// the current value.
+func (s *State[T]) replace(ctx context.Context, a *Activation, intact bool, next func(current T) (T, error)) error {
 	cell, err := s.cellOf(a)
 	if err != nil {
 		return err
 	}
 	if !cell.writing.CompareAndSwap(false, true) {
-		return fmt.Errorf("%w: write %v: Set was called outside a turn", ErrInvalid, a.Identity)
+		return fmt.Errorf("%w: write %v: the call is outside a turn, or inside Update", ErrInvalid, a.Identity)
 	}
 	defer cell.writing.Store(false)
-	if cell.value.Load() == nil {
+	current := cell.value.Load()
+	if current == nil {
 		return fmt.Errorf("write %v: %w", a.Identity, errStateUnknown)
+	}
+	v, err := next(*current)
+	if err != nil {
+		return err
 	}
 	if err := a.Check(); err != nil {
 		return fmt.Errorf("write %v: %w", a.Identity, err)
 	}
-	var written *T
+	var stored *T  // nil if it is unknown
 	defer func() { // also after a panic, which the application's middleware may recover
-		cell.value.Store(written)
-		if written == nil {
+		cell.value.Store(stored)
+		if stored == nil {
 			a.Stop()
 		}
 	}()
-	if err := s.write(ctx, a, v); err != nil {
-		return fmt.Errorf("write %v: %w: %w", a.Identity, ErrOutcomeUnknown, err)
+	switch err = s.write(ctx, a, v); {
+	case err == nil:
+		stored = &v
+		return nil
+	case !errors.Is(err, ErrNotWritten):
+		err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+	case intact && !errors.As(err, new(*fence.StaleError)):
+		stored = current
 	}
-	written = &v
-	return nil
+	return fmt.Errorf("write %v: %w", a.Identity, err)
 }
 
 // write calls Write with a context that only the timeout and the end of a can cancel.
@@ -146,5 +198,10 @@ func (s *State[T]) write(ctx context.Context, a *Activation, v T) error {
 	defer cancel()
 	stopWatch := context.AfterFunc(lifetime, cancel)
 	defer stopWatch()
-	return s.Write(ctx, a.Identity, a.Epoch, v)
+	var writes outcome.Log
+	err := s.Write(outcome.WithLog(ctx, &writes), a.Identity, a.Epoch, v)
+	if writes.Explains(err) {
+		return fmt.Errorf("%w: %w", ErrNotWritten, err)
+	}
+	return err
 }

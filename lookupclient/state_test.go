@@ -141,3 +141,62 @@ func TestState_Misuse(t *testing.T) {
 		}
 	}
 }
+
+// Only the last change succeeds, in the same activation.
+func TestState_FailedUpdateLeavesNothing(t *testing.T) {
+	type wallet struct{ holds map[string]int }
+	var stored wallet
+	s := &lookupclient.State[wallet]{
+		Claim: func(context.Context, placement.Identity, placement.Epoch) (wallet, error) {
+			return wallet{map[string]int{}}, nil
+		},
+		Write: func(_ context.Context, _ placement.Identity, _ placement.Epoch, w wallet) error {
+			if w.holds["write"] > 0 {
+				return lookupclient.ErrNotWritten
+			}
+			stored = w
+			return nil
+		},
+	}
+	hostCarts(t, s.Kind(lookupclient.Kind{}), func(t *testing.T, h *cartHost) {
+		h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
+			failure := errors.New("failure")
+			for _, step := range []struct {
+				name string
+				then func() error
+				want error
+			}{
+				{"function", func() error { return failure }, failure},
+				{"panic", func() error { panic(failure) }, failure},
+				{"WakeBy", func() error { return a.WakeBy(ctx, time.Time{}) }, lookupclient.ErrInvalid},
+				{"nested", func() error { return s.Delete(ctx, a) }, lookupclient.ErrInvalid},
+				{"write", func() error { return nil }, lookupclient.ErrNotWritten},
+				{"kept", func() error { return nil }, nil},
+			} {
+				err := failure
+				func() {
+					defer func() { _ = recover() }()
+					_, err = s.Update(ctx, a, func(w *wallet) error {
+						w.holds[step.name]++
+						return step.then()
+					})
+				}()
+				if !errors.Is(err, step.want) || errors.Is(err, lookupclient.ErrOutcomeUnknown) {
+					t.Errorf("%s: got %v, want %v", step.name, err, step.want)
+				}
+			}
+			if len(stored.holds) != 1 || stored.holds["kept"] != 1 {
+				t.Errorf("stored %v, want only the hold kept", stored.holds)
+			}
+
+			w, _ := s.Get(a)
+			w.holds["write"]++ // against the rule of Get
+			if err := s.Set(ctx, a, w); !errors.Is(err, lookupclient.ErrNotWritten) {
+				t.Errorf("Set: got %v, want ErrNotWritten", err)
+			}
+			if w, err := s.Get(a); err == nil {
+				t.Errorf("after a rejected Set: got %v, want an error", w)
+			}
+		})
+	})
+}

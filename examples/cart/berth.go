@@ -3,45 +3,35 @@ package main
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"net/http"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/fence"
 	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/placement"
 )
 
 // kind is not "cart", because the demo members of berth dev host that kind.
 const kind = "shopping-cart"
 
-// join makes this process a member, and returns a router for the requests to its carts.
-func (s *shop) join(ctx context.Context, client *lookupclient.Client, address string) (*httproute.Router, error) {
+// register makes a process host carts, and serve each request on the owner of its cart.
+func (s *shop) register(process *service.Service) {
 	s.carts = &lookupclient.State[cart]{Claim: s.claim, Write: s.write}
-	hosting := s.carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, Activate: openFeed, Alarm: s.expire})
-	member, err := client.Join(ctx, lookupclient.MemberConfig{
-		Name: placement.MemberID(s.name), Address: address,
-		Kinds: map[string]lookupclient.Kind{kind: hosting},
-	})
-	if err != nil {
-		return nil, err
-	}
-	return &httproute.Router{Client: client, Member: member}, nil
-}
-
-// handler returns a handler that serves each request on the owner of its cart.
-func (s *shop) handler(router *httproute.Router) http.Handler {
-	carts := router.Handler(httproute.PathValue(kind, "key"), s.serve)
-	mux := http.NewServeMux()
+	process.Host(kind, s.carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, Activate: openFeed, Alarm: s.expire}))
 	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
-		mux.Handle(method+" /carts/{key...}", carts)
+		process.Handle(method+" /carts/{key...}", kind, s.serve)
 	}
-	mux.Handle("GET /events/{key...}", router.SubscriberHandler(httproute.PathValue(kind, "key"), s.events))
-	return mux
+	process.Handler = func(mux *http.ServeMux) http.Handler {
+		router := process.Router()
+		mux.Handle("GET /events/{key...}", router.SubscriberHandler(httproute.PathValue(kind, "key"), s.events))
+		return mux
+	}
 }
 
 // claim claims the cart and loads it in one transaction. No earlier owner can write afterwards.
+// A cart is in two tables of this service. For a single JSON value, package sqlstate needs no SQL.
 func (s *shop) claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (c cart, err error) {
 	err = fence.ClaimSQL(ctx, s.db, id.String(), epoch, func(tx *sql.Tx) (err error) {
 		c, err = selectCart(ctx, tx, id.Key)
@@ -55,10 +45,4 @@ func (s *shop) write(ctx context.Context, id placement.Identity, epoch placement
 	return fence.WriteSQL(ctx, s.db, id.String(), epoch, func(tx *sql.Tx) error {
 		return updateCart(ctx, tx, id.Key, c)
 	})
-}
-
-// shutdown stops the process gracefully. It leaves first, because the server must keep forwarding
-// requests while the carts move.
-func shutdown(ctx context.Context, router *httproute.Router, server *http.Server) error {
-	return errors.Join(router.Member.Leave(ctx), router.Shutdown(ctx), server.Shutdown(ctx))
 }

@@ -5,13 +5,12 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
-	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
 	"time"
 
-	"github.com/lib/pq"
+	_ "github.com/lib/pq"
 	_ "modernc.org/sqlite"
 
 	"github.com/berth/berth/lookupclient/fence"
@@ -29,22 +28,12 @@ func openSQLite(path string) (*sql.DB, error) {
 	return db, err
 }
 
-// openPostgres connects to PostgreSQL. Unless source sets another limit, the server aborts a
-// transaction that is idle for 3s. Otherwise a paused process would keep its row locks, and the
-// next owner's claims would fill its connection pool while they wait.
+// openPostgres connects to PostgreSQL.
 func openPostgres(source string) (*sql.DB, error) {
-	config, err := pq.NewConfig(source)
+	db, err := sql.Open("postgres", source)
 	if err != nil {
 		return nil, err
 	}
-	settings := map[string]string{"idle_in_transaction_session_timeout": "3s"}
-	maps.Copy(settings, config.Runtime)
-	config.Runtime = settings
-	connector, err := pq.NewConnectorConfig(config)
-	if err != nil {
-		return nil, err
-	}
-	db := sql.OpenDB(connector)
 	db.SetMaxOpenConns(16)
 	db.SetMaxIdleConns(16)
 	return db, nil

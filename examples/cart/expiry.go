@@ -15,14 +15,15 @@ type cart struct {
 
 // save stores the items, restarts the cart's lifetime, and notifies its subscribers.
 func (s *shop) save(ctx context.Context, a *lookupclient.Activation, items []string) error {
-	c := cart{items: items}
-	if s.lifetime > 0 && len(items) > 0 {
-		c.expires = time.Now().Add(s.lifetime)
-		if err := a.WakeBy(ctx, c.expires); err != nil { // first, so that a crash cannot lose it
-			return err
+	_, err := s.carts.Update(ctx, a, func(c *cart) error {
+		*c = cart{items: items}
+		if s.lifetime == 0 || len(items) == 0 {
+			return nil
 		}
-	}
-	if err := s.carts.Set(ctx, a, c); err != nil {
+		c.expires = time.Now().Add(s.lifetime)
+		return a.WakeBy(ctx, c.expires)
+	})
+	if err != nil {
 		return err
 	}
 	a.Value.(*feed).notify()

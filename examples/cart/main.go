@@ -23,14 +23,13 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/service"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 )
 
@@ -43,10 +42,7 @@ var (
 	postgres = flag.String("postgres", "", "PostgreSQL connection string (default: use SQLite)")
 )
 
-const (
-	startTimeout = 30 * time.Second
-	stopTimeout  = 30 * time.Second
-)
+const startTimeout = 30 * time.Second
 
 func main() {
 	log.SetFlags(0)
@@ -57,20 +53,13 @@ func main() {
 	if *lifetime < 0 {
 		log.Fatalf("cart: invalid -expire %v: must not be negative", *lifetime)
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second signal ends the process immediately
-	if err := run(ctx); err != nil {
+	if err := run(context.Background()); err != nil {
 		log.Fatal("cart: ", err)
 	}
 }
 
-// run serves until ctx is done.
+// run serves until the process gets a signal.
 func run(ctx context.Context) error {
-	listener, err := net.Listen("tcp", *listen)
-	if err != nil {
-		return err
-	}
-	defer listener.Close()
 	cluster, dir := *servers, *dataDir
 	if cluster == "" {
 		// Epochs of different clusters are not comparable, so this one gets its own database.
@@ -93,35 +82,15 @@ func run(ctx context.Context) error {
 		return fmt.Errorf("open the database: %w", err)
 	}
 	defer db.Close()
-	client, err := lookupclient.Open(lookupclient.Config{Servers: strings.Split(cluster, ","), Cache: 100_000})
-	if err != nil {
-		return err
+	s := &shop{name: cmp.Or(*name, defaultName()), db: db, lifetime: *lifetime}
+	process := &service.Service{
+		Listen: *listen,
+		Client: lookupclient.Config{Servers: strings.Split(cluster, ",")},
+		Member: lookupclient.MemberConfig{Name: placement.MemberID(s.name)},
+		Server: &http.Server{ReadTimeout: 5 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute},
 	}
-	defer client.Close()
-	s := &shop{name: cmp.Or(*name, defaultName(listener)), db: db, lifetime: *lifetime}
-	router, err := s.join(starting, client, listener.Addr().String())
-	if err != nil {
-		return err
-	}
-	log.Printf("%s serves http://%s/carts/", s.name, listener.Addr())
-	return serve(ctx, listener, router, s.handler(router))
-}
-
-// serve runs the HTTP server until ctx is done or the member has stopped.
-func serve(ctx context.Context, listener net.Listener, router *httproute.Router, handler http.Handler) error {
-	server := &http.Server{Handler: handler, ReadTimeout: 5 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute}
-	failed := make(chan error, 1)
-	go func() { failed <- server.Serve(listener) }()
-	var err error
-	select {
-	case <-ctx.Done():
-	case err = <-failed:
-	case <-router.Member.Done():
-		return errors.Join(router.Member.Err(), server.Close())
-	}
-	stopping, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	return errors.Join(err, shutdown(stopping, router, server))
+	s.register(process)
+	return process.Run(ctx)
 }
 
 func openDatabase(ctx context.Context, dir string) (db *sql.DB, err error) {
@@ -140,7 +109,11 @@ func openDatabase(ctx context.Context, dir string) (db *sql.DB, err error) {
 }
 
 // defaultName returns a member name that is the same after a restart.
-func defaultName(listener net.Listener) string {
+func defaultName() string {
 	host, _ := os.Hostname()
-	return fmt.Sprintf("%.50s-%d", cmp.Or(host, "cart"), listener.Addr().(*net.TCPAddr).Port)
+	_, port, _ := net.SplitHostPort(*listen) // Run rejects a malformed address
+	if port == "0" {
+		port = fmt.Sprint("p", os.Getpid())
+	}
+	return fmt.Sprintf("%.50s-%s", cmp.Or(host, "cart"), port)
 }

@@ -3,8 +3,6 @@
 package main
 
 import (
-	"context"
-	"database/sql"
 	"os"
 	"os/exec"
 	"os/user"
@@ -13,35 +11,10 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/berth/berth/lookupclient/fence"
 )
 
 func TestThreeProcesses_PostgreSQL(t *testing.T) {
 	testThreeProcesses(t, "-postgres", startPostgres(t))
-}
-
-// An owner that is paused inside a transaction delays the next owner's claim only briefly.
-func TestPausedWriter_PostgreSQL(t *testing.T) {
-	db, err := openPostgres(startPostgres(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	if err := createTables(ctx, db); err != nil {
-		t.Fatal(err)
-	}
-	err = fence.WriteSQL(t.Context(), db, "cart", 7, func(*sql.Tx) error {
-		if err := fence.ClaimSQL(ctx, db, "cart", 8, func(*sql.Tx) error { return nil }); err != nil {
-			t.Errorf("claim: %v", err)
-		}
-		return nil
-	})
-	if err == nil {
-		t.Error("the paused write succeeded, want an error")
-	}
 }
 
 // startPostgres starts a private server on a Unix socket, and returns its connection string. The

@@ -37,7 +37,7 @@ type process struct {
 	url string
 }
 
-var readyLine = regexp.MustCompile(`serves (http://\S+)`)
+var readyLine = regexp.MustCompile(`serving .*url=(http://\S+)`)
 
 // start starts a process on a free port, and waits until it has joined.
 func start(t *testing.T, args ...string) *process {
@@ -51,7 +51,7 @@ func start(t *testing.T, args ...string) *process {
 	cmd.Stderr = &child.Lines{OnLine: func(line string) {
 		t.Log(line)
 		if m := readyLine.FindStringSubmatch(line); m != nil {
-			ready <- m[1]
+			ready <- m[1] + "/carts/"
 		}
 	}}
 	started, err := child.Start(cmd)

@@ -13,11 +13,12 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/placement"
 )
 
 // startShop joins a shop to a new cluster of one server, and serves it on a loopback port.
-func startShop(t *testing.T) (*shop, *httproute.Router, *httptest.Server) {
+func startShop(t *testing.T) (*shop, *httproute.Router) {
 	t.Helper()
 	db, err := openSQLite(filepath.Join(t.TempDir(), "carts.db"))
 	if err != nil {
@@ -27,25 +28,29 @@ func startShop(t *testing.T) (*shop, *httproute.Router, *httptest.Server) {
 	if err := createTables(t.Context(), db); err != nil {
 		t.Fatal(err)
 	}
-	s, client := &shop{name: "shop-1", db: db}, lookuptest.Start(t, lookuptest.Config{Servers: 1}).Client()
-	server := httptest.NewUnstartedServer(nil)
-	t.Cleanup(server.Close)
-	router, err := s.join(t.Context(), client, server.Listener.Addr().String())
-	if err != nil {
+	s := &shop{name: "shop-1", db: db}
+	process := &service.Service{Listen: "127.0.0.1:0", Client: lookuptest.Start(t, lookuptest.Config{Servers: 1}).Config("shop-1")}
+	s.register(process)
+	results, handler := make(chan error, 2), process.Handler
+	process.Handler = func(mux *http.ServeMux) http.Handler {
+		results <- nil // it has joined
+		return handler(mux)
+	}
+	go func() { results <- process.Run(t.Context()) }()
+	if err := <-results; err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { router.Member.Close() })
-	server.Config.Handler = s.handler(router)
-	server.Start()
-	return s, router, server
+	t.Cleanup(func() { <-results })
+	return s, process.Router()
 }
 
 // A subscriber gets the current items and each change, and does not block the cart's requests.
 func TestEvents(t *testing.T) {
 	t.Parallel()
-	_, _, server := startShop(t)
+	_, router := startShop(t)
+	url := "http://" + router.Member.Address()
 	client := &http.Client{Timeout: time.Minute}
-	stream, err := client.Get(server.URL + "/events/42")
+	stream, err := client.Get(url + "/events/42")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +60,7 @@ func TestEvents(t *testing.T) {
 		if _, err := fmt.Fscanf(stream.Body, "data: %s\n\n", &got); err != nil || got != want {
 			t.Fatalf("got the event %s, %v; want %s", got, err, want)
 		}
-		response, err := client.Post(server.URL+"/carts/42", "text/plain", strings.NewReader("tea"))
+		response, err := client.Post(url+"/carts/42", "text/plain", strings.NewReader("tea"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +71,7 @@ func TestEvents(t *testing.T) {
 // A client that disconnects during a write does not stop the cart's activation.
 func TestServe_ClientDisconnects(t *testing.T) {
 	t.Parallel()
-	s, router, _ := startShop(t)
+	s, router := startShop(t)
 	member := router.Member
 	w := httptest.NewRecorder()
 	err := router.Client.Reach(t.Context(), placement.Identity{Kind: kind, Key: "42"}, func(ctx context.Context, p lookupclient.Placement) error {

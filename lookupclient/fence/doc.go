@@ -21,8 +21,9 @@
 //	native pgx  ClaimPgx            WritePgx
 //	Redis       ClaimRedis          WriteRedis
 //
-// Call them in the Claim and Write functions of a lookupclient.State. A claim is safe
-// although the cluster has not confirmed the activation yet: every later owner has a larger epoch.
+// For the state of identities, package sqlstate does all this for you. Otherwise, call them in the
+// Claim and Write functions of a lookupclient.State. A claim is safe although the cluster has not
+// confirmed the activation yet: every later owner has a larger epoch.
 //
 // # Retries
 //
@@ -46,13 +47,19 @@
 //		return err
 //	})
 //
-// A table with its own token column needs no second table. The first of these statements claims
-// and loads, and the second writes. The token is stale if a statement affects no row. Run the
-// second in a transaction: on its own, a delayed copy of it would commit by itself.
+// These transactions hold a row lock. PostgreSQL aborts one if its client's machine does not respond
+// for 10s, or if it is idle for as long as its context had left. For a claim without a deadline, that
+// is 10s. Give a write a deadline, as a State does, or a paused process keeps its lock. Timeouts and
+// keepalives that are configured in the database take precedence.
 //
-//	INSERT INTO t (id, epoch) VALUES ($1, $2) ON CONFLICT (id)
-//		DO UPDATE SET epoch = excluded.epoch WHERE t.epoch <= excluded.epoch RETURNING body
+// The token is stored under the name of the resource, so the data must have only one name: 42 and
+// 042 are two resources, but one row of a table with a numeric key. If the data is one row, keep the
+// token in that row instead, and pass the result of each write to [CheckUpdate]:
+//
 //	UPDATE t SET body = $3 WHERE id = $1 AND epoch = $2
+//
+// If such a write fails, a delayed copy may still commit. Write again only after a claim with a
+// larger token, as a State does.
 //
 // # Redis
 //

@@ -3,7 +3,9 @@ package fence
 import (
 	"context"
 	"fmt"
+	"time"
 
+	"github.com/berth/berth/lookupclient/internal/outcome"
 	"github.com/berth/berth/placement"
 )
 
@@ -24,28 +26,33 @@ type commandTag interface{ RowsAffected() int64 }
 
 // ClaimPgx is [ClaimSQL] for the native interface of github.com/jackc/pgx.
 func ClaimPgx[Tx PgxTx[Tag], Tag commandTag](ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, load func(tx Tx) error) error {
-	return WritePgx(ctx, db, resource, token, load)
+	return transactPgx(ctx, db, resource, token, claimIdleTimeout, load)
 }
 
 // WritePgx is [WriteSQL] for the native interface of github.com/jackc/pgx.
 func WritePgx[Tx PgxTx[Tag], Tag commandTag](ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, write func(tx Tx) error) error {
+	return transactPgx(ctx, db, resource, token, noIdleTimeout, write)
+}
+
+func transactPgx[Tx PgxTx[Tag], Tag commandTag](ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, idleTimeout time.Duration, f func(tx Tx) error) error {
+	rejected := outcome.Begin(ctx)
 	tx, err := db.Begin(ctx)
-	if err != nil {
-		return fmt.Errorf("fence %.80q: %w", resource, err)
+	if err == nil {
+		defer tx.Rollback(ctx) // does nothing after Commit; if it fails, pgx closes the connection
+		_, err = tx.Exec(ctx, limitsSQL(ctx, idleTimeout))
 	}
-	defer tx.Rollback(ctx) // does nothing after Commit; if it fails, pgx closes the connection
+	if err != nil {
+		return rejected(fmt.Errorf("fence %.80q: %w", resource, err))
+	}
 	err = checkToken(resource, token, func() (int64, error) {
 		tag, err := tx.Exec(ctx, FenceSQL, resource, int64(token))
 		return tag.RowsAffected(), err
 	})
+	if err == nil {
+		err = f(tx)
+	}
 	if err != nil {
-		return err
+		return rejected(err)
 	}
-	if err := write(tx); err != nil {
-		return err
-	}
-	if err := tx.Commit(ctx); err != nil {
-		return fmt.Errorf("fence %.80q: commit: %w", resource, err)
-	}
-	return nil
+	return commitError(resource, tx.Commit(ctx), rejected)
 }

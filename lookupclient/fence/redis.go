@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/berth/berth/lookupclient/internal/outcome"
 	"github.com/berth/berth/placement"
 )
 
@@ -46,6 +47,7 @@ type Script struct {
 // calls in the key [RedisOrderKey]. A call that a concurrent one overtakes is sent again. After three
 // times, this process's other calls for the resource wait for it.
 func Redis(ctx context.Context, eval Eval, resource string, token placement.Epoch, s Script) (any, error) {
+	outcome.Begin(ctx) // no rejection is certain, because clients of Redis retry
 	if token == 0 {
 		return nil, ErrNoToken
 	}

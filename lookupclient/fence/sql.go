@@ -6,7 +6,9 @@ import (
 	_ "embed"
 	"fmt"
 	"math"
+	"time"
 
+	"github.com/berth/berth/lookupclient/internal/outcome"
 	"github.com/berth/berth/placement"
 )
 
@@ -41,7 +43,7 @@ const TokenMaxSQL = placement.Epoch(math.MaxInt64)
 //
 // Other checks for the same resource block until the transaction ends, even if its process is
 // paused. Configure the database to abort such transactions (in PostgreSQL,
-// idle_in_transaction_session_timeout).
+// idle_in_transaction_session_timeout), or use [WriteSQL], which does that.
 func SQL(ctx context.Context, tx Execer, resource string, token placement.Epoch) error {
 	return checkToken(resource, token, func() (int64, error) {
 		result, err := tx.ExecContext(ctx, FenceSQL, resource, int64(token))
@@ -83,7 +85,7 @@ type Beginner interface {
 // back and returns it, so load must handle [sql.ErrNoRows] for a new resource. After any error,
 // discard what was loaded.
 func ClaimSQL(ctx context.Context, db Beginner, resource string, token placement.Epoch, load func(tx *sql.Tx) error) error {
-	return transact(ctx, db, resource, token, load)
+	return transact(ctx, db, resource, token, claimIdleTimeout, load)
 }
 
 // WriteSQL checks the token and calls write in one transaction. It returns the errors of [SQL]
@@ -92,25 +94,53 @@ func ClaimSQL(ctx context.Context, db Beginner, resource string, token placement
 // If the commit fails, the write may have been applied. State in memory may then differ from the
 // database, so load it again before the next write.
 func WriteSQL(ctx context.Context, db Beginner, resource string, token placement.Epoch, write func(tx *sql.Tx) error) error {
-	return transact(ctx, db, resource, token, write)
+	return transact(ctx, db, resource, token, noIdleTimeout, write)
 }
 
 // transact runs f in a transaction that starts with the check. The check must come first: it waits
 // for a writer that is in progress, so that f sees that writer's changes.
-func transact(ctx context.Context, db Beginner, resource string, token placement.Epoch, f func(tx *sql.Tx) error) error {
+func transact(ctx context.Context, db Beginner, resource string, token placement.Epoch, idleTimeout time.Duration, f func(tx *sql.Tx) error) error {
+	rejected := outcome.Begin(ctx)
 	tx, err := db.BeginTx(ctx, nil)
-	if err != nil {
-		return fmt.Errorf("fence %.80q: %w", resource, err)
+	if err == nil {
+		defer tx.Rollback() // does nothing after Commit
+		_, err = tx.ExecContext(ctx, limitsSQL(ctx, idleTimeout))
 	}
-	defer tx.Rollback() // does nothing after Commit
+	if err != nil {
+		return rejected(fmt.Errorf("fence %.80q: %w", resource, err))
+	}
 	if err := SQL(ctx, tx, resource, token); err != nil {
-		return err
+		return rejected(err)
 	}
 	if err := f(tx); err != nil {
-		return err
+		return rejected(err)
 	}
-	if err := tx.Commit(); err != nil {
-		return fmt.Errorf("fence %.80q: commit: %w", resource, err)
+	return commitError(resource, tx.Commit(), rejected)
+}
+
+func commitError(resource string, err error, rejected func(error) error) error {
+	if err == nil {
+		return nil
 	}
-	return nil
+	err = fmt.Errorf("fence %.80q: commit: %w", resource, err)
+	if outcome.IsRejection(err) {
+		return rejected(err)
+	}
+	return err
+}
+
+// CheckUpdate interprets the result of an UPDATE that has the token in its WHERE clause. If the
+// statement affected no row, the error wraps a [*StaleError]. Then, and if the database rejected the
+// statement, it also wraps lookupclient.ErrNotWritten.
+//
+// The statement must have been sent only once. That holds for pgx and for a *sql.Conn, but a *sql.DB
+// may retry. MySQL counts only rows that have changed, so there it must also increment a column.
+func CheckUpdate(resource string, token placement.Epoch, rowsAffected int64, err error) error {
+	switch {
+	case err == nil && rowsAffected == 0:
+		return fmt.Errorf("%w: %w, or the row was deleted", outcome.ErrNotWritten, &StaleError{Resource: resource, Token: token})
+	case outcome.IsRejection(err):
+		return fmt.Errorf("%w: %w", outcome.ErrNotWritten, err)
+	}
+	return err
 }

@@ -20,8 +20,10 @@
 //
 // # Virtual time
 //
-// Inside a testing/synctest bubble the cluster runs in virtual time, so waiting an hour for a lease
-// to expire takes almost no real time. Start the cluster inside the bubble, and pass [Cluster.Now]
+// Inside a testing/synctest bubble the cluster runs in virtual time, so waiting for a lease to
+// expire takes little real time. Heartbeats still run, so virtual hours are slow.
+//
+// Start the cluster inside the bubble, and pass [Cluster.Now]
 // as SessionConfig.Now, MemberConfig.Now and contract.Config.Now. Members that this package adds
 // use it by default.
 //

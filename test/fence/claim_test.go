@@ -1,7 +1,6 @@
 package fence
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/berth/berth/lookupclient/fence"
 	"github.com/berth/berth/placement"
@@ -43,33 +43,15 @@ func setBody(tx *sql.Tx, body string) error {
 	return err
 }
 
-// columnDocument uses the statements that the package comment gives for a table with a token column.
-func columnDocument(db *sql.DB) document {
-	doc := strings.ReplaceAll(text("doc.go"), "//", "")
-	claim, write, _ := strings.Cut(doc[strings.Index(doc, "INSERT INTO t"):], "RETURNING body")
-	write, _, _ = strings.Cut(strings.TrimSpace(write), "\n")
+// subjectDocument uses a subject of the contract.
+func subjectDocument(t *testing.T, sub subject) document {
+	s := newSite(t, sub).start(t)
 	return document{
-		claim: func(token placement.Epoch) (body string, err error) {
-			if err = db.QueryRow(claim+"RETURNING body", 1, int64(token)).Scan(&body); errors.Is(err, sql.ErrNoRows) {
-				err = &fence.StaleError{Token: token}
-			}
-			return body, err
+		claim: func(token placement.Epoch) (string, error) {
+			items, err := s.Claim(t.Context(), cart(1), token)
+			return strings.Join(items, " "), err
 		},
-		write: func(token placement.Epoch, body string) error {
-			tx, err := db.Begin()
-			if err != nil {
-				return err
-			}
-			defer tx.Rollback()
-			result, err := tx.Exec(write, 1, int64(token), body)
-			if err != nil {
-				return err
-			}
-			if n, err := result.RowsAffected(); err != nil || n == 0 {
-				return cmp.Or[error](err, &fence.StaleError{Token: token})
-			}
-			return tx.Commit()
-		},
+		write: func(token placement.Epoch, body string) error { return write(t, s, 1, token, body) },
 	}
 }
 
@@ -109,19 +91,9 @@ func eachDocument(t *testing.T, f func(t *testing.T, d document)) {
 			func(token placement.Epoch, body string) error { return s.Write("report", token, body) },
 		})
 	})
-	each(t, func(t *testing.T, s store, where string) {
-		switch s := s.(type) {
-		case *redisStore:
-			f(t, redisDocument(t.Context(), s))
-		case *sqlStore:
-			defer s.db.Close()
-			t.Run("table", func(t *testing.T) { f(t, sqlDocument(t.Context(), emptyTable(t, s))) })
-			t.Run("column", func(t *testing.T) { f(t, columnDocument(emptyTable(t, s))) })
-			if strings.HasPrefix(where, "postgres") {
-				t.Run("pgx", func(t *testing.T) { f(t, pgxDocument(t)) })
-			}
-		}
-	})
+	for _, sub := range slices.Concat(stores, recipes) {
+		t.Run(sub.name+"/"+sub.driver, func(t *testing.T) { f(t, subjectDocument(t, sub)) })
+	}
 }
 
 func isStale(err error) bool {
@@ -162,7 +134,8 @@ func TestClaim_LosesNoWrite(t *testing.T) {
 		var all sync.WaitGroup
 		for w := range acknowledged {
 			all.Go(func() {
-				for len(acknowledged[w]) < 25 {
+				for backoff := time.Millisecond; len(acknowledged[w]) < 25; {
+					before := len(acknowledged[w])
 					token := placement.Epoch(epoch.Add(1))
 					body, err := d.claim(token)
 					for n := 0; err == nil && n < 5; n++ {
@@ -176,6 +149,10 @@ func TestClaim_LosesNoWrite(t *testing.T) {
 						t.Error(err)
 						return
 					}
+					if backoff = min(2*backoff, 100*time.Millisecond); len(acknowledged[w]) > before {
+						backoff = time.Millisecond
+					}
+					time.Sleep(backoff * time.Duration(w)) // or the claims could overtake every write
 				}
 			})
 		}
@@ -222,4 +199,26 @@ func TestClaimSQL_Transactions(t *testing.T) {
 			t.Errorf("after a failed write: %q, %v; want the previous body", body, err)
 		}
 	})
+}
+
+// The limit on a transaction's lock follows its deadline, yields to the database's own, and ends with it.
+func TestSQL_IdleTimeout(t *testing.T) {
+	db := emptyPostgres(t)
+	db.SetMaxOpenConns(1)
+	distant, cancel := context.WithTimeout(t.Context(), 1000*time.Hour)
+	defer cancel()
+	var got []string
+	show := func(tx *sql.Tx) error {
+		got = append(got, "")
+		return tx.QueryRow("SHOW idle_in_transaction_session_timeout").Scan(&got[len(got)-1])
+	}
+	check(t, fence.ClaimSQL(t.Context(), db, "report", 7, show))
+	check(t, fence.WriteSQL(distant, db, "report", 7, show))
+	check(t, fence.WriteSQL(t.Context(), db, "report", 7, show))
+	_, err := db.Exec("SET idle_in_transaction_session_timeout = '1h'")
+	check(t, err)
+	check(t, fence.ClaimSQL(t.Context(), db, "report", 7, show))
+	if want := []string{"10s", "2073601s", "0", "1h"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }

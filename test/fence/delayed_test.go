@@ -177,44 +177,41 @@ func TestRedis_ConcurrentCalls(t *testing.T) {
 
 // An application repeats a failed write. The first attempt's statement or commit arrives late.
 func TestSQL_DelayedCopy(t *testing.T) {
-	for name, open := range map[string]func(*sql.DB) document{
-		"table": func(db *sql.DB) document { return sqlDocument(t.Context(), db) }, "column": columnDocument,
-	} {
-		for _, marker := range []string{"first", "COMMIT"} {
-			t.Run(name+"/"+marker, func(t *testing.T) {
-				direct := emptyPostgres(t)
-				if _, err := open(direct).claim(7); err != nil {
-					t.Fatal(err)
+	open := func(db *sql.DB) document { return sqlDocument(t.Context(), db) }
+	for _, marker := range []string{"first", "COMMIT"} {
+		t.Run(marker, func(t *testing.T) {
+			direct := emptyPostgres(t)
+			if _, err := open(direct).claim(7); err != nil {
+				t.Fatal(err)
+			}
+			connector, err := pq.NewConnector(postgresSource(databasePaths["postgres"]))
+			if err != nil {
+				t.Fatal(err)
+			}
+			network := newDelayingNetwork(marker)
+			connector.Dialer(network)
+			db := sql.OpenDB(connector)
+			defer db.Close()
+			d, written := open(db), make(chan error, 1)
+			go func() {
+				_ = d.write(7, "first") // its connection breaks
+				if err := d.write(7, "first"); err != nil {
+					written <- fmt.Errorf("retry: %w", err)
+					return
 				}
-				connector, err := pq.NewConnector(postgresSource(databasePaths["postgres"]))
-				if err != nil {
-					t.Fatal(err)
-				}
-				network := newDelayingNetwork(marker)
-				connector.Dialer(network)
-				db := sql.OpenDB(connector)
-				defer db.Close()
-				d, written := open(db), make(chan error, 1)
-				go func() {
-					_ = d.write(7, "first") // its connection breaks
-					if err := d.write(7, "first"); err != nil {
-						written <- fmt.Errorf("retry: %w", err)
-						return
-					}
-					written <- d.write(7, "second")
-				}()
-				for len(written) == 0 && !waitsForLock(t, direct) {
-					time.Sleep(5 * time.Millisecond)
-				}
-				network.deliver(t)
-				if err := <-written; err != nil {
-					t.Fatal(err)
-				}
-				if got, err := open(direct).claim(8); got != "second" || err != nil {
-					t.Errorf("claim = %q, %v; want second", got, err)
-				}
-			})
-		}
+				written <- d.write(7, "second")
+			}()
+			for len(written) == 0 && !waitsForLock(t, direct) {
+				time.Sleep(5 * time.Millisecond)
+			}
+			network.deliver(t)
+			if err := <-written; err != nil {
+				t.Fatal(err)
+			}
+			if got, err := open(direct).claim(8); got != "second" || err != nil {
+				t.Errorf("claim = %q, %v; want second", got, err)
+			}
+		})
 	}
 }
 

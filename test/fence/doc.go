@@ -1,4 +1,4 @@
-// Package fence contains only tests. They run the functions, SQL statements and Lua script of
-// lookupclient/fence against real databases: SQLite, and private PostgreSQL and Redis servers that the
-// tests start in a temporary directory and reach over Unix sockets.
+// Package fence contains only tests. They run packages lookupclient/fence and lookupclient/sqlstate,
+// and the manual's recipes, against real databases: SQLite, and private PostgreSQL, MariaDB and Redis
+// servers that the tests start in a temporary directory.
 package fence

@@ -2,6 +2,7 @@ package fence
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"os"
@@ -31,7 +32,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// withServers starts PostgreSQL and Redis, calls run, and stops them.
+// withServers starts PostgreSQL, MariaDB and Redis, calls run, and stops them.
 func withServers(run func() int) (code int, err error) {
 	dir, err := os.MkdirTemp("", "fence-")
 	if err != nil {
@@ -43,7 +44,7 @@ func withServers(run func() int) (code int, err error) {
 	}
 	databasePaths["sqlite"] = filepath.Join(dir, "fence.sqlite")
 	databasePaths["redis"] = filepath.Join(dir, "redis.sock")
-	redis, err := start(exec.Command("redis-server", "--port", "0", "--unixsocket", databasePaths["redis"], "--save", "", "--dir", dir))
+	redis, err := start(exec.Command("redis-server", "--port", "0", "--unixsocket", databasePaths["redis"], "--save", "", "--dir", dir), syscall.SIGINT)
 	if err != nil {
 		return 1, err
 	}
@@ -54,7 +55,13 @@ func withServers(run func() int) (code int, err error) {
 		return 1, err
 	}
 	defer postgres()
-	for _, name := range []string{"redis", "postgres"} {
+	databasePaths["mysql"] = filepath.Join(dir, "mariadb", "socket")
+	mariadb, err := startMariaDB(databasePaths["mysql"])
+	if err != nil {
+		return 1, err
+	}
+	defer mariadb()
+	for _, name := range []string{"redis", "postgres", "mysql"} {
 		if err := awaitDatabase(name); err != nil {
 			return 1, err
 		}
@@ -63,18 +70,18 @@ func withServers(run func() int) (code int, err error) {
 }
 
 // start starts a process that exits with the test binary. stop terminates it and waits.
-func start(c *exec.Cmd) (stop func(), err error) {
+func start(c *exec.Cmd, stopSignal syscall.Signal) (stop func(), err error) {
 	var out strings.Builder
 	c.Stdout, c.Stderr = &out, &out
 	if c.SysProcAttr == nil {
 		c.SysProcAttr = &syscall.SysProcAttr{}
 	}
-	c.SysProcAttr.Pdeathsig = syscall.SIGINT
+	c.SysProcAttr.Pdeathsig = stopSignal
 	if err := c.Start(); err != nil {
 		return nil, fmt.Errorf("%w; `make databases` installs what is missing", err)
 	}
 	return func() {
-		_ = c.Process.Signal(syscall.SIGINT)
+		_ = c.Process.Signal(stopSignal)
 		_ = c.Wait()
 	}, nil
 }
@@ -112,9 +119,41 @@ func startPostgres(dir string) (stop func(), err error) {
 	if out, err := c.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("initdb: %w\n%s", err, out)
 	}
-	c = exec.Command(filepath.Join(filepath.Dir(initdb), "postgres"), "-D", data, "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off")
+	c = exec.Command(filepath.Join(filepath.Dir(initdb), "postgres"), "-D", data, "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off", "-c", "max_connections=500")
 	c.SysProcAttr, c.Dir = as, dir
-	return start(c)
+	return start(c, syscall.SIGINT)
+}
+
+// startMariaDB starts a server without accounts in the directory of its socket. Its default
+// collation ignores case, accents and trailing spaces, and its character set lacks most of Unicode.
+func startMariaDB(socket string) (stop func(), err error) {
+	dir := filepath.Dir(socket)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	program, err := exec.LookPath("mariadbd")
+	if err != nil {
+		program = "/usr/sbin/mariadbd"
+	}
+	return start(exec.Command(program, "--no-defaults", "--datadir="+dir, "--socket="+socket, "--skip-networking", "--skip-grant-tables",
+		"--user=root", "--character-set-server=latin1", "--innodb-log-file-size=16M", "--innodb-flush-log-at-trx-commit=0"), syscall.SIGKILL)
+}
+
+// ping returns nil if a database responds.
+func ping(ctx context.Context, name string) error {
+	if name == "mysql" {
+		db, err := sql.Open(name, "root@unix("+databasePaths[name]+")/")
+		if err != nil {
+			return err
+		}
+		defer db.Close()
+		return db.PingContext(ctx)
+	}
+	s, err := open(name + "=" + databasePaths[name])
+	if err != nil {
+		return err
+	}
+	return s.reset(ctx)
 }
 
 // awaitDatabase polls a database for up to 30 s until it responds. It runs in another process, so
@@ -123,11 +162,9 @@ func awaitDatabase(name string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	for {
-		s, err := open(name + "=" + databasePaths[name])
+		err := ping(ctx, name)
 		if err == nil {
-			if err = s.reset(ctx); err == nil {
-				return nil
-			}
+			return nil
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("%s does not respond: %w", name, err)

@@ -5,6 +5,7 @@ package samples
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"expvar"
 	"fmt"
@@ -23,6 +24,8 @@ import (
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/peertls"
+	"github.com/berth/berth/lookupclient/service"
+	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
 )
 
@@ -32,7 +35,6 @@ var (
 	client    *lookupclient.Client
 	member    *lookupclient.Member
 	id        placement.Identity
-	claimCart func(context.Context, placement.Identity, placement.Epoch) ([]string, error)
 	writeCart func(context.Context, placement.Identity, placement.Epoch, []string) error
 )
 
@@ -74,8 +76,11 @@ func InjectFaults(t *testing.T, members []lookupclient.MemberConfig) {
 }
 
 // Host is in docs/members.md.
-func Host(epoch placement.Epoch, item string) error {
-	carts := &lookupclient.State[[]string]{Claim: claimCart, Write: writeCart}
+func Host(db *sql.DB, epoch placement.Epoch, item string) error {
+	carts, err := sqlstate.Open[[]string](ctx, db)
+	if err != nil {
+		return err
+	}
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
 		Name: "shop-1", Address: "10.0.0.5:9000",
 		Kinds: map[string]lookupclient.Kind{"cart": carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute})},
@@ -86,11 +91,11 @@ func Host(epoch placement.Epoch, item string) error {
 
 	// For each request:
 	return member.Do(ctx, id, epoch, func(ctx context.Context, a *lookupclient.Activation) error {
-		items, err := carts.Get(a)
-		if err != nil {
-			return err
-		}
-		return carts.Set(ctx, a, append(items, item))
+		_, err := carts.Update(ctx, a, func(items *[]string) error {
+			*items = append(*items, item)
+			return nil
+		})
+		return err
 	})
 }
 
@@ -107,12 +112,11 @@ func SaveOnStop(kind *lookupclient.Kind) {
 }
 
 // SetAlarm is in docs/alarms.md.
-func SetAlarm(a *lookupclient.Activation, carts *lookupclient.State[Cart], cart Cart) error {
-	cart.Expires = time.Now().Add(time.Hour)
-	if err := a.WakeBy(ctx, cart.Expires); err != nil {
-		return err
-	}
-	return carts.Set(ctx, a, cart)
+func SetAlarm(a *lookupclient.Activation, carts *lookupclient.State[Cart]) (Cart, error) {
+	return carts.Update(ctx, a, func(cart *Cart) error {
+		cart.Expires = time.Now().Add(time.Hour)
+		return a.WakeBy(ctx, cart.Expires)
+	})
 }
 
 // HandleAlarm is in docs/alarms.md.
@@ -124,7 +128,7 @@ func HandleAlarm(carts *lookupclient.State[Cart]) lookupclient.Kind {
 			if err != nil || cart.Expires.IsZero() || time.Now().Before(cart.Expires) {
 				return cart.Expires, err
 			}
-			return time.Time{}, carts.Set(ctx, a, Cart{})
+			return time.Time{}, carts.Delete(ctx, a)
 		},
 	})
 	return kind
@@ -223,4 +227,17 @@ func JoinWithRunDir(kinds map[string]lookupclient.Kind) (*lookupclient.Member, e
 		RunDir: "/run/berth-members/shop",
 	})
 	return member, err
+}
+
+// RunService is in docs/service.md.
+func RunService(carts *lookupclient.State[Cart], app, health http.Handler, authenticate func(http.Handler) http.Handler) error {
+	s := service.Service{Listen: "10.0.0.7:8080"}
+	s.Member.RunDir = "/run/berth/shop"
+	s.Host("cart", carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute}))
+	s.Handle("/carts/{key}/", "cart", httproute.Wrap(app)) // any http.Handler
+	s.Handler = func(routes *http.ServeMux) http.Handler {
+		routes.Handle("GET /health", health)
+		return authenticate(routes)
+	}
+	return s.Run(ctx)
 }

@@ -14,7 +14,8 @@ var sources = []string{
 	"test/differential/sample_test.go",
 	"lookupclient/example_test.go",
 	"examples/cart/*.go",
-	"test/fence/pgx_test.go",
+	"examples/quickstart/*/*.go",
+	"test/fence/recipe_test.go",
 }
 
 var (

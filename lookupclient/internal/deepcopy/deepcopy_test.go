@@ -1,0 +1,61 @@
+package deepcopy
+
+import (
+	"io"
+	"math/big"
+	"net/netip"
+	"reflect"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+)
+
+type value struct {
+	holds   map[string][]int
+	array   [1]*int
+	any     any
+	number  big.Int
+	self    *value
+	missing map[int]int
+}
+
+func newValue() *value {
+	v := &value{holds: map[string][]int{"a": {1}, "empty": {}}, array: [1]*int{new(2)}, any: []any{3, nil}}
+	v.number.SetInt64(4)
+	v.self = v
+	return v
+}
+
+func TestOf_SharesNoData(t *testing.T) {
+	original := newValue()
+	c := Of(original)
+	if !reflect.DeepEqual(c, original) || c.self != c || c.missing != nil {
+		t.Fatalf("got %+v, want %+v", c, original)
+	}
+	c.holds["a"][0]++
+	delete(c.holds, "empty")
+	*c.array[0]++
+	c.any.([]any)[0] = 0
+	c.number.SetInt64(5)
+	if !reflect.DeepEqual(original, newValue()) {
+		t.Errorf("the original has changed to %+v", original)
+	}
+}
+
+func TestOf_KeepsEquality(t *testing.T) {
+	for _, v := range []any{nil, time.Now(), netip.MustParseAddr("127.0.0.1"), struct{ err error }{io.EOF}, reflect.TypeFor[int]()} {
+		if got := Of(v); got != v {
+			t.Errorf("got %#v, want %#v", got, v)
+		}
+	}
+}
+
+func TestOf_EmbeddedMessage(t *testing.T) {
+	original := &struct{ *durationpb.Duration }{durationpb.New(time.Second)}
+	c := Of(original)
+	c.Seconds++
+	if original.Seconds != 1 || c.Seconds != 2 {
+		t.Errorf("got %v and the copy %v, want 1s and 2s", original, c)
+	}
+}
