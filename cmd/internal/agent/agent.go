@@ -98,9 +98,7 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 		err = a.watchCluster(running, client)
 	} else {
 		s := &supervisor{
-			config: &a.config, host: a.host, client: client, front: a.front, report: a.report,
-			plan: a.plan, routes: a.table, keys: a.front.keys, creator: a.front.creator,
-			linger: a.linger, upstream: a.upstream, address: peerAddress,
+			Agent: a, client: client, keys: a.front.keys, creator: a.front.creator, address: peerAddress,
 			takeover: newTakeover(client, a.config.Member.Name, a.runDir, a.report.log),
 		}
 		err = s.supervise(running)

@@ -183,7 +183,11 @@ func TestRelease_RejectedKeysStayWhileThereIsRoom(t *testing.T) {
 			} else if _, err := l.cluster.Client().SetKind(l.Context(), "doc", lookupclient.KindUpdate{MemberCapacity: new(4)}); err != nil {
 				l.Fatal(err)
 			}
+			a.config.Routes = append(a.config.Routes, "other=/other/{key}")
 			a.start()
+			for i := 0; ofKind && i < 5; i++ {
+				a.want(200, "PUT", fmt.Sprint("/other/", i))
+			}
 			for _, key := range []string{"a", "b", "c", "a", "d"} {
 				a.want(401, "POST", "/docs/"+key+"?status=401")
 				l.wantOwner("a", "a1")

@@ -54,7 +54,7 @@ func (p *serviceProxy) serve(w http.ResponseWriter, req *http.Request, a *lookup
 		Fail: p.report.serviceError,
 		Inspect: func(resp *http.Response) error {
 			defer p.notify()
-			defer r.Responded.Store(true)
+			defer func() { r.Responded.Store(new(time.Now())) }()
 			hasEvents := strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 			r.Subscribed.Store(hasEvents && req.Method == http.MethodGet)
 			return inspect(resp)

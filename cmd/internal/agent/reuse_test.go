@@ -362,3 +362,22 @@ func TestUpstreamClose(t *testing.T) {
 		})
 	}
 }
+
+func TestServiceProxy_PostsReuseOnlyThread(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		thread := make(chan struct{}, 1)
+		p := newPipeProxy(t, func(conn net.Conn) {
+			thread <- struct{}{}
+			respondToEach(conn, func(*http.Request) string { return okResponse })
+			<-thread
+		})
+		begin := time.Now()
+		for range 20 {
+			proxyRequest(p, "POST", "/")
+			time.Sleep(50 * time.Millisecond)
+		}
+		if waited := time.Since(begin) - time.Second; waited > 20*time.Millisecond {
+			t.Errorf("20 requests waited for %v, want at most 20ms", waited)
+		}
+	})
+}

@@ -83,7 +83,7 @@ type run struct {
 
 func newRun(shutdown context.Context, s *supervisor, svc *service.Service) *run {
 	r := &run{supervisor: s, shutdown: shutdown, service: svc, exited: make(chan struct{})}
-	r.hooks = &hooks{service: svc, config: s.config, plan: s.plan, keys: s.keys, report: s.report}
+	r.hooks = &hooks{service: svc, config: &s.config, plan: s.plan, keys: s.keys, report: s.report}
 	r.proxy = &serviceProxy{Service: svc, host: s.upstream.Host(), report: s.report, notify: s.keys.Notify}
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.Context)
 	return r
@@ -177,7 +177,7 @@ func (r *run) memberConfig() lookupclient.MemberConfig {
 	config.NoRejoin = true // A3: no new incarnation while these processes live
 	config.OnLeaseLost = r.service.KillForLostLease
 	config.Kinds = map[string]lookupclient.Kind{}
-	for _, name := range r.routes.Kinds {
+	for _, name := range r.table.Kinds {
 		config.Kinds[name] = kind
 	}
 	return config

@@ -38,7 +38,7 @@ func (r *run) cordonAndLinger() (runState, error) {
 	}
 	// Without a cordon, the agent can still take rotated keys. Other agents send it no new ones,
 	// because they prefer themselves.
-	delaysCordon := r.routes.HasRotations() && r.routes.CreatesAllKinds()
+	delaysCordon := r.table.HasRotations() && r.table.CreatesAllKinds()
 	lingerUntil(func() bool { return r.creator.pending.Load() == 0 && !(delaysCordon && r.keys.CanFinish(true)) })
 	r.beginLeave()
 	lingerUntil(func() bool {
@@ -53,7 +53,7 @@ func (r *run) cordonAndLinger() (runState, error) {
 func (r *run) finishCreations(limit time.Duration) {
 	begin := time.Now()
 	mayCreate := func(q *service.Request) bool {
-		return !q.Begin.After(begin) && !q.Responded.Load() && accessOf(q.HTTP).target.Creation != nil
+		return !q.Begin.After(begin) && q.Responded.Load() == nil && accessOf(q.HTTP).target.Creation != nil
 	}
 	r.wait(min(limit, r.plan.Requests), func() bool {
 		return r.service.Retired.Err() != nil || (r.creator.pending.Load() == 0 && !r.service.Requests.Any(mayCreate))
@@ -64,10 +64,11 @@ func (r *run) finishCreations(limit time.Duration) {
 func (r *run) drain() (runState, error) {
 	r.stopBegan = r.linger.leaveStart()
 	r.proxy.stopping.Store(r.plan.SavesOnExit)
-	if !r.routes.HasRotations() {
-		r.beginLeave() // only cordons the member, until EndLinger
+	if !r.table.HasRotations() {
+		r.beginLeave() // the member lingers behind a cordon until EndLinger
 	}
-	for begin := time.Now(); !r.hooks.stuck.Load() && r.waitForChange(r.drainTimeLeft(begin)); {
+	for begin, changed := time.Now(), true; changed && !r.hooks.stuck.Load(); {
+		changed = r.waitForChange(r.drainTimeLeft(begin))
 	}
 	r.finishCreations(r.until(r.plan.Serve))
 	return stateLeaving, nil
@@ -79,14 +80,18 @@ func (r *run) drain() (runState, error) {
 func (r *run) drainTimeLeft(begin time.Time) time.Duration {
 	left, waits := r.until(r.plan.Serve), false
 	for q := range r.service.Requests.All {
-		mayBePoll := q.Activation != nil && q.HTTP.Method == http.MethodGet && !q.Responded.Load()
+		isKeyed, responded := q.Activation != nil, q.Responded.Load()
+		isGet := isKeyed && q.HTTP.Method == http.MethodGet
+		mayBePoll := isGet && responded == nil
 		switch {
-		case q.Activation != nil && q.Subscribed.Load(): // its key's stop ends it
+		case isKeyed && (q.Subscribed.Load() || r.service.Retired.Err() != nil): // waiting gains nothing
 		case mayBePoll && r.config.RepeatGetAfter > 0: // it moves with its key
 		case !q.Begin.After(begin):
 			waits = waits || mayBePoll || r.plan.SavesOnExit // otherwise it delays only its own key
-		case !mayBePoll:
+		case !isGet:
 			left = min(left, longRequest-time.Since(q.Begin))
+		case responded != nil:
+			left = min(left, longRequest-time.Since(*responded))
 		}
 	}
 	if !waits {
@@ -101,12 +106,13 @@ func (r *run) leave() (runState, error) {
 	r.holding.Store(r.plan.SavesOnExit)
 	r.member.EndLinger()
 	r.beginLeave()
-	keysStopped := func() bool {
-		n := r.keys.Counts().InState
-		allHeld := n[keys.Held] > 0 && n[keys.Serving] == 0
-		return allHeld || r.hasLeft.Load() || r.hooks.stuck.Load()
+	allHeld := func() bool { return r.plan.SavesOnExit && r.keys.Counts().InState[keys.Serving] == 0 }
+	if allHeld() { // there is none, but one may be about to start
+		r.wait(keyStopTime, r.hasLeft.Load)
 	}
-	if !r.wait(max(r.until(r.plan.Save), keyStopTime), keysStopped) && !r.plan.SavesOnExit {
+	keysStopped := func() bool { return allHeld() || r.hasLeft.Load() || r.hooks.stuck.Load() }
+	inTime := r.wait(max(r.until(r.plan.Save), keyStopTime), keysStopped)
+	if !inTime && !r.plan.SavesOnExit {
 		r.abortRequests()
 		r.awaitRelease(r.plan.Release-time.Since(begin), keysStopped)
 	}
@@ -150,14 +156,14 @@ func (r *run) abortRequests() {
 // rescue saves what can be saved before the kill that frees a stuck key.
 func (r *run) rescue() (runState, error) {
 	kill := func() { r.service.Kill(context.Cause(r.service.Retired)) }
-	defer time.AfterFunc(r.until(r.plan.Release), kill).Stop()
+	defer time.AfterFunc(r.until(r.plan.Serve+r.plan.Release), kill).Stop()
 	r.hooks.saveAll()
 	r.finishKeylessRequests(r.plan.Step)
 	kill()
 	return stateEnded, r.stopResult()
 }
 
-// terminate lets a service that has no requests exit.
+// terminate sends SIGTERM, and waits for the service to exit.
 func (r *run) terminate() (runState, error) {
 	if r.service.Context.Err() != nil {
 		return stateEnded, r.stopResult()

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
 )
 
 func TestStop_RequestsOutlastDefaultStopTimeout(t *testing.T) {
@@ -218,4 +220,53 @@ func TestStop_OverlappingRequestsAllFinish(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestStop_WithoutKeysNeedsNoCluster(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newScriptedAgent("a1").start()
+		l.cluster.Cut("a1", "s1")
+		a.shutDown()
+		time.Sleep(time.Second)
+		l.wantCount("a1 SIGTERM", 1)
+		l.cluster.Heal()
+	})
+}
+
+func TestStop_AnsweredPollDoesNotEndDrain(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newScriptedAgent("a1")
+		scripted := a.serve
+		a.serve = func(w http.ResponseWriter, req *http.Request) {
+			scripted(w, req)
+			_ = http.NewResponseController(w).Flush()
+			time.Sleep(10 * time.Millisecond)
+		}
+		end := l.startPair(a).load(2)
+		go l.request("POST", "http://a1:8080/docs/1?wait=12s")
+		time.AfterFunc(time.Second, a.shutDown)
+		time.Sleep(2 * time.Second)
+		a.want(200, "GET", "/docs/1?wait=2s")
+		a.stop()
+		if got := end(); got > time.Second {
+			l.Errorf("a request waited for %v, want at most 1s", got)
+		}
+	})
+}
+
+func TestStop_RescueHasTheTimeOfAllSaves(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.handle = func(ctx context.Context, what, key string) int {
+			ctxtime.Wait(ctx, map[string]time.Duration{"GET0": 10 * time.Second, "POST0": 19 * time.Second, "deactivate0": 12 * time.Second}[what+key])
+			return respond("deactivate 1", 500)(ctx, what, key)
+		}
+		a.config.StopTimeout, a.config.LeaveTimeout = 13*time.Second, 24*time.Second
+		a.start().placeKeys(2)
+		go l.request("GET", "http://a1:8080/docs/0")
+		go l.request("POST", "http://a1:8080/docs/0")
+		time.AfterFunc(time.Second, a.shutDown)
+		a.wantError("cannot deactivate")
+		l.wantOrder("a1 deactivate 0", "a1 SIGKILL")
+	})
 }

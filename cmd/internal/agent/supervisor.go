@@ -8,7 +8,6 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/berth/berth/cmd/internal/agent/keys"
-	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
@@ -23,18 +22,11 @@ const (
 
 // supervisor runs the service, and gives each run its own member.
 type supervisor struct {
-	config   *Config
-	plan     StopPlan
-	routes   *routes.Table
+	*Agent
+	client   *lookupclient.Client
 	keys     *keys.Table
 	creator  *creator
-	host     service.Host
-	client   *lookupclient.Client
-	front    *frontend
-	report   *reporter
-	linger   *linger
 	takeover *takeover
-	upstream service.Address
 	address  string // at which other agents reach the frontend
 
 	// incarnation belongs to the latest run that has joined.
@@ -68,7 +60,7 @@ func (s *supervisor) supervise(ctx context.Context) error {
 
 // runService starts the service, and returns the result of [run.execute].
 func (s *supervisor) runService(ctx context.Context) error {
-	c := s.config
+	c := &s.config
 	var env []string
 	if c.Alarms {
 		alarms, err := openAlarmEndpoint(s.host, c, s.keys, s.report)

@@ -9,7 +9,7 @@ import (
 // This file decides which idle connections are reused, and when they close.
 
 const (
-	// idleTimeout is how long a used connection stays open, even if it will not be reused. Many
+	// idleTimeout is how long a used connection stays open, unless its thread is needed. Many
 	// servers cancel a handler when its connection closes, and the handler may outlast its response.
 	idleTimeout = time.Second
 	// shortIdle is below the keep-alive timeout of any service.
@@ -38,16 +38,16 @@ func (p *Pool) recordCheck(c *conn, idle time.Duration, err error) {
 	switch {
 	case c.rest == forever:
 	case err == nil:
-		p.keepsIdle = p.keepsIdle || idle >= idleTimeout
+		p.keptIdle = max(p.keptIdle, idle)
 		p.restWasClean = p.restWasClean || c.rest > 0
 	case errors.Is(err, errStrayBytes): // a bug that will recur
 		if !p.disabled.Swap(true) {
 			p.OnStrayBytes(err)
 		}
-	case idle < 2*shortIdle: // the service closes right after a response, so a check can come too early
+	case idle < 2*shortIdle, p.keptIdle == 0: // it may close right after a response, so after a check
 		p.pausedUntil = time.Now().Add(reusePause)
 	default:
-		p.keepsIdle = false
+		p.keptIdle = min(p.keptIdle, shortIdle)
 	}
 }
 
@@ -64,10 +64,8 @@ func (p *Pool) check(c *conn) bool {
 func (p *Pool) pop(repeatable bool) *conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, safeIdle := time.Now(), shortIdle
-	if p.keepsIdle {
-		safeIdle = idleTimeout * 3 / 4
-	}
+	now := time.Now()
+	safeIdle := max(shortIdle, min(p.keptIdle-stallTime/2, idleTimeout*3/4))
 	for i := len(p.idle) - 1; i >= 0 && p.reuses(now); i-- {
 		c := p.idle[i]
 		if isSafe := repeatable || now.Sub(c.lastRead) < safeIdle; isSafe && !c.restsAt(now) {
@@ -142,7 +140,7 @@ func (p *Pool) sweep() {
 	var expired []*conn
 	for len(p.idle) > 0 && now.Sub(p.idle[0].freed) >= limit {
 		expired, p.idle = append(expired, p.idle[0]), p.idle[1:]
-		p.backlog.claimTurn(now)
+		p.backlog.claimTurn(now) // this close counts as one
 	}
 	p.nextSweep = time.Time{}
 	p.scheduleSweep(now)

@@ -75,3 +75,18 @@ func TestRest_CorrectServiceKeepsConnections(t *testing.T) {
 		}
 	})
 }
+
+// The pool finds such a close only at its next check, which may be much later.
+func TestPool_NoticesCloseAfterEachResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newScriptedPool(okResponse + requestTimeout + "EOF")
+		defer p.CloseIdleConnections()
+		p.get()
+		time.Sleep(2 * idleTimeout)
+		p.get()
+		p.get()
+		if got := p.dials.Load(); got != 3 {
+			t.Errorf("got %d connections for 3 requests, want 3", got)
+		}
+	})
+}

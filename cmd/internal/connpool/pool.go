@@ -37,8 +37,8 @@ type Pool struct {
 	sweeper      *time.Timer
 	nextSweep    time.Time
 	pausedUntil  time.Time
-	keepsIdle    bool // the service has left a connection open for idleTimeout
-	restWasClean bool // a connection has rested, and got no body
+	keptIdle     time.Duration // how long the service is known to leave a connection open
+	restWasClean bool          // a connection has rested, and got no body
 	backlog      backlog
 	unread       map[net.Conn]time.Time // new connections, and by when the service should read each
 	crowdedUntil time.Time
@@ -46,7 +46,7 @@ type Pool struct {
 
 // RoundTrip implements [http.RoundTripper], but may leave the request's body open. Like net/http, it
 // repeats a safe request if the service closes a reused connection without a response. While reuse is
-// off, it does so for a new connection.
+// off, the pool does so for a new connection.
 func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, repeatable := req.Context(), isRepeatable(req)
 	if ctx.Err() != nil {

@@ -2,6 +2,7 @@ package keys
 
 import (
 	"cmp"
+	"container/list"
 	"net/http"
 	"slices"
 	"strings"
@@ -14,13 +15,13 @@ import (
 )
 
 // This file says why a key is released: see decide. Apart from that, the member releases a key that
-// is moved or drained, or whose agent stops. It also applies --idle-timeout, to created keys only
-// after SIGTERM.
+// has had no request for --idle-timeout (a created key only after SIGTERM), that is moved or drained,
+// or whose activate or start hook has failed. All keys end with a run of the service.
 
 // HeaderRelease is the header with which a response ends its key.
 const HeaderRelease = "Berth-Release"
 
-// rejectedMax is how many rejected keys an agent retains, even if it has room for more.
+// rejectedMax is how many rejected keys of a kind an agent retains, even if it has room for more.
 const rejectedMax = 10_000
 
 type reason int
@@ -28,7 +29,7 @@ type reason int
 const (
 	keep     reason = iota
 	ended           // the service has ended the key
-	expired         // no client will send its cookie again
+	expired         // its cookie has expired, or was replaced or deleted
 	idle            // a created key has had no request for its timeout
 	rejected        // the service has rejected all its requests, so it is released if room is needed
 )
@@ -69,11 +70,17 @@ func decide(c *Config, u *usage, inUse bool, lastUsed time.Time) (reason, time.T
 	return keep, time.Time{}
 }
 
+// kindRoom is one kind's use of its --member-capacity.
+type kindRoom struct {
+	staying, capacity int
+	rejected          list.List // of each *entry that may make room, the least recently used first
+}
+
 // needsRoom reports whether a rejected key must go. Until then it stays, because a rejection can leave
 // state too, such as a count of wrong PINs.
-func (t *Table) needsRoom() bool {
-	isNearlyFull := func(capacity int) bool { return capacity > 0 && t.counts.staying > capacity-max(1, capacity/10) }
-	return t.rejected.Len() > rejectedMax || isNearlyFull(t.config.Capacity) || isNearlyFull(t.kindCapacity)
+func (t *Table) needsRoom(k *kindRoom) bool {
+	isNearlyFull := func(n, capacity int) bool { return capacity > 0 && n > capacity-max(1, capacity/10) }
+	return k.rejected.Len() > rejectedMax || isNearlyFull(t.counts.staying, t.config.Capacity) || isNearlyFull(k.staying, k.capacity)
 }
 
 // Observe records the response to a request for a key. resp is nil if there was none.
@@ -85,7 +92,7 @@ func (t *Table) Observe(a *lookupclient.Activation, to routes.Target, resp *http
 			return
 		}
 		r.tentative = r.tentative && resp.StatusCode >= http.StatusBadRequest
-		r.ended = (to.Releases && resp.StatusCode/100 == 2) || strings.EqualFold(resp.Header.Get(HeaderRelease), "true")
+		r.ended = r.ended || (to.Releases && resp.StatusCode/100 == 2) || strings.EqualFold(resp.Header.Get(HeaderRelease), "true")
 		if to.Secret {
 			r.cookie.Follow(a.Identity, to.Creation, resp)
 		}
@@ -127,16 +134,18 @@ func (t *Table) settle(id placement.Identity, e *entry) {
 		e.requests++
 		go t.checkRejected(a)
 	case why == rejected:
-		e.inRejected = t.rejected.PushBack(e)
+		e.inRejected = e.kind.rejected.PushBack(e)
 	case time.Until(at) > 0:
 		e.timer = time.AfterFunc(time.Until(at), func() { t.update(a, func(*record) {}) })
 	default:
 		t.release(e.record, why)
 	}
-	for t.rejected.Len() > 0 && t.needsRoom() {
-		oldest := t.rejected.Front().Value.(*entry)
-		if why, _ := t.reconsider(oldest); why == rejected {
-			t.release(oldest.record, why)
+	for _, k := range t.kinds {
+		for k.rejected.Len() > 0 && t.needsRoom(k) {
+			oldest := k.rejected.Front().Value.(*entry)
+			if why, _ := t.reconsider(oldest); why == rejected {
+				t.release(oldest.record, why)
+			}
 		}
 	}
 }
@@ -155,7 +164,7 @@ func (t *Table) unschedule(r *record) {
 		r.timer.Stop()
 	}
 	if r.inRejected != nil {
-		t.rejected.Remove(r.inRejected)
+		r.kind.rejected.Remove(r.inRejected)
 	}
 	r.timer, r.inRejected = nil, nil
 }
@@ -166,6 +175,7 @@ func (t *Table) release(r *record, why reason) {
 	}
 	r.released = true
 	t.counts.staying--
+	r.kind.staying--
 	r.activation.Stop()
 }
 
@@ -179,6 +189,6 @@ func (t *Table) checkRejected(a *lookupclient.Activation) {
 	kind, _, _ := t.config.Client.Kind(a.Context(), req.Kind)
 	t.update(a, func(r *record) {
 		r.hasState = r.hasState || err != nil || resp.GetPlacement().GetReason() == placement.ReasonMoved.String()
-		t.kindCapacity = int(kind.MemberCapacity)
+		r.kind.capacity = int(kind.MemberCapacity)
 	})
 }

@@ -1,7 +1,10 @@
 // Package keys holds one record for each key of an agent, and decides when a key is released.
+// The frontend reports requests and responses to a [Table], and the member's callbacks report states.
+// A stop waits for the table's signal. release.go has every reason for a release.
 package keys
 
 import (
+	"cmp"
 	"container/list"
 	"sync"
 	"time"
@@ -19,7 +22,7 @@ type State int
 const (
 	Loading  State = iota // the activate hook runs, or the cluster has yet to confirm the key
 	Serving               // it may have requests
-	Stopping              // its last request has ended, and its deactivate hook follows
+	Stopping              // it admits no requests, and its deactivate hook follows
 	Held                  // its last request has ended, and it waits for the service's exit
 	Dropped               // the service no longer acts for it
 )
@@ -42,8 +45,7 @@ type Table struct {
 	mu           sync.Mutex
 	entries      map[placement.Identity]*entry // those with a request or a record
 	counts       Counts
-	rejected     list.List // of each *entry that may make room, the least recently used first
-	kindCapacity int       // the --member-capacity of the latest rejected key's kind
+	kinds        map[string]*kindRoom
 	heldArrivals uint64
 }
 
@@ -59,6 +61,7 @@ type entry struct {
 type record struct {
 	activation *lookupclient.Activation
 	state      State
+	kind       *kindRoom
 	usage
 	checked, released bool
 	timer             *time.Timer
@@ -79,12 +82,13 @@ func (c *Counts) add(r *record, n int) {
 	}
 	if r.state <= Serving && !r.released {
 		c.staying += n
+		r.kind.staying += n
 	}
 }
 
 // NewTable returns an empty table.
 func NewTable(c Config) *Table {
-	return &Table{config: c, changed: make(chan struct{}, 1), entries: map[placement.Identity]*entry{}}
+	return &Table{config: c, changed: make(chan struct{}, 1), entries: map[placement.Identity]*entry{}, kinds: map[string]*kindRoom{}}
 }
 
 // Changed returns a channel on which one receiver learns that a state has changed, or of Notify.
@@ -149,7 +153,8 @@ func (t *Table) update(a *lookupclient.Activation, change func(*record)) {
 		t.unschedule(e.record)
 	}
 	if !isKnown {
-		e.record = &record{activation: a, state: Serving}
+		t.kinds[a.Identity.Kind] = cmp.Or(t.kinds[a.Identity.Kind], &kindRoom{})
+		e.record = &record{activation: a, state: Serving, kind: t.kinds[a.Identity.Kind]}
 	}
 	if change(e.record); e.state == Dropped {
 		e.record = nil

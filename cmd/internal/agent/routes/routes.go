@@ -1,5 +1,6 @@
 // Package routes finds the key of a request, and the key that a response creates. See
-// docs/agent-routes.md.
+// docs/agent-routes.md. A [Table] holds the parsed flags, and does not change after [New]. It keeps
+// clients from the hooks, and rejects a request that a service could read as that of another key.
 package routes
 
 import (

@@ -82,9 +82,8 @@ type Request struct {
 	Activation *lookupclient.Activation // nil if the request has no key
 	Cancel     context.CancelCauseFunc
 	Begin      time.Time
-	// Responded is set once the client can get the response's headers, and Subscribed if that
-	// response may never end.
-	Responded, Subscribed atomic.Bool
+	Responded  atomic.Pointer[time.Time] // when the client could get the response's headers
+	Subscribed atomic.Bool               // that response may never end
 
 	w        http.ResponseWriter
 	isSocket bool

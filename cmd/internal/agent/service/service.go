@@ -1,5 +1,6 @@
 // Package service runs the service behind an agent: its processes, its health checks, and the
-// connections and requests to it.
+// connections and requests to it. A [Service] is one run, and knows nothing of routes or hooks. Any
+// goroutine may kill it, and a kill waits for no lock.
 package service
 
 import (
