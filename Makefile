@@ -338,7 +338,7 @@ AGAIN := $(MAKE)
 both = trap 'exit 130' INT; set -x; failed=0; $(1) || failed=1; $(2) || failed=1; exit $$failed
 
 jepsen: build ## Faults: run all fault scenarios on simulated and real clusters, and check the histories: about twelve minutes, root, Linux
-	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --duration 8s --seed $(SEED) --store .ci/faults)
+	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --seed $(SEED) --store .ci/faults)
 
 sites: build ## Faults: check that members keep their leases, in every site and cluster size: 18 runs, root, Linux
 	./bin/berth fault run failovers glitches planned-steps --site regions,region,zone --cluster-size 5,3 --at-once 2 --duration 2s --seed $(SEED) --store .ci/faults

@@ -59,6 +59,8 @@ const (
 	// WorkLog marks a run that retains its complete log, so the history must be checked against
 	// that log (see judge.Timeline).
 	WorkLog = "log"
+	// WorkEveryFault marks a run that must inject each of its scenario's faults.
+	WorkEveryFault = "every-fault"
 )
 
 // optional is a workload that no run has. A checker with this workload is idle if it finds nothing
@@ -117,7 +119,7 @@ func Run(h *history.History, o Options) *Results {
 	}
 	// Expect the deliberate violation only if a checker that should detect it is selected.
 	broken := h.Run.ExpectedToFail && (len(o.Only) == 0 || slices.ContainsFunc(h.Run.Breaks, func(name string) bool { return slices.Contains(o.Only, name) }))
-	r := &Results{ExpectedToFail: broken, Ops: len(h.Ops), Last: h.Last, Valid: True}
+	r := &Results{ExpectedToFail: broken, Ops: len(h.Ops), Last: h.Last, Valid: True, Faults: countFaults(h)}
 	for i := range h.Ops {
 		switch h.Ops[i].Outcome {
 		case history.OutcomeOK:

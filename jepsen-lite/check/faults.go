@@ -1,12 +1,61 @@
 package check
 
 import (
+	"fmt"
 	"maps"
 	"math"
 	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/berth/berth/jepsen-lite/history"
 )
+
+// FaultCount compares the faults that a run injected with those of its scenario.
+type FaultCount struct {
+	// Injected counts the injections that succeeded, including repetitions.
+	Injected int `json:"injected"`
+	// Scenario is the number of different faults in the scenario, and Missing names those that were
+	// never injected. Both are empty for the simulator and for histories before format 11.
+	Scenario int      `json:"scenario,omitempty"`
+	Missing  []string `json:"missing,omitempty"`
+}
+
+// String returns a text such as "2 of 7 faults".
+func (c FaultCount) String() string {
+	if c.Scenario == 0 {
+		return english.Plural(c.Injected, "fault", "")
+	}
+	return fmt.Sprintf("%d of %s", c.Scenario-len(c.Missing), english.Plural(c.Scenario, "fault", ""))
+}
+
+// namedFaultsFormat is the first format with [history.Fault.Name].
+const namedFaultsFormat = 11
+
+func countFaults(h *history.History) FaultCount {
+	injected := map[uint64]string{} // names by number
+	for i := range h.Faults {
+		if x := &h.Faults[i].V; x.Undone {
+			delete(injected, x.Fault)
+		} else {
+			injected[x.Fault] = x.Name
+		}
+	}
+	c := FaultCount{Injected: len(injected)}
+	if h.Run.Format < namedFaultsFormat || h.Run.Tier == 1 {
+		return c
+	}
+	menu := slices.Compact(slices.Sorted(slices.Values(h.Run.Faults)))
+	names := slices.Collect(maps.Values(injected))
+	c.Scenario = len(menu)
+	for _, name := range menu {
+		if !slices.Contains(names, name) {
+			c.Missing = append(c.Missing, name)
+		}
+	}
+	return c
+}
 
 // failedInjectionsMax is how many failed injections of one kind are tolerated if none of that kind
 // succeeded. One failure can happen while other faults are in progress.
@@ -14,7 +63,7 @@ const failedInjectionsMax = 1
 
 // checkFaults verifies that a run with a fault menu had faults, and that each attempted kind
 // succeeded at least once. Otherwise the run proves nothing, or an operation such as replacing a
-// server is broken.
+// server is broken. With [WorkEveryFault], it requires each fault of the menu.
 func checkFaults(h *history.History, _ *Options, f *findings) {
 	if len(h.Run.Faults) == 0 {
 		f.checked++ // no faults were planned
@@ -38,6 +87,9 @@ func checkFaults(h *history.History, _ *Options, f *findings) {
 		if why := undone[kind]; done[kind] == 0 && len(why) > failedInjectionsMax {
 			f.unknown("no %s fault succeeded in %d attempts: %s", kind, len(why), why[0])
 		}
+	}
+	if c := countFaults(h); len(c.Missing) > 0 && slices.Contains(h.Run.Workload, WorkEveryFault) {
+		f.unknown("the run injected only %v, without: %s", c, strings.Join(c.Missing, ", "))
 	}
 }
 

@@ -62,6 +62,8 @@ type Results struct {
 	OK      int `json:"ok"`
 	Fail    int `json:"fail"`
 	Unknown int `json:"unknown"`
+	// Faults counts the injected faults.
+	Faults FaultCount `json:"faults"`
 	// Last is the time of the last event.
 	Last     int64    `json:"last"`
 	Checkers []Result `json:"checkers"`

@@ -7,7 +7,7 @@ import (
 
 // Format is the version of the file format that this package writes. It also reads all earlier
 // versions.
-const Format = 10
+const Format = 11
 
 // Event is one line of a history. Exactly one field besides At is set.
 type Event struct {

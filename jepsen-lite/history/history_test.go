@@ -25,7 +25,7 @@ var update = flag.Bool("update", false, "rewrite the golden file")
 func everything() []Event {
 	return []Event{
 		{Run: &Run{
-			Format: 10, Scenario: "partition", Workload: []string{"lookup", "lock"}, Faults: []string{"cut", "pause"}, Seed: 42, Tier: 3,
+			Format: 11, Scenario: "partition", Workload: []string{"lookup", "lock"}, Faults: []string{"cut", "pause"}, Seed: 42, Tier: 3,
 			Started: time.Date(2026, 11, 21, 12, 0, 0, 5, time.UTC), Version: "v0.1.0", Commit: "abc", Go: "go1.26", Kernel: "6.18", Mutant: "no-fence",
 			Command: "berth fault run partition --seed 42", Servers: []string{"s1", "s2", "s3"}, Members: []string{"m1"},
 			Bounds: Bounds{Progress: 5e9, Gap: 3e9, Goroutines: 7, Descriptors: 8}, ExpectedToFail: true, Breaks: []string{"owner"},
@@ -56,7 +56,7 @@ func everything() []Event {
 		}},
 		{At: 20, Server: &Server{Name: "s1", Role: "leader", Term: 2, Leader: "s1", Applied: 17, Barrier: 11, LeaseUntil: 99}},
 		{At: 21, Digest: &Digest{Server: "s1", Index: 17, Digest: "aa", Recomputed: true, Final: true}},
-		{At: 22, Fault: &Fault{Fault: 1, Kind: "cut", Targets: []string{"s1", "s2"}, Detail: "both ways", Ends: true, Took: 300, Orderly: true, Undone: true, Elections: new(uint64(1))}},
+		{At: 22, Fault: &Fault{Fault: 1, Kind: "cut", Targets: []string{"s1", "s2"}, Detail: "both ways", Ends: true, Took: 300, Orderly: true, Undone: true, Elections: new(uint64(1)), Name: "cut"}},
 		{At: 22, Lag: &Lag{Took: 5}},
 		{At: 22, Restored: &Restored{Index: 17, Digest: "aa", Settled: 9, From: 1, To: 2, Differs: []string{"cart/1"}, Epochs: []uint64{1 << 50}, Member: "m9"}},
 		{At: 22, Usage: &Usage{Server: "s1", Goroutines: 90, Descriptors: 30, Final: true}},
@@ -89,7 +89,7 @@ func decode(r io.Reader) (events []Event, torn bool, err error) {
 
 // The encoding of the newest format must never differ from the golden file.
 func TestAppend_Golden(t *testing.T) {
-	const golden = "testdata/history-10.jsonl"
+	const golden = "testdata/history-11.jsonl"
 	got := encode(t, everything())
 	if *update {
 		if err := os.WriteFile(golden, got, 0o644); err != nil {
@@ -136,6 +136,9 @@ func TestRead_OldFormats(t *testing.T) {
 			}
 			if f := want[i].Fault; f != nil && format < 10 {
 				f.Elections = nil
+			}
+			if f := want[i].Fault; f != nil && format < 11 {
+				f.Name = ""
 			}
 			if e := want[i].End; e != nil && format < 10 {
 				e.Timing = false

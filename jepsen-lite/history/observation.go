@@ -182,13 +182,16 @@ type Fault struct {
 	// Elections, if set, limits the elections from the start of this fault to the start of the next.
 	// Since format 10.
 	Elections *uint64 `json:"elections,omitempty"`
+	// Name is the entry of [Run.Faults] that this fault injects. It is empty in the simulator, and if
+	// a fault for the leader hit another server. Since format 11.
+	Name string `json:"name,omitempty"`
 }
 
 func (f *Fault) validate() error {
 	if f.Fault == 0 {
 		return fmt.Errorf("fault number is missing")
 	}
-	return cmp.Or(checkRequired("kind", f.Kind), checkList("targets", f.Targets), checkLengths("detail", f.Detail))
+	return cmp.Or(checkRequired("kind", f.Kind), checkList("targets", f.Targets), checkLengths("detail", f.Detail, "name", f.Name))
 }
 
 // The lifecycle events of a process.

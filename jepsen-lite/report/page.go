@@ -160,7 +160,7 @@ func (p *view) setVerdict(h *history.History, r *check.Results) {
 		p.Verdict, p.Class, p.Sentence = "Expected violation not found", "bad", "This run violates a guarantee on purpose, but no checker detected it. The test itself is faulty."
 	case r.Valid == check.True:
 		p.Verdict, p.Class = "All checks passed", "good"
-		p.Sentence = fmt.Sprintf("%s operations, %s, %s.", humanize.Comma(int64(r.Ops)), plural(countFaults(h), "fault"), plural(len(h.Run.Servers), "server"))
+		p.Sentence = fmt.Sprintf("%s operations, %s, %s.", humanize.Comma(int64(r.Ops)), r.Faults, plural(len(h.Run.Servers), "server"))
 	case r.Valid == check.Unknown:
 		p.Verdict, p.Class = "Inconclusive", "unknown"
 		p.Sentence = fmt.Sprintf("%s could not decide. An inconclusive run does not pass.", plural(undecided, "checker"))
@@ -168,8 +168,8 @@ func (p *view) setVerdict(h *history.History, r *check.Results) {
 		p.Verdict, p.Class = "A guarantee was violated", "bad"
 		p.Sentence = fmt.Sprintf("%s found a violation.", plural(broken, "checker"))
 	}
-	if r.Valid == check.True && countFaults(h) > 0 {
-		p.Sentence = fmt.Sprintf("%s operations on %s, with %s.", humanize.Comma(int64(r.Ops)), plural(len(h.Run.Servers), "server"), plural(countFaults(h), "fault"))
+	if r.Valid == check.True && r.Faults.Injected > 0 {
+		p.Sentence = fmt.Sprintf("%s operations on %s, with %s.", humanize.Comma(int64(r.Ops)), plural(len(h.Run.Servers), "server"), r.Faults)
 	}
 }
 
@@ -178,16 +178,6 @@ func plural(n int, what string) string {
 		return "one " + what
 	}
 	return humanize.Comma(int64(n)) + " " + what + "s"
-}
-
-func countFaults(h *history.History) int {
-	n := 0
-	for _, f := range h.Faults {
-		if !f.V.Ends {
-			n++
-		}
-	}
-	return n
 }
 
 func (p *view) addFacts(h *history.History, r *check.Results) {
@@ -208,6 +198,8 @@ func (p *view) addFacts(h *history.History, r *check.Results) {
 	add("members", strings.Join(run.Members, ", "))
 	add("workload", strings.Join(run.Workload, ", "))
 	add("faults", strings.Join(run.Faults, ", "))
+	add("injected", r.Faults.String())
+	add("not injected", strings.Join(r.Faults.Missing, ", "))
 	add("mutant", run.Mutant)
 	add("version", run.Version)
 	add("commit", run.Commit)
@@ -218,7 +210,7 @@ func (p *view) addFacts(h *history.History, r *check.Results) {
 	tile("ok", humanize.Comma(int64(r.OK)), "ok")
 	tile("failed", humanize.Comma(int64(r.Fail)), "fail")
 	tile("unknown", humanize.Comma(int64(r.Unknown)), "info")
-	tile("faults", humanize.Comma(int64(countFaults(h))), "")
+	tile("faults", humanize.Comma(int64(r.Faults.Injected)), "")
 	terms := map[uint64]bool{}
 	for _, s := range h.Servers {
 		if s.V.Term > 0 {

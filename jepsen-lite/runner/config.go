@@ -14,6 +14,8 @@ import (
 const (
 	DurationMin = 2 * time.Second
 	DurationMax = 30 * time.Minute // the history is checked in memory
+	// defaultDuration is the shortest fault phase of a run without [Config.Duration].
+	defaultDuration = 15 * time.Second
 	// memberTTL, sessionTTL and readLease are short, so that leases expire during a fault.
 	memberTTL  = 2 * time.Second
 	sessionTTL = 2 * time.Second
@@ -27,8 +29,9 @@ type Config struct {
 	Scenario Scenario
 	// Seed determines all random choices.
 	Seed uint64
-	// Duration is the length of the fault phase. The default is 15s. An incident lasts that long,
-	// but at least 12s and at most 5m. With [Scenario.Available], the last round of faults is completed.
+	// Duration is the length of the fault phase. By default it lasts until each of the scenario's
+	// faults has been injected, and at least 15s. An incident lasts that long, but at least 12s and at
+	// most 5m. With [Scenario.Available], the last round of faults is completed.
 	Duration time.Duration
 	// Tier is 2 (processes on the loopback interface) or 3 (a network namespace for each process).
 	// The default is the lowest tier that supports the scenario.
@@ -67,6 +70,8 @@ type Config struct {
 	light    bool // the members get lightFlag
 	// runDirs indicates that the binary has reapers.
 	runDirs bool
+	// everyFault indicates that the run must inject each of the scenario's faults.
+	everyFault bool
 }
 
 func (c *Config) withDefaults() {
@@ -86,7 +91,8 @@ func (c *Config) withDefaults() {
 	number(&c.Askers, 1)
 	number(&c.Tier, c.Scenario.Tier())
 	if c.Duration == 0 {
-		c.Duration = 15 * time.Second
+		c.everyFault = !c.Scenario.Sampled
+		c.Duration = max(defaultDuration, c.timeForEveryFault())
 	}
 	if c.Rest == 0 {
 		c.Rest = 15 * time.Millisecond

@@ -3,7 +3,7 @@ package runner
 import (
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,22 +12,89 @@ import (
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
 
+// timeForEveryFault returns the shortest duration whose plan has each fault that the run must inject.
+func (c *Config) timeForEveryFault() (d time.Duration) {
+	if !c.everyFault || c.Scenario.Available { // a plan in rounds has them for any duration
+		return 0
+	}
+	long := nemesis.Plan(c.Scenario.Faults, c.Scenario.Together, c.Seed, DurationMax) // a shorter plan is a prefix of it
+	for _, s := range firstSteps(long) {
+		d = max(d, s.At+s.Lasts)
+	}
+	return d
+}
+
+// firstSteps returns the first step of each fault.
+func firstSteps(steps []nemesis.Step) (first []nemesis.Step) {
+	for _, s := range steps {
+		if !slices.ContainsFunc(first, func(x nemesis.Step) bool { return x.Fault == s.Fault }) {
+			first = append(first, s)
+		}
+	}
+	return first
+}
+
+// faultRetries is how often a run repeats a fault that it must inject and could not.
+const faultRetries = 3
+
 // injectFaults executes the planned steps, or the scenario's incident.
 func (r *run) injectFaults(ctx context.Context) error {
 	if r.stage != nil {
 		return r.runIncident(ctx)
 	}
-	scenario := &r.config.Scenario
-	sequential := scenario.orderly() || scenario.Available
-	return runSteps(ctx, r.report.Steps, r.config.Duration, sequential, func(number uint64, s nemesis.Step) error {
+	sequential := r.config.Scenario.orderly() || r.config.Scenario.Available
+	err := runSteps(ctx, r.report.Steps, r.config.Duration, sequential, func(number uint64, s nemesis.Step) error {
 		if err := r.step(ctx, number, s); err != nil || !sequential {
 			return err
 		}
-		if scenario.Available {
-			return r.awaitRedundancy(ctx)
-		}
-		return r.awaitReady(ctx, healTimeout, fmt.Sprintf("after %s the cluster did not recover", s.Fault))
+		return r.awaitRecovery(ctx, "after "+s.Fault.String())
 	})
+	if err != nil || !r.config.everyFault {
+		return err
+	}
+	return retrySteps(r.report.Steps, &r.injected, func(number uint64, s nemesis.Step) error {
+		r.config.Note("repeating %s, which was not injected", s.Fault)
+		r.retryRemovals(ctx)
+		if err := r.awaitRecovery(ctx, "before "+s.Fault.String()); err != nil {
+			return err
+		}
+		return r.step(ctx, number, s)
+	})
+}
+
+// awaitRecovery waits until the cluster can tolerate the next fault. when begins the error.
+func (r *run) awaitRecovery(ctx context.Context, when string) error {
+	if r.config.Scenario.Available {
+		return r.awaitRedundancy(ctx)
+	}
+	return r.awaitReady(ctx, healTimeout, when+" the cluster did not recover")
+}
+
+// retrySteps repeats each planned fault until injected has its name, at most faultRetries times. The
+// checker "faults" reports those that are still missing.
+func retrySteps(plan []nemesis.Step, injected *sync.Map, do func(number uint64, s nemesis.Step) error) error {
+	number := uint64(len(plan))
+	for _, s := range slices.Repeat(firstSteps(plan), faultRetries) {
+		if _, ok := injected.Load(s.Fault.String()); ok {
+			continue
+		}
+		number++
+		if err := do(number, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// faultName returns the fault that a step injects if it begins now. It returns "" for a step that aims
+// at the leader while there is none, because that hits another server.
+func (r *run) faultName(ctx context.Context, s nemesis.Step) string {
+	if s.Target == nemesis.Leader || s.Target == nemesis.LeaderZone {
+		if leader := r.server(r.Leader()); leader == nil || !r.isLeader(ctx, leader) {
+			return ""
+		}
+	}
+	return s.Fault.String()
 }
 
 // runSteps starts each step at its planned time, and returns when all have finished and duration
@@ -62,6 +129,7 @@ func runSteps(ctx context.Context, steps []nemesis.Step, duration time.Duration,
 
 // step injects one fault, waits for its duration, and ends it.
 func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
+	name := r.faultName(ctx, s)
 	began := time.Now()
 	b, err := nemesis.Begin(ctx, r.cluster, s)
 	if b == nil {
@@ -69,7 +137,7 @@ func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
 	}
 	record := func(ends bool, took time.Duration) {
 		r.rec.Record(history.Event{Fault: &history.Fault{
-			Fault: number, Kind: string(s.Kind), Targets: b.Targets, Detail: b.Detail, Ends: ends, Took: int64(took),
+			Fault: number, Name: name, Kind: string(s.Kind), Targets: b.Targets, Detail: b.Detail, Ends: ends, Took: int64(took),
 			Orderly: s.Orderly(), Undone: ends && b.Undone, Elections: r.config.Scenario.electionsMax(s.Fault),
 		}})
 	}
@@ -85,5 +153,8 @@ func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
 	ending := time.Now()
 	err = errors.Join(err, b.End(context.WithoutCancel(ctx)))
 	record(true, time.Since(ending))
+	if !b.Undone {
+		r.injected.Store(name, true)
+	}
 	return err
 }

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -43,5 +44,55 @@ func TestRunSteps_LateStep(t *testing.T) {
 				t.Errorf("%s: steps began at %v, want %v: %v", name, began, tt.want, err)
 			}
 		})
+	}
+}
+
+func TestPlan_HasEveryFault(t *testing.T) {
+	const seeds = 20
+	var total time.Duration
+	required := map[nemesis.Fault]bool{}
+	for _, s := range Scenarios() {
+		for seed := range uint64(seeds) {
+			c := Config{Scenario: s, Seed: seed}
+			c.withDefaults()
+			plan, length := c.plan(), c.Duration
+			planned := map[string]bool{}
+			for _, step := range plan {
+				planned[step.Fault.String()] = true
+				length = max(length, step.At+step.Lasts)
+			}
+			total += length
+			for _, f := range s.Faults {
+				required[f] = required[f] || c.everyFault
+				if !s.Sampled && !planned[f.String()] {
+					t.Errorf("%s, seed %d: plan = %v, want %v in it", s.Name, seed, plan, f)
+				}
+			}
+		}
+	}
+	for f, ok := range required {
+		if !ok {
+			t.Errorf("%v is only sampled, want a scenario that must inject it", f)
+		}
+	}
+	t.Logf("the fault phases of all scenarios take %v on average", (total / seeds).Round(time.Second))
+}
+
+// The halving was injected, the cut succeeds when it is repeated, and the transfer never does.
+func TestRetrySteps(t *testing.T) {
+	var plan []nemesis.Step
+	for _, kind := range []nemesis.Kind{nemesis.Halve, nemesis.Cut, nemesis.Transfer, nemesis.Transfer} {
+		plan = append(plan, nemesis.Step{Fault: nemesis.Fault{Kind: kind}})
+	}
+	var injected sync.Map
+	injected.Store("halve", true)
+	var got []string
+	err := retrySteps(plan, &injected, func(number uint64, s nemesis.Step) error {
+		got = append(got, fmt.Sprint(number, " ", s.Kind))
+		injected.Store("cut", true)
+		return nil
+	})
+	if want := []string{"5 cut", "6 transfer", "7 transfer", "8 transfer"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("repeated %v with error %v, want %v", got, err, want)
 	}
 }

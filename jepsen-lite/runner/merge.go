@@ -2,10 +2,12 @@ package runner
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/berth/berth/jepsen-lite/history"
 )
@@ -48,7 +50,7 @@ func (r *run) merge() (err error) {
 	return r.writeSchedule()
 }
 
-// writeSchedule copies the fault events of the history into a separate file.
+// writeSchedule copies the fault events of the history into a separate file, and counts them.
 func (r *run) writeSchedule() error {
 	in, err := os.Open(r.dir.History())
 	if err != nil {
@@ -60,12 +62,36 @@ func (r *run) writeSchedule() error {
 		return err
 	}
 	out := bufio.NewWriter(f)
-	lines := json.NewEncoder(out)
-	_, err = history.Read(in, history.Limits{}, func(_ int, e *history.Event) error {
-		if e.Fault == nil {
-			return nil
+	err = scanEvents(in, []string{"fault"}, func(e *history.Event) error {
+		if e.Fault.Ends && !e.Fault.Undone {
+			r.report.Injected++
 		}
-		return lines.Encode(e)
+		return json.NewEncoder(out).Encode(e)
 	})
 	return errors.Join(err, out.Flush(), f.Close())
+}
+
+// scanEvents calls f with the events of the given types in a part of a history that this run wrote. It
+// skips the other lines without decoding them, and an incomplete line at either end.
+func scanEvents(r io.Reader, types []string, f func(*history.Event) error) error {
+	for lines := bufio.NewReader(r); ; {
+		line, err := lines.ReadBytes('\n')
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		parts := bytes.SplitN(line, []byte(`"`), 5) // {"at":51,"invoke":…
+		if len(parts) < 5 || !bytes.HasPrefix(line, []byte(`{"at":`)) || !slices.Contains(types, string(parts[3])) {
+			continue
+		}
+		var e history.Event
+		if err := json.Unmarshal(line, &e); err != nil {
+			return err
+		}
+		if err := f(&e); err != nil {
+			return err
+		}
+	}
 }

@@ -63,15 +63,29 @@ func (r *run) runPhases(ctx context.Context) error {
 	r.clients.StartRound()
 	r.resource.Counters.ResetWriters()
 	before := r.handovers()
-	if !ctxtime.Wait(ctx, healedDuration) {
-		return ctx.Err()
-	}
-	waiting, cancel := context.WithTimeout(ctx, healTimeout)
+	waiting, cancel := context.WithTimeout(ctx, healedDuration+healTimeout)
 	defer cancel()
+	if err := r.awaitActivity(ctx); err != nil {
+		return err
+	}
 	if !r.await(waiting, func() bool { return len(r.missingProgress(before)) == 0 }) && ctx.Err() == nil {
 		missing := strings.Join(r.missingProgress(before), ", and until ")
 		return timingError{fmt.Errorf("%v after all faults ended, still waiting until %s", healedDuration+healTimeout, missing)}
 	}
+	return ctx.Err()
+}
+
+// awaitActivity lets the workload continue until every process has worked again, for at most
+// healedDuration. A short run takes all of that time, or some checkers would have nothing to check.
+func (r *run) awaitActivity(ctx context.Context) error {
+	tracker, err := r.trackActivity()
+	if err != nil {
+		return err
+	}
+	waiting, cancel := context.WithTimeout(ctx, healedDuration)
+	defer cancel()
+	ctxtime.Sleep(waiting, healedDurationMin)
+	r.await(waiting, func() bool { return r.config.Duration >= defaultDuration && tracker.complete() })
 	return ctx.Err()
 }
 

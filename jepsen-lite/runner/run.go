@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +31,8 @@ type Report struct {
 	Steps       []nemesis.Step
 	Done, Asked int64
 	SteadyRate  float64
+	// Injected counts the faults that were injected, including repetitions.
+	Injected int
 }
 
 const (
@@ -38,8 +41,8 @@ const (
 	// steadyWindow is how long the workload runs before the first fault. On a busy machine it gets
 	// up to steadyTries windows to reach steadyRateMin and to give every member its pinned
 	// identity.
-	steadyWindow = 1500 * time.Millisecond
-	steadyTries  = 8
+	steadyWindow = 500 * time.Millisecond
+	steadyTries  = 24
 	// steadyRateMin is the minimum rate in operations per second. A run without load tests nothing.
 	// In a site, latency limits the rate.
 	steadyRateMin, siteRateMin = 20, 5
@@ -47,14 +50,15 @@ const (
 	// server must catch up, and a dead member's lease must expire. It is also the progress bound
 	// that the checkers apply.
 	healTimeout = 15 * time.Second
-	// healedDuration is the minimum time that the workload continues after recovery. Removals and
-	// moves first wait three seconds for the previous leader's read leases.
+	// healedDurationMin and healedDuration bound the wait for activity of every process after
+	// recovery.
 	//
 	// The run then waits up to healTimeout more for the progress that missingProgress lists, which
 	// includes minHandovers handovers of each lock. The lease of the last killed holder must expire
 	// before the first of them.
-	healedDuration = 6 * time.Second
-	minHandovers   = 2
+	healedDurationMin = 2 * time.Second
+	healedDuration    = 6 * time.Second
+	minHandovers      = 2
 	// gapMax is the longest allowed time without an acknowledged operation in a scenario with only
 	// graceful faults. It leaves time for an election, which a busy machine may cause, and for the
 	// new leader to wait out the previous read leases.
@@ -84,6 +88,7 @@ type run struct {
 	report   *Report            // what Run returns
 	started  bool               // the set-up has succeeded, and ROOT/latest points to the run
 	healed   atomic.Bool        // the faults have ended
+	injected sync.Map           // the names of the faults that were injected
 }
 
 // Run runs a scenario. The report names the run directory, which holds the history even if Run
@@ -348,6 +353,9 @@ func (r *run) header() *history.Run {
 	}
 	if c.Scenario.Available {
 		h.Workload = []string{check.WorkLookup, check.WorkActivation, check.WorkWatch, check.WorkExport, check.WorkAvailability}
+	}
+	if c.everyFault {
+		h.Workload = append(h.Workload, check.WorkEveryFault)
 	}
 	if c.timers {
 		h.Workload = append(h.Workload, check.WorkAlarm)

@@ -17,6 +17,8 @@ type Scenario struct {
 	// Faults are the faults to choose from. If Together is set, two are active at a time.
 	Faults   []nemesis.Fault
 	Together bool
+	// Sampled lets a run pass with only some of Faults, because other scenarios inject each of them.
+	Sampled bool
 	// Breaks names the checkers whose guarantee the scenario violates on purpose. The run fails if
 	// none of them reports a violation, or if any other checker does. It is empty if all guarantees
 	// must hold.
@@ -297,10 +299,10 @@ func Scenarios() []Scenario {
 			fault(nemesis.CutPeers, nemesis.Leader, 2*time.Second, pastLeases), fault(nemesis.Cut, nemesis.Leader, 2*time.Second, pastLeases),
 			fault(nemesis.Pause, nemesis.Leader, 2*time.Second, pastLeases),
 		}},
-		{Name: "everything", About: "all network and process faults, two at a time", Servers: 5, Together: true,
+		{Name: "everything", About: "all network and process faults, two at a time", Servers: 5, Together: true, Sampled: true,
 			Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates)},
 		{Name: "storm", About: "all network, process, membership and disk faults, two at a time, with a snapshot every few hundred entries",
-			Servers: 5, Together: true, Compact: true, Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates, powerLosses, badDisks)},
+			Servers: 5, Together: true, Sampled: true, Compact: true, Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates, powerLosses, badDisks)},
 		{Name: "clocks", About: "clocks drift by up to 10% or jump forward, and wall clocks jump, while members and leaders are paused", Servers: 3,
 			Together: true, Timers: true, Faults: concatFaults(clocks, pauses)},
 		{Name: "clocks-beyond", About: "a partitioned member's clock runs at a tenth of its rate; the checkers must find two owners", Servers: 3,

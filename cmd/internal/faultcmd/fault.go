@@ -3,7 +3,6 @@ package faultcmd
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +23,9 @@ and lock holders observed. Each run writes its history, logs and results to a di
 nothing else behind, even if it is interrupted. A run that is killed leaves a directory in TMPDIR,
 which the next run removes.
 
+Without --duration, a scenario passes only after it has injected each of its faults. The exceptions
+are everything and storm, which sample the faults of the others.
+
 Tier 3 needs Linux, root and /dev/net/tun. Without /dev/net/tun, a kernel with bridge, veth and
 nf_tables supports all faults except slow and lossy links. Disks that lose power need root and
 /dev/fuse.
@@ -33,7 +35,7 @@ run, and the exit status is 1. That includes the clock scenarios if --all is com
 and runs that fill the disk, whose incomplete output is removed without being checked. The status is
 also 1 if a run missed a time limit while the machine was too slow to judge it.`
 	f := c.Flags()
-	f.DurationVar(&run.config.Duration, "duration", 15*time.Second, "how long to inject faults")
+	f.DurationVar(&run.config.Duration, "duration", 0, "how long to inject faults, even if some are then left out (default: until each has been injected, and at least 15s)")
 	f.Uint64Var(&run.config.Seed, "seed", 0, "seed for all random choices (default: random, and printed)")
 	f.IntVar(&run.config.Tier, "tier", 0, "2: processes on the loopback interface; 3: each process in its own network namespace (default: the lowest that the scenario supports)")
 	f.StringVar((*string)(&run.config.Network), "network", "", "tier 3 network: tap supports all link faults, veth only partitions (default: tap if /dev/net/tun exists)")

@@ -52,6 +52,10 @@ type runResult struct {
 	Faults     int     `json:"faults"`
 	Seconds    float64 `json:"seconds"`
 	Folder     string  `json:"folder,omitempty"`
+	// ScenarioFaults is the number of different faults in the scenario, and MissingFaults names those
+	// that were not injected. Faults counts the injections.
+	ScenarioFaults int      `json:"scenarioFaults,omitempty"`
+	MissingFaults  []string `json:"missingFaults,omitempty"`
 	// Again is the command that repeats the run. It is empty if the scenario cannot be run with the
 	// given flags.
 	Again string `json:"again"`
@@ -234,7 +238,11 @@ func (f *runCmd) configFor(s runner.Scenario) runner.Config {
 func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 	c := f.configFor(s)
 	c.Again = f.replayCommand(c)
-	f.Logf("\n%s, tier %d, %v, seed %d: %s", s.Label(), c.Tier, c.Duration, c.Seed, s.About)
+	duration := ""
+	if c.Duration != 0 {
+		duration = fmt.Sprintf(" %v,", c.Duration)
+	}
+	f.Logf("\n%s, tier %d,%s seed %d: %s", s.Label(), c.Tier, duration, c.Seed, s.About)
 	begin := time.Now()
 	report, err := runner.Run(ctx, c)
 	var judged *check.Results
@@ -245,10 +253,11 @@ func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 	}
 	r := runResult{Scenario: s.Label(), Seed: c.Seed, Tier: c.Tier, Verdict: verdictPassed, Again: c.Again}
 	if report != nil {
-		r.Operations, r.Faults, r.Folder = report.Done, len(report.Steps), report.Dir.Path() // the path is empty if the disk was full
+		r.Operations, r.Faults, r.Folder = report.Done, report.Injected, report.Dir.Path() // the path is empty if the disk was full
 	}
 	if judged != nil {
 		r.Operations = int64(judged.Ops) // of all processes, as in the report
+		r.ScenarioFaults, r.MissingFaults = judged.Faults.Scenario, judged.Faults.Missing
 	}
 	r.Seconds = time.Since(begin).Seconds()
 	var missing *runner.UnavailableError
@@ -313,7 +322,8 @@ func (f *runCmd) printSummary(results []runResult) error {
 	err := output.List(&f.Printer, runResults{results}, results, func(t *output.Rows) {
 		t.Row("SCENARIO", "TIER", "SEED", "VERDICT", "OPERATIONS", "FAULTS", "SECONDS", "FOLDER")
 		for _, r := range results {
-			t.Row(r.Scenario, fmt.Sprint(r.Tier), fmt.Sprint(r.Seed), r.Verdict, fmt.Sprint(r.Operations), fmt.Sprint(r.Faults), fmt.Sprintf("%.1f", r.Seconds), r.Folder)
+			faults := check.FaultCount{Injected: r.Faults, Scenario: r.ScenarioFaults, Missing: r.MissingFaults}
+			t.Row(r.Scenario, fmt.Sprint(r.Tier), fmt.Sprint(r.Seed), r.Verdict, fmt.Sprint(r.Operations), faults.String(), fmt.Sprintf("%.1f", r.Seconds), r.Folder)
 		}
 	})
 	f.Logf("\n%s", passedSummary(results))

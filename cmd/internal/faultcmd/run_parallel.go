@@ -122,7 +122,11 @@ func (f *runCmd) replayCommand(c runner.Config) string {
 
 // arguments returns the arguments that repeat a run, except for --store.
 func (f *runCmd) arguments(c runner.Config) []string {
-	args := []string{"fault", "run", c.Scenario.Name, "--seed", fmt.Sprint(c.Seed), "--duration", c.Duration.String(), "--tier", fmt.Sprint(c.Tier)}
+	args := []string{"fault", "run", c.Scenario.Name, "--seed", fmt.Sprint(c.Seed)}
+	if c.Duration != 0 {
+		args = append(args, "--duration", c.Duration.String())
+	}
+	args = append(args, "--tier", fmt.Sprint(c.Tier))
 	if site := c.Scenario.Site.Name; site != "" {
 		args = append(args, "--site", site, "--cluster-size", fmt.Sprint(c.Scenario.Servers))
 	}
