@@ -38,6 +38,7 @@ func TestReadme_Session(t *testing.T) {
 			}
 			cmd := exec.Command(executable, args[1:]...)
 			cmd.Env = append(os.Environ(), "XDG_DATA_HOME="+data)
+			cmd.Dir = data
 			var stderr strings.Builder
 			cmd.Stderr = &stderr
 			out, _ := cmd.Output() // a failure shows in the output
@@ -46,7 +47,8 @@ func TestReadme_Session(t *testing.T) {
 				got = stderr.String()
 			}
 		}
-		if shape(got) != shape(s.output) {
+		want, abridged := strings.CutSuffix(shape(s.output), "…")
+		if rest, ok := strings.CutPrefix(shape(got), want); !ok || (rest != "") != abridged {
 			t.Errorf("$ %s\n%s\nthe README has\n%s", s.command, got, s.output)
 		}
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 // writeSnapshot writes a snapshot file with n placements.
-func writeSnapshot(t *testing.T, path string, n int) {
+func writeSnapshot(t testing.TB, path string, n int) {
 	t.Helper()
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(uint64(n), 3)

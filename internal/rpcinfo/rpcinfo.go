@@ -11,6 +11,8 @@ const (
 	ForgottenKey = "forgotten"
 	// ExclusionKey holds one of the codes below in a NO_ELIGIBLE_MEMBER of a placement.
 	ExclusionKey = "exclusion"
+	// StaleIndexKey holds the log index of the state in which a stale read found no result.
+	StaleIndexKey = "staleIndex"
 )
 
 // Codes for why no member is eligible, judged by the members that the error names.
@@ -22,7 +24,7 @@ const (
 
 // Info holds the properties of an RPC.
 type Info struct {
-	// LeaderOnly means that a follower forwards the unary call to the leader.
+	// LeaderOnly means that a follower forwards the unary call to the leader, unless it is a stale read.
 	LeaderOnly bool
 	// Direct means that a client sends the call to the leader once it knows it. These calls are
 	// frequent, and forwarding adds about half to their cost.

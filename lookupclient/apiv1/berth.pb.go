@@ -528,6 +528,8 @@ const (
 	Warning_CLOCK_SKEW Warning_Code = 22
 	// A server has stepped down in the past ten minutes, because it could commit nothing.
 	Warning_REPLICATION_STALLED Warning_Code = 23
+	// An address that berth status was given does not respond to it. No server reports this code.
+	Warning_ADDRESS_UNREACHABLE Warning_Code = 24
 )
 
 // Enum value maps for Warning_Code.
@@ -547,6 +549,7 @@ var (
 		21: "SLOW_NETWORK",
 		22: "CLOCK_SKEW",
 		23: "REPLICATION_STALLED",
+		24: "ADDRESS_UNREACHABLE",
 	}
 	Warning_Code_value = map[string]int32{
 		"CODE_UNSPECIFIED":     0,
@@ -563,6 +566,7 @@ var (
 		"SLOW_NETWORK":         21,
 		"CLOCK_SKEW":           22,
 		"REPLICATION_STALLED":  23,
+		"ADDRESS_UNREACHABLE":  24,
 	}
 )
 
@@ -2989,7 +2993,10 @@ type ListRequest struct {
 	// Return only unsettled placements.
 	Unsettled bool `protobuf:"varint,7,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
 	// Count the matching placements after this page, up to the scan limit of one call.
-	CountMore     bool `protobuf:"varint,8,opt,name=count_more,json=countMore,proto3" json:"count_more,omitempty"`
+	CountMore bool `protobuf:"varint,8,opt,name=count_more,json=countMore,proto3" json:"count_more,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3078,6 +3085,13 @@ func (x *ListRequest) GetCountMore() bool {
 		return x.CountMore
 	}
 	return false
+}
+
+func (x *ListRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type ListResponse struct {
@@ -3252,7 +3266,10 @@ type ListKeptRequest struct {
 	// The default and the maximum are 1,000.
 	PageSize uint32 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token of the previous response. Each page may come from a different state.
-	PageToken     string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3327,6 +3344,13 @@ func (x *ListKeptRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListKeptRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type ListKeptResponse struct {
@@ -3498,7 +3522,11 @@ type ListAlarmsRequest struct {
 	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token of the previous response. Each page may come from a different state, so an
 	// alarm whose time changes in between may be listed twice or not at all.
-	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The response then omits what only the leader knows, such as remaining times.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3559,6 +3587,13 @@ func (x *ListAlarmsRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListAlarmsRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type ListAlarmsResponse struct {
@@ -3910,7 +3945,11 @@ type ListMembersRequest struct {
 	// The next_page_token of the previous response. Each page may come from a different state.
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// If set, only the incarnations with this name are listed.
-	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The response then omits what only the leader knows, such as remaining times.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3964,6 +4003,13 @@ func (x *ListMembersRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *ListMembersRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type ListMembersResponse struct {
@@ -4848,7 +4894,10 @@ type ListBlocksRequest struct {
 	// The default and the maximum are 1,000.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token of the previous response. Each page may come from a different state.
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4895,6 +4944,13 @@ func (x *ListBlocksRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListBlocksRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type ListBlocksResponse struct {
@@ -5386,7 +5442,10 @@ type ListKindsRequest struct {
 	// The default and the maximum are 1,000.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token of the previous response. Each page may come from a different state.
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5433,6 +5492,13 @@ func (x *ListKindsRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListKindsRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type ListKindsResponse struct {
@@ -6647,7 +6713,11 @@ type ListSessionsRequest struct {
 	// The default is 50 and the maximum 1,000.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token of the previous response. Each page may come from a different state.
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The response then omits what only the leader knows, such as remaining times.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6694,6 +6764,13 @@ func (x *ListSessionsRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListSessionsRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type ListSessionsResponse struct {
@@ -7597,8 +7674,12 @@ func (x *BreakLockResponse) GetRead() *Read {
 }
 
 type GetLockRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The response then omits what only the leader knows, such as remaining times.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7638,6 +7719,13 @@ func (x *GetLockRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *GetLockRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type GetLockResponse struct {
@@ -7699,7 +7787,11 @@ type ListLocksRequest struct {
 	// The next_page_token of the previous response. Each page may come from a different state.
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// A prefix of the names. Empty matches all. A leader of release 0.2.0 or older ignores it.
-	Prefix        string `protobuf:"bytes,50,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Prefix string `protobuf:"bytes,50,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The response then omits what only the leader knows, such as remaining times.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7753,6 +7845,13 @@ func (x *ListLocksRequest) GetPrefix() string {
 		return x.Prefix
 	}
 	return ""
+}
+
+func (x *ListLocksRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type ListLocksResponse struct {
@@ -11106,7 +11205,9 @@ type ServerStatusResponse struct {
 	Generation *uint32 `protobuf:"varint,50,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
 	// With list_servers, the servers that this server knows, and whether they respond to it. It needs
 	// no leader.
-	Servers       []*ServerInfo `protobuf:"bytes,51,rep,name=servers,proto3" json:"servers,omitempty"`
+	Servers []*ServerInfo `protobuf:"bytes,51,rep,name=servers,proto3" json:"servers,omitempty"`
+	// What keeps this server from forming or joining its cluster, each with the next step.
+	Problems      []string `protobuf:"bytes,52,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11284,6 +11385,13 @@ func (x *ServerStatusResponse) GetGeneration() uint32 {
 func (x *ServerStatusResponse) GetServers() []*ServerInfo {
 	if x != nil {
 		return x.Servers
+	}
+	return nil
+}
+
+func (x *ServerStatusResponse) GetProblems() []string {
+	if x != nil {
+		return x.Problems
 	}
 	return nil
 }
@@ -11825,7 +11933,10 @@ type SaveRequest struct {
 	Transient bool `protobuf:"varint,50,opt,name=transient,proto3" json:"transient,omitempty"`
 	// The caller has stored the snapshot of an earlier call. The server records a backup, and sends
 	// nothing. A server of 0.2.0 sends a snapshot instead.
-	Stored        bool `protobuf:"varint,51,opt,name=stored,proto3" json:"stored,omitempty"`
+	Stored bool `protobuf:"varint,51,opt,name=stored,proto3" json:"stored,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11879,6 +11990,13 @@ func (x *SaveRequest) GetStored() bool {
 		return x.Stored
 	}
 	return false
+}
+
+func (x *SaveRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type SaveResponse struct {
@@ -13073,7 +13191,10 @@ type HistoryRequest struct {
 	// The number of most recent events to return. The default is 50 and the maximum 1,000.
 	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Also search the files of --history-mib, which record how placements ended. This can take seconds.
-	FromDisk      bool `protobuf:"varint,4,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"`
+	FromDisk bool `protobuf:"varint,4,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13134,6 +13255,13 @@ func (x *HistoryRequest) GetFromDisk() bool {
 		return x.FromDisk
 	}
 	return false
+}
+
+func (x *HistoryRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
 }
 
 type HistoryResponse struct {
@@ -15728,7 +15856,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x1b\n" +
 	"\twaits_for\x18\x02 \x01(\tR\bwaitsFor\x121\n" +
 	"\tplacement\x18\x03 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\"\n" +
-	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xfb\x01\n" +
+	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xa7\x02\n" +
 	"\vListRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12/\n" +
@@ -15739,7 +15867,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06prefix\x18\x06 \x01(\tR\x06prefix\x12\x1c\n" +
 	"\tunsettled\x18\a \x01(\bR\tunsettled\x12\x1d\n" +
 	"\n" +
-	"count_more\x18\b \x01(\bR\tcountMore\"\xeb\x01\n" +
+	"count_more\x18\b \x01(\bR\tcountMore\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\xeb\x01\n" +
 	"\fListResponse\x123\n" +
 	"\n" +
 	"placements\x18\x01 \x03(\v2\x13.berth.v1.PlacementR\n" +
@@ -15753,7 +15882,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\"\n" +
 	"\x04near\x18\x02 \x01(\v2\x0e.berth.v1.NearR\x04near\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1b\n" +
-	"\twaits_for\x18\x04 \x01(\tR\bwaitsFor\"\xaf\x01\n" +
+	"\twaits_for\x18\x04 \x01(\tR\bwaitsFor\"\xdb\x01\n" +
 	"\x0fListKeptRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x16\n" +
@@ -15761,7 +15890,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\tunsettled\x18\x04 \x01(\bR\tunsettled\x12\x1b\n" +
 	"\tpage_size\x18\x05 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x06 \x01(\tR\tpageToken\"\x8a\x01\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\x8a\x01\n" +
 	"\x10ListKeptResponse\x12*\n" +
 	"\x04kept\x18\x01 \x03(\v2\x16.berth.v1.KeptIdentityR\x04kept\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
@@ -15773,13 +15903,14 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\aoverdue\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\aoverdue\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x01(\tR\bwaitsFor\x12\x1a\n" +
 	"\bfailures\x18\x06 \x01(\rR\bfailures\x12!\n" +
-	"\flast_failure\x18\a \x01(\tR\vlastFailure\"}\n" +
+	"\flast_failure\x18\a \x01(\tR\vlastFailure\"\xa9\x01\n" +
 	"\x11ListAlarmsRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aoverdue\x18\x02 \x01(\bR\aoverdue\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x04 \x01(\tR\tpageToken\"\x89\x01\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\x89\x01\n" +
 	"\x12ListAlarmsResponse\x12'\n" +
 	"\x06alarms\x18\x01 \x03(\v2\x0f.berth.v1.AlarmR\x06alarms\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
@@ -15823,12 +15954,13 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\n" +
 	"SUPERSEDED\x10\x06\x12\n" +
 	"\n" +
-	"\x06ENDING\x10\a\"d\n" +
+	"\x06ENDING\x10\a\"\x90\x01\n" +
 	"\x12ListMembersRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\"\xf9\x01\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\xf9\x01\n" +
 	"\x13ListMembersResponse\x12*\n" +
 	"\amembers\x18\x01 \x03(\v2\x10.berth.v1.MemberR\amembers\x12\"\n" +
 	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12%\n" +
@@ -15890,11 +16022,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x120\n" +
 	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
-	"\x06caller\x18\b \x01(\tR\x06caller\"O\n" +
+	"\x06caller\x18\b \x01(\tR\x06caller\"{\n" +
 	"\x11ListBlocksRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\x8e\x01\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\x8e\x01\n" +
 	"\x12ListBlocksResponse\x12,\n" +
 	"\x06blocks\x18\x01 \x03(\v2\x14.berth.v1.BlockEntryR\x06blocks\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
@@ -15935,11 +16068,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\trebalance\x18< \x01(\bR\trebalance\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"z\n" +
 	"\x10ListKindsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\x85\x01\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\x85\x01\n" +
 	"\x11ListKindsResponse\x12$\n" +
 	"\x05kinds\x18\x01 \x03(\v2\x0e.berth.v1.KindR\x05kinds\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
@@ -16054,11 +16188,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12%\n" +
 	"\x05retry\x18\x02 \x01(\v2\x0f.berth.v1.RetryR\x05retry\":\n" +
 	"\x14CloseSessionResponse\x12\"\n" +
-	"\x04read\x18\x01 \x01(\v2\x0e.berth.v1.ReadR\x04read\"Q\n" +
+	"\x04read\x18\x01 \x01(\v2\x0e.berth.v1.ReadR\x04read\"}\n" +
 	"\x13ListSessionsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\x91\x01\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\x91\x01\n" +
 	"\x14ListSessionsResponse\x12-\n" +
 	"\bsessions\x18\x01 \x03(\v2\x11.berth.v1.SessionR\bsessions\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
@@ -16135,17 +16270,19 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04lock\x18\x01 \x01(\v2\x0e.berth.v1.LockR\x04lock\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\bR\achanged\x122\n" +
 	"\afree_in\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06freeIn\x12\"\n" +
-	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"$\n" +
+	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"P\n" +
 	"\x0eGetLockRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"Y\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"Y\n" +
 	"\x0fGetLockResponse\x12\"\n" +
 	"\x04lock\x18\x01 \x01(\v2\x0e.berth.v1.LockR\x04lock\x12\"\n" +
-	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"f\n" +
+	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x92\x01\n" +
 	"\x10ListLocksRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x16\n" +
-	"\x06prefix\x182 \x01(\tR\x06prefix\"\x85\x01\n" +
+	"\x06prefix\x182 \x01(\tR\x06prefix\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\x85\x01\n" +
 	"\x11ListLocksResponse\x12$\n" +
 	"\x05locks\x18\x01 \x03(\v2\x0e.berth.v1.LockR\x05locks\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
@@ -16355,12 +16492,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0ePendingUpgrade\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\x12\x18\n" +
 	"\aenables\x18\x02 \x03(\tR\aenables\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xa4\x03\n" +
+	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xbd\x03\n" +
 	"\aWarning\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.berth.v1.Warning.CodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06server\x18\x04 \x01(\tR\x06server\"\xa6\x02\n" +
+	"\x06server\x18\x04 \x01(\tR\x06server\"\xbf\x02\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPLACEMENT_LIMIT\x10\x01\x12\x18\n" +
@@ -16377,7 +16514,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\fSLOW_NETWORK\x10\x15\x12\x0e\n" +
 	"\n" +
 	"CLOCK_SKEW\x10\x16\x12\x17\n" +
-	"\x13REPLICATION_STALLED\x10\x17\"[\n" +
+	"\x13REPLICATION_STALLED\x10\x17\x12\x17\n" +
+	"\x13ADDRESS_UNREACHABLE\x10\x18\"[\n" +
 	"\n" +
 	"CallerRate\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\tR\x06caller\x12\x16\n" +
@@ -16406,7 +16544,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"read_lease\x18\v \x01(\v2\x19.google.protobuf.DurationR\treadLease\x12#\n" +
 	"\rfeature_level\x18F \x01(\rR\ffeatureLevel\"8\n" +
 	"\x13ServerStatusRequest\x12!\n" +
-	"\flist_servers\x182 \x01(\bR\vlistServers\"\xdf\x05\n" +
+	"\flist_servers\x182 \x01(\bR\vlistServers\"\xfb\x05\n" +
 	"\x14ServerStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x18\n" +
@@ -16433,7 +16571,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\n" +
 	"generation\x182 \x01(\rH\x00R\n" +
 	"generation\x88\x01\x01\x12.\n" +
-	"\aservers\x183 \x03(\v2\x14.berth.v1.ServerInfoR\aserversB\r\n" +
+	"\aservers\x183 \x03(\v2\x14.berth.v1.ServerInfoR\aservers\x12\x1a\n" +
+	"\bproblems\x184 \x03(\tR\bproblemsB\r\n" +
 	"\v_generation\"\x11\n" +
 	"\x0fDiscoverRequest\"?\n" +
 	"\x10DiscoverResponse\x12+\n" +
@@ -16460,11 +16599,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\x124\n" +
 	"\x16previous_feature_level\x18\x02 \x01(\rR\x14previousFeatureLevel\x12\x18\n" +
 	"\aenabled\x18\x03 \x03(\tR\aenabled\x12\"\n" +
-	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"h\n" +
+	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x94\x01\n" +
 	"\vSaveRequest\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\x12\x1c\n" +
 	"\ttransient\x182 \x01(\bR\ttransient\x12\x16\n" +
-	"\x06stored\x183 \x01(\bR\x06stored\"\"\n" +
+	"\x06stored\x183 \x01(\bR\x06stored\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\"\n" +
 	"\fSaveResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"\xa5\x06\n" +
 	"\fSnapshotInfo\x12\x12\n" +
@@ -16660,12 +16800,13 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\tOVERTAKEN\x10\x04\x12\x0e\n" +
 	"\n" +
 	"UNFINISHED\x10\x05\x12\v\n" +
-	"\aREFUSED\x10\x06\"i\n" +
+	"\aREFUSED\x10\x06\"\x95\x01\n" +
 	"\x0eHistoryRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x1b\n" +
-	"\tfrom_disk\x18\x04 \x01(\bR\bfromDisk\"\xb9\x01\n" +
+	"\tfrom_disk\x18\x04 \x01(\bR\bfromDisk\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\xb9\x01\n" +
 	"\x0fHistoryResponse\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.berth.v1.PlacementEventR\x06events\x12\x1f\n" +
 	"\vafter_index\x18\x02 \x01(\x04R\n" +
@@ -17199,342 +17340,353 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
-	16,  // 53: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
-	19,  // 54: berth.v1.ListResponse.read:type_name -> berth.v1.Read
-	24,  // 55: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
-	16,  // 56: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
-	29,  // 57: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	208, // 58: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
-	41,  // 59: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
-	19,  // 60: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	208, // 61: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	209, // 62: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
-	44,  // 63: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
-	19,  // 64: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
-	28,  // 65: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
-	19,  // 66: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
-	191, // 67: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
-	3,   // 68: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	209, // 69: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
-	49,  // 70: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
-	19,  // 71: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
-	28,  // 72: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
-	49,  // 73: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
-	19,  // 74: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
-	28,  // 75: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
-	49,  // 76: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
-	19,  // 77: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	209, // 78: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
-	19,  // 79: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
-	19,  // 80: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
-	61,  // 81: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
-	61,  // 82: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	208, // 83: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	208, // 84: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
-	63,  // 85: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
-	19,  // 86: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	209, // 87: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
-	28,  // 88: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
-	63,  // 89: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
-	16,  // 90: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
-	19,  // 91: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
-	28,  // 92: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
-	19,  // 93: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	192, // 94: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	209, // 95: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
-	70,  // 96: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
-	19,  // 97: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
-	28,  // 98: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	193, // 99: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	209, // 100: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
-	70,  // 101: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
-	19,  // 102: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	209, // 103: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
-	75,  // 104: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	78,  // 105: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
-	19,  // 106: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
-	4,   // 107: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	194, // 108: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	209, // 109: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
-	28,  // 110: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
-	75,  // 111: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	19,  // 112: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	209, // 113: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	209, // 114: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	209, // 115: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	28,  // 116: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
-	81,  // 117: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
-	19,  // 118: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	209, // 119: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
-	86,  // 120: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
-	28,  // 121: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
-	19,  // 122: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
-	81,  // 123: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
-	19,  // 124: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
-	93,  // 125: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
-	5,   // 126: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
-	6,   // 127: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	209, // 128: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	208, // 129: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
-	5,   // 130: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	209, // 131: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	209, // 132: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
-	28,  // 133: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	209, // 134: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	209, // 135: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
-	19,  // 136: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	209, // 137: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
-	86,  // 138: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
-	28,  // 139: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
-	19,  // 140: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
-	28,  // 141: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
-	92,  // 142: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	209, // 143: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
-	19,  // 144: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
-	92,  // 145: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
-	19,  // 146: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
-	92,  // 147: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
-	19,  // 148: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
-	108, // 149: berth.v1.FromMember.join:type_name -> berth.v1.Join
-	109, // 150: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
-	110, // 151: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
-	111, // 152: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
-	112, // 153: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
-	114, // 154: berth.v1.FromMember.released:type_name -> berth.v1.Released
-	115, // 155: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
-	116, // 156: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	139, // 157: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
-	117, // 158: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	118, // 159: berth.v1.FromMember.started:type_name -> berth.v1.Started
-	119, // 160: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
-	120, // 161: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	133, // 162: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
-	49,  // 163: berth.v1.Join.member:type_name -> berth.v1.Member
-	28,  // 164: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	195, // 165: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	196, // 166: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	197, // 167: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	198, // 168: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
-	106, // 169: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	113, // 170: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	106, // 171: berth.v1.Failure.held:type_name -> berth.v1.Held
-	106, // 172: berth.v1.Released.held:type_name -> berth.v1.Held
-	113, // 173: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	106, // 174: berth.v1.Starting.held:type_name -> berth.v1.Held
-	106, // 175: berth.v1.Started.held:type_name -> berth.v1.Held
-	106, // 176: berth.v1.Overflow.held:type_name -> berth.v1.Held
-	123, // 177: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	124, // 178: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	125, // 179: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	126, // 180: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	128, // 181: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	129, // 182: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	137, // 183: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	138, // 184: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	140, // 185: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
-	121, // 186: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	127, // 187: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
-	131, // 188: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
-	135, // 189: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	209, // 190: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	209, // 191: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	153, // 192: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	106, // 193: berth.v1.Activate.held:type_name -> berth.v1.Held
-	106, // 194: berth.v1.Owned.held:type_name -> berth.v1.Held
-	106, // 195: berth.v1.Stop.held:type_name -> berth.v1.Held
-	130, // 196: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	106, // 197: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	132, // 198: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
-	106, // 199: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
-	134, // 200: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
-	7,   // 201: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
-	106, // 202: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
-	136, // 203: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	148, // 204: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	19,  // 205: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	24,  // 206: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	143, // 207: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	145, // 208: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	208, // 209: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	147, // 210: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	144, // 211: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	146, // 212: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	8,   // 213: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 214: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	209, // 215: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 216: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	208, // 217: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	209, // 218: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	209, // 219: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	148, // 220: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	153, // 221: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	19,  // 222: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 223: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	199, // 224: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	49,  // 225: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	70,  // 226: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	164, // 227: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	164, // 228: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	164, // 229: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	200, // 230: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	200, // 231: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	201, // 232: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	202, // 233: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	167, // 234: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 235: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	93,  // 236: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	93,  // 237: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 238: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 239: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 240: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	167, // 241: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	201, // 242: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	202, // 243: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	203, // 244: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	204, // 245: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	205, // 246: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	206, // 247: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	172, // 248: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 249: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 250: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	175, // 251: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 252: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	208, // 253: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 254: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 255: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	179, // 256: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	180, // 257: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	181, // 258: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	178, // 259: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	208, // 260: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 261: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 262: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	49,  // 263: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	92,  // 264: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	81,  // 265: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	70,  // 266: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	63,  // 267: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	208, // 268: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 269: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	49,  // 270: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 271: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	63,  // 272: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	208, // 273: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	184, // 274: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	183, // 275: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	184, // 276: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 277: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 278: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	94,  // 279: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	98,  // 280: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	188, // 281: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 282: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	187, // 283: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	186, // 284: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 285: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 286: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 287: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 288: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	95,  // 289: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	99,  // 290: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	70,  // 291: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	70,  // 292: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	207, // 293: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 294: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 295: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 296: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 297: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 298: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 299: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 300: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	42,  // 301: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	45,  // 302: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	47,  // 303: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	173, // 304: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	176, // 305: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	50,  // 306: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	52,  // 307: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	54,  // 308: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	56,  // 309: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	58,  // 310: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	107, // 311: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	60,  // 312: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	64,  // 313: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	66,  // 314: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	68,  // 315: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	71,  // 316: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	73,  // 317: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	76,  // 318: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	79,  // 319: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	82,  // 320: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	84,  // 321: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	87,  // 322: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	89,  // 323: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	94,  // 324: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	96,  // 325: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	98,  // 326: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	100, // 327: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	102, // 328: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	104, // 329: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	141, // 330: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	149, // 331: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	151, // 332: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	154, // 333: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	156, // 334: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	158, // 335: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	160, // 336: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	162, // 337: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	182, // 338: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 339: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 340: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 341: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 342: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 343: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 344: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 345: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	43,  // 346: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	46,  // 347: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	48,  // 348: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	174, // 349: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	177, // 350: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	51,  // 351: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	53,  // 352: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	55,  // 353: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	57,  // 354: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	59,  // 355: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	122, // 356: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	62,  // 357: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	65,  // 358: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	67,  // 359: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	69,  // 360: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	72,  // 361: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	74,  // 362: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	77,  // 363: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	80,  // 364: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	83,  // 365: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	85,  // 366: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	88,  // 367: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	90,  // 368: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	95,  // 369: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	97,  // 370: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	99,  // 371: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	101, // 372: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	103, // 373: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	105, // 374: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	142, // 375: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	150, // 376: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	152, // 377: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	155, // 378: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	157, // 379: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	159, // 380: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	161, // 381: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	163, // 382: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	185, // 383: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	339, // [339:384] is the sub-list for method output_type
-	294, // [294:339] is the sub-list for method input_type
-	294, // [294:294] is the sub-list for extension type_name
-	294, // [294:294] is the sub-list for extension extendee
-	0,   // [0:294] is the sub-list for field type_name
+	2,   // 53: berth.v1.ListRequest.level:type_name -> berth.v1.Level.Name
+	16,  // 54: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
+	19,  // 55: berth.v1.ListResponse.read:type_name -> berth.v1.Read
+	24,  // 56: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
+	16,  // 57: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
+	29,  // 58: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
+	208, // 59: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	2,   // 60: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
+	41,  // 61: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
+	19,  // 62: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
+	208, // 63: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	209, // 64: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	2,   // 65: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
+	44,  // 66: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
+	19,  // 67: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
+	28,  // 68: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
+	19,  // 69: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
+	191, // 70: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	3,   // 71: berth.v1.Member.state:type_name -> berth.v1.Member.State
+	209, // 72: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	2,   // 73: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
+	49,  // 74: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
+	19,  // 75: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
+	28,  // 76: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
+	49,  // 77: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
+	19,  // 78: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
+	28,  // 79: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
+	49,  // 80: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
+	19,  // 81: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
+	209, // 82: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	19,  // 83: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
+	19,  // 84: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
+	61,  // 85: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
+	61,  // 86: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
+	208, // 87: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	208, // 88: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	2,   // 89: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
+	63,  // 90: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
+	19,  // 91: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
+	209, // 92: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	28,  // 93: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
+	63,  // 94: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
+	16,  // 95: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
+	19,  // 96: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
+	28,  // 97: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
+	19,  // 98: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
+	192, // 99: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	209, // 100: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	2,   // 101: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
+	70,  // 102: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
+	19,  // 103: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
+	28,  // 104: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
+	193, // 105: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	209, // 106: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	70,  // 107: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
+	19,  // 108: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
+	209, // 109: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	75,  // 110: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	78,  // 111: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
+	19,  // 112: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
+	4,   // 113: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
+	194, // 114: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	209, // 115: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	28,  // 116: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
+	75,  // 117: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	19,  // 118: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
+	209, // 119: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	209, // 120: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	209, // 121: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	28,  // 122: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
+	81,  // 123: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
+	19,  // 124: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
+	209, // 125: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	86,  // 126: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 127: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
+	19,  // 128: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
+	2,   // 129: berth.v1.ListSessionsRequest.level:type_name -> berth.v1.Level.Name
+	81,  // 130: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
+	19,  // 131: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
+	93,  // 132: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
+	5,   // 133: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
+	6,   // 134: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
+	209, // 135: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	208, // 136: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	5,   // 137: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
+	209, // 138: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	209, // 139: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	28,  // 140: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
+	209, // 141: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	209, // 142: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	19,  // 143: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
+	209, // 144: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	86,  // 145: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 146: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
+	19,  // 147: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
+	28,  // 148: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
+	92,  // 149: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
+	209, // 150: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	19,  // 151: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
+	2,   // 152: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
+	92,  // 153: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
+	19,  // 154: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
+	2,   // 155: berth.v1.ListLocksRequest.level:type_name -> berth.v1.Level.Name
+	92,  // 156: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
+	19,  // 157: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
+	108, // 158: berth.v1.FromMember.join:type_name -> berth.v1.Join
+	109, // 159: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
+	110, // 160: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
+	111, // 161: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
+	112, // 162: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
+	114, // 163: berth.v1.FromMember.released:type_name -> berth.v1.Released
+	115, // 164: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
+	116, // 165: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
+	139, // 166: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
+	117, // 167: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
+	118, // 168: berth.v1.FromMember.started:type_name -> berth.v1.Started
+	119, // 169: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
+	120, // 170: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	133, // 171: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
+	49,  // 172: berth.v1.Join.member:type_name -> berth.v1.Member
+	28,  // 173: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	195, // 174: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	196, // 175: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	197, // 176: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	198, // 177: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	106, // 178: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	113, // 179: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	106, // 180: berth.v1.Failure.held:type_name -> berth.v1.Held
+	106, // 181: berth.v1.Released.held:type_name -> berth.v1.Held
+	113, // 182: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	106, // 183: berth.v1.Starting.held:type_name -> berth.v1.Held
+	106, // 184: berth.v1.Started.held:type_name -> berth.v1.Held
+	106, // 185: berth.v1.Overflow.held:type_name -> berth.v1.Held
+	123, // 186: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	124, // 187: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	125, // 188: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	126, // 189: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	128, // 190: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	129, // 191: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	137, // 192: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	138, // 193: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	140, // 194: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
+	121, // 195: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	127, // 196: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
+	131, // 197: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
+	135, // 198: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
+	209, // 199: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	209, // 200: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	153, // 201: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	106, // 202: berth.v1.Activate.held:type_name -> berth.v1.Held
+	106, // 203: berth.v1.Owned.held:type_name -> berth.v1.Held
+	106, // 204: berth.v1.Stop.held:type_name -> berth.v1.Held
+	130, // 205: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	106, // 206: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	132, // 207: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	106, // 208: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	134, // 209: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	7,   // 210: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	106, // 211: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	136, // 212: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	148, // 213: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	19,  // 214: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	24,  // 215: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	143, // 216: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	145, // 217: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	208, // 218: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	147, // 219: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	144, // 220: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	146, // 221: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	8,   // 222: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 223: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	209, // 224: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 225: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	208, // 226: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	209, // 227: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	209, // 228: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	148, // 229: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	153, // 230: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	19,  // 231: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 232: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 233: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	199, // 234: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	49,  // 235: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	70,  // 236: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	164, // 237: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	164, // 238: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	164, // 239: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	200, // 240: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	200, // 241: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	201, // 242: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	202, // 243: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	167, // 244: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 245: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	93,  // 246: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	93,  // 247: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 248: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 249: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 250: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	167, // 251: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	201, // 252: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	202, // 253: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	203, // 254: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	204, // 255: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	205, // 256: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	206, // 257: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	172, // 258: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 259: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 260: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 261: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	175, // 262: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 263: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	208, // 264: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 265: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 266: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	179, // 267: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	180, // 268: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	181, // 269: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	178, // 270: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	208, // 271: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 272: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 273: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	49,  // 274: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	92,  // 275: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	81,  // 276: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	70,  // 277: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	63,  // 278: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	208, // 279: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 280: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	49,  // 281: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 282: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	63,  // 283: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	208, // 284: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	184, // 285: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	183, // 286: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	184, // 287: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 288: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 289: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	94,  // 290: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	98,  // 291: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	188, // 292: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 293: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	187, // 294: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	186, // 295: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 296: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 297: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 298: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 299: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	95,  // 300: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	99,  // 301: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	70,  // 302: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	70,  // 303: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	207, // 304: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 305: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 306: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 307: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 308: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 309: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 310: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 311: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	42,  // 312: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	45,  // 313: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	47,  // 314: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	173, // 315: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	176, // 316: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	50,  // 317: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	52,  // 318: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	54,  // 319: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	56,  // 320: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	58,  // 321: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	107, // 322: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	60,  // 323: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	64,  // 324: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	66,  // 325: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	68,  // 326: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	71,  // 327: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	73,  // 328: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	76,  // 329: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	79,  // 330: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	82,  // 331: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	84,  // 332: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	87,  // 333: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	89,  // 334: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	94,  // 335: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	96,  // 336: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	98,  // 337: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	100, // 338: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	102, // 339: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	104, // 340: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	141, // 341: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	149, // 342: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	151, // 343: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	154, // 344: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	156, // 345: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	158, // 346: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	160, // 347: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	162, // 348: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	182, // 349: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 350: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 351: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 352: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 353: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 354: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 355: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 356: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	43,  // 357: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	46,  // 358: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	48,  // 359: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	174, // 360: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	177, // 361: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	51,  // 362: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	53,  // 363: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	55,  // 364: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	57,  // 365: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	59,  // 366: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	122, // 367: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	62,  // 368: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	65,  // 369: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	67,  // 370: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	69,  // 371: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	72,  // 372: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	74,  // 373: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	77,  // 374: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	80,  // 375: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	83,  // 376: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	85,  // 377: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	88,  // 378: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	90,  // 379: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	95,  // 380: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	97,  // 381: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	99,  // 382: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	101, // 383: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	103, // 384: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	105, // 385: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	142, // 386: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	150, // 387: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	152, // 388: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	155, // 389: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	157, // 390: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	159, // 391: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	161, // 392: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	163, // 393: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	185, // 394: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	350, // [350:395] is the sub-list for method output_type
+	305, // [305:350] is the sub-list for method input_type
+	305, // [305:305] is the sub-list for extension type_name
+	305, // [305:305] is the sub-list for extension extendee
+	0,   // [0:305] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -91,9 +93,11 @@ asked to stop and release it. To block a member, use berth member block.`
   berth block list`
 	flags.addTo(c)
 	from.AddExplicitFlags(c)
+	var state source.Flags
 	list := cli.NewCommand("list", "List blocked members and identities", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return a.WithClient(func(c *lookupclient.Client) error { return cmd.listBlocks(ctx, c) })
+		return state.Read(a, func(conn grpc.ClientConnInterface) error { return cmd.listBlocks(ctx, conn) })
 	})
+	state.AddTo(list)
 	a.AddClientFlags(c, list)
 	c.AddCommand(list)
 	return c
@@ -207,11 +211,11 @@ func (cmd *blockCmd) unblockOne(ctx context.Context, c *lookupclient.Client, req
 }
 
 // listBlocks fetches all pages of the block list and prints them.
-func (cmd *blockCmd) listBlocks(ctx context.Context, c *lookupclient.Client) error {
+func (cmd *blockCmd) listBlocks(ctx context.Context, conn grpc.ClientConnInterface) error {
 	var all apiv1.ListBlocksResponse
 	var req apiv1.ListBlocksRequest
 	for {
-		resp, err := cmd.blocksPage(ctx, c, &req)
+		resp, err := cmd.blocksPage(ctx, conn, &req)
 		if err != nil {
 			return err
 		}
@@ -229,10 +233,10 @@ func (cmd *blockCmd) listBlocks(ctx context.Context, c *lookupclient.Client) err
 	})
 }
 
-func (cmd *blockCmd) blocksPage(ctx context.Context, c *lookupclient.Client, req *apiv1.ListBlocksRequest) (*apiv1.ListBlocksResponse, error) {
+func (cmd *blockCmd) blocksPage(ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.ListBlocksRequest) (*apiv1.ListBlocksResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
 	defer cancel()
-	return apiv1.NewBlocksClient(c.Conn()).ListBlocks(ctx, req)
+	return apiv1.NewBlocksClient(conn).ListBlocks(ctx, req)
 }
 
 // blockSubject returns the blocked member or identity.

@@ -24,6 +24,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
 )
@@ -70,10 +71,10 @@ private keys, environment variables, logs or placements.`
 }
 
 func (cmd *debugCmd) run(ctx context.Context, c *lookupclient.Client, path string) error {
-	if path == stdio && cmd.OutIsTerminal() {
+	if path == source.Stdio && cmd.OutIsTerminal() {
 		return cli.Usagef("the archive is binary, and standard output is a terminal: redirect it to a file")
 	}
-	if _, err := os.Lstat(path); err == nil && path != stdio {
+	if _, err := os.Lstat(path); err == nil && path != source.Stdio {
 		return cli.Usagef("%s already exists: choose another path", path)
 	}
 	if err := cmd.collect(ctx, c); err != nil {
@@ -83,7 +84,7 @@ func (cmd *debugCmd) run(ctx context.Context, c *lookupclient.Client, path strin
 	if err != nil {
 		return err
 	}
-	if path == stdio {
+	if path == source.Stdio {
 		_, err = cmd.Out.Write(archive)
 		return err
 	}

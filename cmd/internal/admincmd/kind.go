@@ -5,9 +5,11 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -21,8 +23,9 @@ type kindCmd struct {
 // Kind returns the command berth kind.
 func Kind(a *cli.App) *cobra.Command {
 	cmd := &kindCmd{App: a}
+	var state source.Flags
 	list := cli.NewCommand("list", "List kinds and their placement settings", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return a.WithClient(func(c *lookupclient.Client) error { return cmd.listKinds(ctx, c) })
+		return state.Read(a, func(conn grpc.ClientConnInterface) error { return cmd.listKinds(ctx, conn) })
 	})
 	var req apiv1.SetKindRequest
 	var flags kindFlags
@@ -58,16 +61,17 @@ applies again after all its members were down at the same time.`
 	cli.SetEnum(set.Flags(), "strategy", placement.StrategyNames()...)
 	set.Flags().Uint32Var(&req.Attempts, "attempts", 0, "number of candidates to try before a placement fails, 1 to 16")
 	flags.addTo(set)
+	state.AddTo(list)
 	a.AddClientFlags(list, set)
 	return cli.NewGroup("kind", "Manage kinds and their placement settings", list, set)
 }
 
 // listKinds fetches all pages of kinds and prints them.
-func (cmd *kindCmd) listKinds(ctx context.Context, c *lookupclient.Client) error {
+func (cmd *kindCmd) listKinds(ctx context.Context, conn grpc.ClientConnInterface) error {
 	var all apiv1.ListKindsResponse
 	var req apiv1.ListKindsRequest
 	for {
-		resp, err := kindsPage(ctx, cmd.App, c, &req)
+		resp, err := kindsPage(ctx, cmd.App, conn, &req)
 		if err != nil {
 			return err
 		}
@@ -80,10 +84,10 @@ func (cmd *kindCmd) listKinds(ctx context.Context, c *lookupclient.Client) error
 	return output.List(&cmd.Printer, &all, all.Kinds, func(r *output.Rows) { kindTable(r, all.Kinds...) })
 }
 
-func kindsPage(ctx context.Context, a *cli.App, c *lookupclient.Client, req *apiv1.ListKindsRequest) (*apiv1.ListKindsResponse, error) {
+func kindsPage(ctx context.Context, a *cli.App, conn grpc.ClientConnInterface, req *apiv1.ListKindsRequest) (*apiv1.ListKindsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	return apiv1.NewKindsClient(c.Conn()).ListKinds(ctx, req)
+	return apiv1.NewKindsClient(conn).ListKinds(ctx, req)
 }
 
 func (cmd *kindCmd) setKind(ctx context.Context, c *lookupclient.Client, req *apiv1.SetKindRequest) error {

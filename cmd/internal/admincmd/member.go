@@ -8,10 +8,11 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -22,20 +23,22 @@ type memberCmd struct {
 
 // Member returns the command berth member.
 func Member(a *cli.App) *cobra.Command {
+	var from source.Flags
 	cmd := &memberCmd{App: a}
 	list := cli.NewCommand("list", "List members", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return a.WithClient(func(c *lookupclient.Client) error { return cmd.listMembers(ctx, c) })
+		return from.Read(a, func(conn grpc.ClientConnInterface) error { return cmd.listMembers(ctx, conn) })
 	})
+	from.AddTo(list)
 	a.AddClientFlags(list)
 	return cli.NewGroup("member", "Manage members, the processes that host activations", list,
 		cmd.drainCommand(), cmd.undrainCommand(), cordonCommand(a), uncordonCommand(a), cmd.expireCommand(), reapCommand(a),
 		memberBlockCommand(a), memberUnblockCommand(a))
 }
 
-func (cmd *memberCmd) listMembers(ctx context.Context, c *lookupclient.Client) error {
+func (cmd *memberCmd) listMembers(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
 	defer cancel()
-	resp, err := apiv1.NewMembersClient(c.Conn()).ListMembers(ctx, &apiv1.ListMembersRequest{})
+	resp, err := apiv1.NewMembersClient(conn).ListMembers(ctx, &apiv1.ListMembersRequest{})
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -53,6 +54,7 @@ All predictions assume that nothing else changes in the meantime.`
 	f.BoolVar(&p.change.ReplaceAll, "replace-all", false, "assume that every identity is released and placed again")
 	f.StringVar(&p.near, "near", "", "origin of the requests: a member NAME, or LABEL=VALUE of the nearby members")
 	f.StringVar(&p.file, "snapshot", "", "read the state from this snapshot file (default: from the cluster)")
+	p.from.AddConsistencyTo(c)
 	a.AddClientFlags(c)
 	return c
 }
@@ -62,6 +64,7 @@ type planCmd struct {
 	*cli.App
 	remove, weights, add []string
 	kind, near, file     string
+	from                 source.Flags
 	change               fsm.WhatIf
 }
 
@@ -103,14 +106,25 @@ func (p *planCmd) run(ctx context.Context) error {
 
 // loadView returns the current state, from --snapshot or from the cluster.
 func (p *planCmd) loadView(ctx context.Context) (v *snapshot.View, err error) {
+	level, err := p.from.Level()
+	if err != nil {
+		return nil, err
+	}
 	if p.file != "" {
-		_, v, err = openSnapshot(p.App, p.file)
-		return v, err
+		file, err := source.ReadFile(p.App, p.file)
+		if err != nil {
+			return nil, err
+		}
+		source.NoteStale(p.App, file.Origin(), file.View.Index)
+		return file.View, nil
 	}
 	err = p.WithClient(func(c *lookupclient.Client) error {
-		v, err = fetchState(ctx, p.App, c)
+		v, err = fetchState(ctx, p.App, c, level)
 		return err
 	})
+	if err == nil && p.from.IsStale() {
+		source.NoteStale(p.App, source.OneServer, v.Index)
+	}
 	return v, err
 }
 

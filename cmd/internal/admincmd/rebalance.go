@@ -89,7 +89,7 @@ func (r *rebalanceCmd) run(ctx context.Context) error {
 		return cli.Usagef("invalid --wait %v: must be greater than 0", r.wait)
 	}
 	return r.WithClient(func(c *lookupclient.Client) error {
-		v, err := fetchState(ctx, r.App, c)
+		v, err := fetchState(ctx, r.App, c, apiv1.Level_LEADER)
 		if err != nil {
 			return err
 		}

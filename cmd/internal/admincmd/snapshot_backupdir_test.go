@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/backupdir"
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/raftnode"
@@ -16,13 +17,13 @@ import (
 )
 
 // writeBackup adds a backup that is named after the given second, and returns its path.
-func writeBackup(t *testing.T, d backupDir, cluster snapshot.Cluster, second int, index uint64) string {
+func writeBackup(t *testing.T, d backupdir.Dir, cluster snapshot.Cluster, second int, index uint64) string {
 	t.Helper()
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(index, 1)
 	e.SetCluster(cluster)
 	var b bytes.Buffer
-	path := d.pathFor(cluster.ID, time.Unix(int64(second), 0))
+	path := d.PathFor(cluster.ID, time.Unix(int64(second), 0))
 	if err := errors.Join(e.Publish().Encode(&b), os.WriteFile(path, b.Bytes(), 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -40,16 +41,16 @@ func TestBackupDir_ConcurrentSavesKeepNewest(t *testing.T) {
 		"clocks differ": {[]uint64{7, 6, 5}, 0},
 	} {
 		for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
-			d := backupDir(t.TempDir())
+			d := backupdir.Dir(t.TempDir())
 			var saved []string
 			for second, index := range tt.indexes {
 				saved = append(saved, writeBackup(t, d, snapshot.Cluster{ID: "c"}, second, index))
 			}
 			for _, i := range order {
-				if _, err := d.prune(saved[i], 1); err != nil {
+				if _, err := d.Prune(saved[i], 1); err != nil {
 					t.Fatal(err)
 				}
-				if got, err := d.newest(); got != saved[tt.newest] {
+				if got, err := d.Newest(); got != saved[tt.newest] {
 					t.Fatalf("%s, order %v: got the newest backup %q (%v), want %q", name, order, got, err, saved[tt.newest])
 				}
 			}
@@ -61,7 +62,7 @@ func TestBackupDir_ConcurrentSavesKeepNewest(t *testing.T) {
 }
 
 func TestRestore_UsesNeighbors(t *testing.T) {
-	d := backupDir(t.TempDir())
+	d := backupdir.Dir(t.TempDir())
 	old := writeBackup(t, d, snapshot.Cluster{ID: "old", FeatureLevel: 1}, 0, 5)
 	writeBackup(t, d, snapshot.Cluster{ID: "new", Generation: 3}, 1, 5)
 	restore := func(path string, dryRun bool) (string, error) {

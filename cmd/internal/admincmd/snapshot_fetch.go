@@ -17,11 +17,11 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// fetchState returns the whole state, as of a log index at least as recent as the call.
-func fetchState(ctx context.Context, a *cli.App, c *lookupclient.Client) (*snapshot.View, error) {
+// fetchState returns the whole state at a consistency level.
+func fetchState(ctx context.Context, a *cli.App, c *lookupclient.Client, level apiv1.Level_Name) (*snapshot.View, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	state, err := openStateStream(ctx, a, c, &apiv1.SaveRequest{FeatureLevel: fsm.FeatureLevel, Transient: true})
+	state, err := openStateStream(ctx, a, c, &apiv1.SaveRequest{FeatureLevel: fsm.FeatureLevel, Transient: true, Level: level})
 	if err != nil {
 		return nil, err
 	}

@@ -1,12 +1,7 @@
 package admincmd
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,7 +10,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/internal/safetext"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
@@ -28,66 +23,21 @@ func ReadSnapshot(a *cli.App, path string) (*apiv1.SnapshotInfo, error) {
 	return info, err
 }
 
-// stdio is the file name that stands for standard input or output.
-const stdio = "-"
-
 // openSnapshot is like [ReadSnapshot], but also returns the state.
 func openSnapshot(a *cli.App, path string) (*apiv1.SnapshotInfo, *snapshot.View, error) {
-	if path == stdio {
-		return decodeSnapshot(a, a.In, path, 0)
-	}
-	if about, err := os.Stat(path); err == nil && about.IsDir() {
-		if path, err = backupDir(path).newest(); err != nil {
-			return nil, nil, &cli.ExitError{Status: cli.ExitCheckFailed, Err: err}
-		}
-	}
-	f, err := os.Open(path)
+	f, err := source.ReadFile(a, path)
 	if err != nil {
-		return nil, nil, &cli.ExitError{Status: cli.ExitNotFound, Err: err}
+		return nil, nil, err
 	}
-	defer func() { _ = f.Close() }()
-	size := int64(0)
-	if about, err := f.Stat(); err == nil {
-		size = about.Size()
-	}
-	return decodeSnapshot(a, f, path, size)
+	return describeFile(a, f), f.View, nil
 }
 
-// decodeSnapshot reads and verifies the snapshot in r. size is zero if it is unknown.
-func decodeSnapshot(a *cli.App, r io.Reader, path string, size int64) (*apiv1.SnapshotInfo, *snapshot.View, error) {
-	sum, n := sha256.New(), byteCounter(0)
-	bar := a.NewByteProgress("reading "+filepath.Base(path), size)
-	v, err := snapshot.Decode(io.TeeReader(r, io.MultiWriter(sum, &n, bar)))
-	bar.Done()
-	if err != nil {
-		return nil, nil, badSnapshot(path, err)
-	}
-	var info *apiv1.SnapshotInfo
-	a.WithSpinner("counting "+filepath.Base(path), func() { info = describe(v) })
-	info.File, info.Size, info.Sha256, info.Format = path, uint64(n), hex.EncodeToString(sum.Sum(nil)), snapshot.Format // Decode accepts no other format
-	return info, v, nil
-}
-
-// badSnapshot returns the error for an unusable snapshot file.
-func badSnapshot(path string, err error) error {
-	next := "save a new snapshot; the servers have their own copies of the state"
-	if previous := previousBackup(path); previous != "" {
-		next = "try the previous backup, which lacks the later changes: berth snapshot verify " + safetext.Shell(previous)
-	}
-	var newer *snapshot.NewerFormatError
-	if errors.As(err, &newer) {
-		next = "use the version of berth that saved it, or a newer one"
-	}
-	return &cli.ExitError{Status: cli.ExitCheckFailed, Err: fmt.Errorf("%s: %w", path, err), Hint: next}
-}
-
-// byteCounter counts the bytes that are written to it.
-type byteCounter uint64
-
-// Write implements io.Writer.
-func (c *byteCounter) Write(b []byte) (int, error) {
-	*c += byteCounter(len(b))
-	return len(b), nil
+// describeFile summarizes a snapshot file.
+func describeFile(a *cli.App, f *source.File) (info *apiv1.SnapshotInfo) {
+	a.WithSpinner("counting "+filepath.Base(f.Path), func() { info = describe(f.View) })
+	info.File, info.Size, info.Sha256 = f.Path, f.Size, f.SHA256
+	info.Format = snapshot.Format // Decode accepts no other
+	return info
 }
 
 // describe summarizes the contents of a view.

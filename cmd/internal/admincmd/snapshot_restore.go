@@ -10,8 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/berth/berth/cmd/internal/backupdir"
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -92,9 +94,9 @@ func (r *restoreCmd) run(args []string) error {
 		return err
 	}
 	r.config.View = view
-	var dirs []backupDir
-	if !r.empty && info.File != stdio {
-		dirs = dirsOf(info.File)
+	var dirs []backupdir.Dir
+	if !r.empty && info.File != source.Stdio {
+		dirs = backupdir.Of(info.File)
 	}
 	for _, dir := range dirs {
 		r.skipTakenGenerations(dir)
@@ -110,7 +112,7 @@ func (r *restoreCmd) run(args []string) error {
 		return err
 	}
 	if !r.config.DryRun && len(dirs) > 0 {
-		if err := dirs[0].recordRestore(restored.Cluster.Generation); err != nil {
+		if err := dirs[0].RecordRestore(restored.Cluster.Generation); err != nil {
 			r.Note(fmt.Sprintf("cannot record this restore, so a later one needs --above-generation %d: %v", restored.Cluster.Generation, err))
 		}
 	}
@@ -125,8 +127,8 @@ func (r *restoreCmd) run(args []string) error {
 }
 
 // skipTakenGenerations raises the new generation above all that dir shows.
-func (r *restoreCmd) skipTakenGenerations(dir backupDir) {
-	taken, path := dir.highestGeneration()
+func (r *restoreCmd) skipTakenGenerations(dir backupdir.Dir) {
+	taken, path := dir.HighestGeneration()
 	if taken > max(r.config.AboveGeneration, r.config.View.Cluster.Generation) {
 		r.config.AboveGeneration = taken
 		r.Note(fmt.Sprintf("%s shows that generation %d is taken, so the new one is higher", path, taken))

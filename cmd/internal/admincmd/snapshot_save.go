@@ -8,13 +8,14 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/berth/berth/cmd/internal/backupdir"
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -27,6 +28,7 @@ type saveCmd struct {
 	force   bool
 	keep    int
 	dataDir string
+	from    source.Flags
 }
 
 func snapshotSaveCommand(a *cli.App) *cobra.Command {
@@ -37,8 +39,8 @@ func snapshotSaveCommand(a *cli.App) *cobra.Command {
 		case keep && cmd.keep < 1:
 			return cli.Usagef("invalid --keep %d: must be at least 1", cmd.keep)
 		case keep:
-			return cmd.toBackupDir(ctx, backupDir(args[0]))
-		case args[0] == stdio:
+			return cmd.toBackupDir(ctx, backupdir.Dir(args[0]))
+		case args[0] == source.Stdio:
 			return cmd.toStandardOutput(ctx)
 		}
 		return cmd.toFile(ctx, args[0])
@@ -52,6 +54,9 @@ to standard error. Discard the output unless the exit status is 0.
 With --keep, FILE is a directory. The snapshot is named after the time and the cluster. Once it is
 verified, that cluster's oldest backups are deleted. Other files, including the backups of other
 clusters, are never deleted.
+
+With --consistency stale, a server sends its own state, even without a majority. That state may be
+old, so berth status does not count it as a backup.
 
 With --data-dir, the state is read from the data directory of a stopped server, and no cluster is
 needed. Use this if a majority of the disks is lost: save each remaining disk, choose the file with
@@ -67,6 +72,7 @@ restore. Changes that were only on the lost disks are lost.`
 	f.StringVar(&cmd.dataDir, "data-dir", "", "read the data directory of a stopped server instead of the cluster (ignores BERTH_DATA_DIR)")
 	cli.IgnoreEnvironment(f, "keep")     // a stray variable must not delete files
 	cli.IgnoreEnvironment(f, "data-dir") // BERTH_DATA_DIR usually names the directory of a running server
+	cmd.from.AddConsistencyTo(c)
 	a.AddClientFlags(c)
 	return c
 }
@@ -94,19 +100,19 @@ func (cmd *saveCmd) toFile(ctx context.Context, path string) error {
 }
 
 // toBackupDir adds a backup to a directory, and then deletes the oldest ones.
-func (cmd *saveCmd) toBackupDir(ctx context.Context, dir backupDir) error {
-	if dir == stdio {
+func (cmd *saveCmd) toBackupDir(ctx context.Context, dir backupdir.Dir) error {
+	if dir == source.Stdio {
 		return cli.Usagef("--keep needs a directory, not standard output")
 	}
-	f, err := dir.createTemp()
+	f, err := dir.CreateTemp()
 	if err != nil {
 		return err
 	}
-	info, err := cmd.fill(ctx, f, func(info *apiv1.SnapshotInfo) string { return dir.pathFor(info.Cluster, time.Now()) })
+	info, err := cmd.fill(ctx, f, func(info *apiv1.SnapshotInfo) string { return dir.PathFor(info.Cluster, time.Now()) })
 	if err != nil {
 		return err
 	}
-	left, err := dir.prune(info.File, cmd.keep)
+	left, err := dir.Prune(info.File, cmd.keep)
 	if err != nil {
 		return fmt.Errorf("saved %s, but cannot delete older backups: %w", info.File, err)
 	}
@@ -151,10 +157,10 @@ func (cmd *saveCmd) fill(ctx context.Context, f *os.File, target func(*apiv1.Sna
 		}
 		time.Sleep(time.Millisecond) // a concurrent save may have taken this millisecond's name
 	}
-	if err := syncDir(filepath.Dir(info.File)); err != nil {
+	if err := backupdir.Dir(filepath.Dir(info.File)).Sync(); err != nil {
 		return nil, err
 	}
-	cmd.reportStored(ctx)
+	cmd.reportStored(ctx, info)
 	return info, nil
 }
 
@@ -172,7 +178,7 @@ func (cmd *saveCmd) toStandardOutput(ctx context.Context) error {
 		copied <- err
 		_ = w.CloseWithError(err)
 	}()
-	info, _, err := decodeSnapshot(cmd.App, r, stdio, 0)
+	file, err := source.DecodeFile(cmd.App, r, source.Stdio, 0)
 	select {
 	case cause := <-copied:
 		err = cmp.Or(cause, err) // a failed copy is not a corrupt snapshot
@@ -184,7 +190,8 @@ func (cmd *saveCmd) toStandardOutput(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cmd.reportStored(ctx)
+	info := describeFile(cmd.App, file)
+	cmd.reportStored(ctx, info)
 	summary := output.Printer{Format: cmd.Printer.Format, Out: cmd.Err}
 	return summary.Print(info, func(r *output.Rows) { snapshotTable(r, info) })
 }
@@ -200,10 +207,14 @@ func (cmd *saveCmd) copyState(ctx context.Context, w io.Writer) error {
 		}
 		return v.Encode(w)
 	}
+	level, err := cmd.from.Level()
+	if err != nil {
+		return err
+	}
 	return cmd.WithClient(func(c *lookupclient.Client) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		state, err := openStateStream(ctx, cmd.App, c, &apiv1.SaveRequest{FeatureLevel: fsm.FeatureLevel, Transient: true})
+		state, err := openStateStream(ctx, cmd.App, c, &apiv1.SaveRequest{FeatureLevel: fsm.FeatureLevel, Transient: true, Level: level})
 		if err == nil {
 			_, err = io.Copy(w, state)
 		}
@@ -213,8 +224,12 @@ func (cmd *saveCmd) copyState(ctx context.Context, w io.Writer) error {
 
 // reportStored tells the cluster that it has a new backup. A server cannot tell that from having sent
 // one: the disk here may be full. The backup is good even if this fails.
-func (cmd *saveCmd) reportStored(ctx context.Context) {
+func (cmd *saveCmd) reportStored(ctx context.Context, info *apiv1.SnapshotInfo) {
 	if cmd.dataDir != "" {
+		return
+	}
+	if cmd.from.IsStale() {
+		source.NoteStale(cmd.App, source.OneServer, info.Index)
 		return
 	}
 	err := cmd.WithClient(func(c *lookupclient.Client) error {
@@ -245,19 +260,6 @@ func linkOrRename(file, path string, force bool) error {
 		}
 	}
 	return os.Rename(file, path)
-}
-
-// syncDir makes a directory's entries durable, unless it is unlistable or its file system cannot
-// sync directories.
-func syncDir(path string) error {
-	f, err := os.Open(path)
-	if err == nil {
-		err = errors.Join(f.Sync(), f.Close())
-	}
-	if errors.Is(err, os.ErrPermission) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) {
-		return nil
-	}
-	return err
 }
 
 func removeIfExists(path string) error {

@@ -125,6 +125,11 @@ func IgnoreEnvironment(flags *pflag.FlagSet, name string) {
 	_ = flags.SetAnnotation(name, notFromEnvironment, []string{}) // fails only for an unknown flag
 }
 
+// HeedEnvironment undoes [IgnoreEnvironment].
+func HeedEnvironment(flags *pflag.FlagSet, name string) {
+	delete(flags.Lookup(name).Annotations, notFromEnvironment)
+}
+
 // AddAlias gives a flag a second name, on the command line and in the environment, and mentions it
 // in the flag's help.
 func AddAlias(flags *pflag.FlagSet, name, alias string) {

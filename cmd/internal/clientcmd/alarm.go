@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -29,12 +31,13 @@ type alarmListCmd struct {
 }
 
 func alarmListCommand(a *cli.App) *cobra.Command {
+	var from source.Flags
 	l := &alarmListCmd{App: a}
 	c := cli.NewCommand("list", "List alarms, and why they are late", cobra.NoArgs, func(ctx context.Context, _ []string) error {
 		if l.limit == 0 {
 			return cli.Usagef("invalid --limit 0: must be at least 1; use --all for no limit")
 		}
-		return a.WithClient(func(c *lookupclient.Client) error { return l.run(ctx, apiv1.NewPlacementsClient(c.Conn())) })
+		return from.Read(a, func(conn grpc.ClientConnInterface) error { return l.run(ctx, conn) })
 	})
 	c.Long = `List alarms, sorted by kind and time. If an alarm's time has passed, the list shows what it waits
 for, and its failures under the current leader.`
@@ -45,17 +48,18 @@ for, and its failures under the current leader.`
 	c.Flags().Uint32Var(&l.limit, "limit", 50, "maximum number of alarms to show")
 	c.Flags().BoolVar(&l.showAll, "all", false, "show all alarms")
 	c.Flags().StringVar(&l.req.PageToken, "page", "", "page token from a previous list with the same filters")
+	from.AddTo(c)
 	a.AddClientFlags(c)
 	return c
 }
 
-func (l *alarmListCmd) run(ctx context.Context, api apiv1.PlacementsClient) error {
+func (l *alarmListCmd) run(ctx context.Context, conn grpc.ClientConnInterface) error {
 	var all apiv1.ListAlarmsResponse
 	err := paginate(l.limit, l.showAll, func(size uint32) (int, bool, error) {
 		ctx, cancel := context.WithTimeout(ctx, l.Timeout)
 		defer cancel()
 		l.req.PageSize = size
-		resp, err := api.ListAlarms(ctx, &l.req)
+		resp, err := apiv1.NewPlacementsClient(conn).ListAlarms(ctx, &l.req)
 		if err != nil {
 			return 0, false, err
 		}
@@ -69,6 +73,9 @@ func (l *alarmListCmd) run(ctx context.Context, api apiv1.PlacementsClient) erro
 	}
 	if err := output.List(&l.Printer, &all, all.Alarms, func(r *output.Rows) { alarmTable(r, all.Alarms) }); err != nil {
 		return err
+	}
+	if len(all.Alarms) == 0 {
+		listFilter{kind: l.req.Kind}.explainEmpty(ctx, l.App, conn)
 	}
 	if all.NextPageToken != "" && l.Printer.Format != output.JSON {
 		l.Logf("more: --page %s, or --all", safetext.Shell(all.NextPageToken))

@@ -2,40 +2,40 @@ package clientcmd
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 // readFlags holds the flags that select the consistency level of a lookup.
 type readFlags struct {
-	consistency  string
+	from         source.Flags
 	maxStaleness time.Duration
 	minIndex     uint64
 }
 
 func (r *readFlags) addTo(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&r.consistency, "consistency", "leased", "consistency level: leased, leader or stale; the first two are linearizable")
-	cli.SetEnum(f, "consistency", "leased", "leader", "stale")
+	r.from.AddTo(c)
+	cli.HeedEnvironment(f, "consistency")
 	f.DurationVar(&r.maxStaleness, "max-staleness", 0, "with --consistency stale: fail if the state may be older than this")
 	f.Uint64Var(&r.minIndex, "min-index", 0, "fail if the state does not include this log index")
 }
 
 func (r *readFlags) level() (apiv1.Level_Name, error) {
-	level, ok := apiv1.Level_Name_value[strings.ToUpper(r.consistency)]
-	if !ok || level == int32(apiv1.Level_UNSPECIFIED) {
-		return 0, cli.Usagef("invalid --consistency %q: must be leased, leader or stale", r.consistency)
+	level, err := r.from.Level()
+	if err != nil {
+		return 0, err
 	}
-	if r.maxStaleness != 0 && apiv1.Level_Name(level) != apiv1.Level_STALE {
+	if r.maxStaleness != 0 && level != apiv1.Level_STALE {
 		return 0, cli.Usagef("--max-staleness requires --consistency stale")
 	}
-	return apiv1.Level_Name(level), nil
+	return level, nil
 }
 
 func (r *readFlags) staleness() *durationpb.Duration {

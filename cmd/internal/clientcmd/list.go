@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/internal/safetext"
-	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -20,6 +22,7 @@ const pageMax = 1000
 
 // List returns the command berth list.
 func List(a *cli.App) *cobra.Command {
+	var from source.Flags
 	l := &listCmd{App: a}
 	var phase string
 	var kept bool
@@ -34,8 +37,9 @@ func List(a *cli.App) *cobra.Command {
 		if l.limit == 0 {
 			return cli.Usagef("invalid --limit 0: must be at least 1; use --all for no limit")
 		}
-		return a.WithClient(func(c *lookupclient.Client) error {
-			l.client, l.api = c, apiv1.NewPlacementsClient(c.Conn())
+		return from.Read(a, func(conn grpc.ClientConnInterface) error {
+			l.stale = from.IsStale()
+			l.conn, l.api = conn, apiv1.NewPlacementsClient(conn)
 			if kept {
 				return l.runKept(ctx)
 			}
@@ -51,6 +55,7 @@ no owner, with what each is waiting for. Each page may then come from a later st
 	c.Example = `  berth list --kind cart --member host-2
   berth list --unsettled
   berth list --kept
+  berth list --member host-2 --snapshot before.berth
   berth list --kind cart --prefix eu/
   berth list --all -o jsonl | jq -r .placement.member | sort | uniq -c`
 	c.Flags().StringVar(&l.req.Kind, "kind", "", "only this kind")
@@ -63,6 +68,7 @@ no owner, with what each is waiting for. Each page may then come from a later st
 	c.Flags().Uint32Var(&l.limit, "limit", 50, "maximum number of placements to show")
 	c.Flags().BoolVar(&l.showAll, "all", false, "show all placements")
 	c.Flags().StringVar(&l.req.PageToken, "page", "", "page token from a previous list with the same filters")
+	from.AddTo(c)
 	a.AddClientFlags(c)
 	return c
 }
@@ -70,7 +76,8 @@ no owner, with what each is waiting for. Each page may then come from a later st
 // listCmd implements berth list.
 type listCmd struct {
 	*cli.App
-	client  *lookupclient.Client
+	conn    grpc.ClientConnInterface
+	stale   bool
 	api     apiv1.PlacementsClient
 	req     apiv1.ListRequest
 	limit   uint32
@@ -82,6 +89,8 @@ type listCmd struct {
 
 func (l *listCmd) run(ctx context.Context) error {
 	left := l.limit
+	progress := l.NewProgress("listing", 0, progressbar.OptionShowCount())
+	defer progress.Done()
 	for {
 		l.req.PageSize = pageMax
 		if !l.showAll {
@@ -95,6 +104,9 @@ func (l *listCmd) run(ctx context.Context) error {
 		if err := l.printPage(resp); err != nil {
 			return err
 		}
+		if !l.OutIsTerminal() { // otherwise the rows show the progress
+			progress.Add(len(resp.Placements))
+		}
 		l.req.PageToken = resp.NextPageToken
 		left -= min(left, uint32(len(resp.Placements)))
 		if resp.NextPageToken == "" || !l.showAll && left == 0 {
@@ -102,7 +114,11 @@ func (l *listCmd) run(ctx context.Context) error {
 			break
 		}
 	}
-	if err := l.fetchHold(ctx, l.client); err != nil {
+	progress.Done()
+	if left == l.limit {
+		l.explainEmpty(ctx)
+	}
+	if err := l.fetchHold(ctx); err != nil {
 		return err
 	}
 	if l.Printer.Format == output.JSON {
@@ -117,6 +133,10 @@ func (l *listCmd) run(ctx context.Context) error {
 		l.Logf("%s more: --page %s, or --all", l.remainingText(), safetext.Shell(l.all.NextPageToken))
 	}
 	return nil
+}
+
+func (l *listCmd) explainEmpty(ctx context.Context) {
+	listFilter{kind: l.req.Kind, member: l.req.Member, prefix: l.req.Prefix}.explainEmpty(ctx, l.App, l.conn)
 }
 
 // remainingText returns the number of placements after the last page, as far as the server counted.
@@ -184,11 +204,13 @@ func sinceText(p *apiv1.Placement) string {
 }
 
 // fetchHold queries the leader for what pending removals are waiting for, if --unsettled is set.
-func (l *listCmd) fetchHold(ctx context.Context, c *lookupclient.Client) error {
-	if !l.req.Unsettled {
+func (l *listCmd) fetchHold(ctx context.Context) error {
+	if !l.req.Unsettled || l.stale {
 		return nil
 	}
-	s, err := cli.ClusterStatus(ctx, c, l.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, l.Timeout)
+	defer cancel()
+	s, err := apiv1.NewClusterClient(l.conn).Status(ctx, &apiv1.StatusRequest{})
 	if err != nil {
 		return err
 	}

@@ -34,6 +34,9 @@ func (l *listCmd) runKept(ctx context.Context) error {
 	if err := output.List(&l.Printer, &all, all.Kept, func(r *output.Rows) { keptTable(r, all.Kept) }); err != nil {
 		return err
 	}
+	if len(all.Kept) == 0 {
+		l.explainEmpty(ctx)
+	}
 	if all.NextPageToken != "" && l.Printer.Format != output.JSON {
 		l.Logf("more: --page %s, or --all", safetext.Shell(all.NextPageToken))
 	}

@@ -10,10 +10,12 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -198,17 +200,19 @@ is 2 if the session holds the lock under another token.`
 }
 
 func (cmd *lockCmd) getCommand() *cobra.Command {
+	var from source.Flags
 	c := cli.NewCommand("get NAME", "Show the holders and waiters of a lock", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		return cmd.WithClient(func(c *lookupclient.Client) error {
+		return from.Read(cmd.App, func(conn grpc.ClientConnInterface) error {
 			ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
 			defer cancel()
-			resp, err := apiv1.NewLocksClient(c.Conn()).GetLock(ctx, &apiv1.GetLockRequest{Name: args[0]})
+			resp, err := apiv1.NewLocksClient(conn).GetLock(ctx, &apiv1.GetLockRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
 			return cmd.Printer.Print(resp, func(r *output.Rows) { lockTable(r, resp.Lock) })
 		})
 	})
+	from.AddTo(c)
 	cmd.AddClientFlags(c)
 	return c
 }
@@ -251,6 +255,7 @@ func timeLeftText(c *apiv1.LockClaim) string {
 }
 
 func (cmd *lockCmd) listCommand() *cobra.Command {
+	var from source.Flags
 	var limit uint32
 	var all bool
 	var req apiv1.ListLocksRequest
@@ -258,24 +263,25 @@ func (cmd *lockCmd) listCommand() *cobra.Command {
 		if limit == 0 {
 			return cli.Usagef("invalid --limit 0: must be at least 1; use --all for no limit")
 		}
-		return cmd.WithClient(func(c *lookupclient.Client) error { return cmd.listLocks(ctx, c, &req, limit, all) })
+		return from.Read(cmd.App, func(conn grpc.ClientConnInterface) error { return cmd.listLocks(ctx, conn, &req, limit, all) })
 	})
 	c.Long = `List the locks that have holders or waiters, sorted by name. Each page is read separately, so the
 pages may show different states.`
 	c.Flags().Uint32Var(&limit, "limit", 50, "maximum number of locks to show")
 	c.Flags().BoolVar(&all, "all", false, "show all locks")
 	c.Flags().StringVar(&req.PageToken, "page", "", "start after this lock name")
+	from.AddTo(c)
 	cmd.AddClientFlags(c)
 	return c
 }
 
-func (cmd *lockCmd) listLocks(ctx context.Context, c *lookupclient.Client, req *apiv1.ListLocksRequest, limit uint32, showAll bool) error {
+func (cmd *lockCmd) listLocks(ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.ListLocksRequest, limit uint32, showAll bool) error {
 	var all apiv1.ListLocksResponse
 	err := paginate(limit, showAll, func(size uint32) (n int, more bool, err error) {
 		ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
 		defer cancel()
 		req.PageSize = size
-		resp, err := apiv1.NewLocksClient(c.Conn()).ListLocks(ctx, req)
+		resp, err := apiv1.NewLocksClient(conn).ListLocks(ctx, req)
 		if err != nil {
 			return 0, false, err
 		}

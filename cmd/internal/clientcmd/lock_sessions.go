@@ -6,14 +6,16 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 func (cmd *lockCmd) sessionsCommand() *cobra.Command {
+	var from source.Flags
 	var limit uint32
 	var all bool
 	var req apiv1.ListSessionsRequest
@@ -21,7 +23,7 @@ func (cmd *lockCmd) sessionsCommand() *cobra.Command {
 		if limit == 0 {
 			return cli.Usagef("invalid --limit 0: must be at least 1; use --all for no limit")
 		}
-		return cmd.WithClient(func(c *lookupclient.Client) error { return cmd.listSessions(ctx, c, &req, limit, all) })
+		return from.Read(cmd.App, func(conn grpc.ClientConnInterface) error { return cmd.listSessions(ctx, conn, &req, limit, all) })
 	})
 	c.Long = `List open sessions, oldest first. Each page is read separately, so the pages may show different
 states.
@@ -32,17 +34,18 @@ two holders. A session without a CALLER has no such protection.`
 	c.Flags().Uint32Var(&limit, "limit", 50, "maximum number of sessions to show")
 	c.Flags().BoolVar(&all, "all", false, "show all sessions")
 	c.Flags().StringVar(&req.PageToken, "page", "", "page token from a previous list")
+	from.AddTo(c)
 	cmd.AddClientFlags(c)
 	return c
 }
 
-func (cmd *lockCmd) listSessions(ctx context.Context, c *lookupclient.Client, req *apiv1.ListSessionsRequest, limit uint32, showAll bool) error {
+func (cmd *lockCmd) listSessions(ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.ListSessionsRequest, limit uint32, showAll bool) error {
 	var all apiv1.ListSessionsResponse
 	err := paginate(limit, showAll, func(size uint32) (n int, more bool, err error) {
 		ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
 		defer cancel()
 		req.PageSize = size
-		resp, err := apiv1.NewSessionsClient(c.Conn()).ListSessions(ctx, req)
+		resp, err := apiv1.NewSessionsClient(conn).ListSessions(ctx, req)
 		if err != nil {
 			return 0, false, err
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
@@ -26,21 +27,16 @@ func Lookup(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		l := &lookupCmd{App: a, readFlags: read, level: level}
 		switch {
 		case explain && history:
 			return cli.Usagef("--explain cannot be combined with --history")
 		case explain:
-			return withOneIdentity(a, ids, args, "--explain", func(l *lookupCmd, id placement.Identity) error {
-				l.readFlags, l.level = read, level
-				return l.explain(ctx, id)
-			})
+			return l.withOneIdentity(ids, args, "--explain", func(id placement.Identity) error { return l.explain(ctx, id) })
 		case history:
-			return withOneIdentity(a, ids, args, "--history", func(l *lookupCmd, id placement.Identity) error { return l.history(ctx, id, limit) })
+			return l.withOneIdentity(ids, args, "--history", func(id placement.Identity) error { return l.history(ctx, id, limit) })
 		}
-		return a.WithClient(func(c *lookupclient.Client) error {
-			l := &lookupCmd{App: a, api: apiv1.NewPlacementsClient(c.Conn()), readFlags: read, level: level}
-			return l.run(ctx, ids, args)
-		})
+		return l.withState(func() error { return l.run(ctx, ids, args) })
 	})
 	c.Aliases = []string{"get"}
 	c.Flags().BoolVar(&explain, "explain", false, "explain the placement of one identity")
@@ -52,7 +48,7 @@ server that served it and the log index. Several identities are read from the sa
 With --consistency leased, a server that holds a read lease responds locally. With --consistency
 leader, the leader confirms its leadership for each call. With --consistency stale, the server
 responds from its local state and reports how old that may be; --max-staleness and --min-index
-reject a state that is too old.
+reject a state that is too old. With --snapshot, a file takes the place of the server.
 
 --explain shows which server responded and why the response is current, when the identity was
 placed, and why its owner was chosen. It also shows how the strategy ranks the members now (rank 1
@@ -65,6 +61,7 @@ removed, on which member, and why. The output also says where the history begins
 	c.Example = `  berth lookup cart/42
   berth lookup cart/42 --explain
   berth lookup cart/42 --history
+  berth lookup cart/42 --snapshot before.berth
   berth lookup cart/42 -o json | jq -r .placement.member`
 	ids.AddFlags(c)
 	read.addTo(c)
@@ -73,7 +70,7 @@ removed, on which member, and why. The output also says where the history begins
 }
 
 // withOneIdentity runs a query that takes exactly one identity. flag names the query in errors.
-func withOneIdentity(a *cli.App, from cli.IdentitySource, args []string, flag string, query func(*lookupCmd, placement.Identity) error) error {
+func (l *lookupCmd) withOneIdentity(from cli.IdentitySource, args []string, flag string, query func(placement.Identity) error) error {
 	if from.Stdin || len(args) != 1 {
 		return cli.Usagef("%s requires exactly one identity argument", flag)
 	}
@@ -81,8 +78,14 @@ func withOneIdentity(a *cli.App, from cli.IdentitySource, args []string, flag st
 	if err != nil {
 		return err
 	}
-	return a.WithClient(func(c *lookupclient.Client) error {
-		return query(&lookupCmd{App: a, api: apiv1.NewPlacementsClient(c.Conn())}, ids[0])
+	return l.withState(func() error { return query(ids[0]) })
+}
+
+// withState connects l to the state that the flags select, and runs a query.
+func (l *lookupCmd) withState(query func() error) error {
+	return l.from.Read(l.App, func(conn grpc.ClientConnInterface) error {
+		l.api = apiv1.NewPlacementsClient(conn)
+		return query()
 	})
 }
 
@@ -210,6 +213,9 @@ func phaseText(p apiv1.Placement_Phase) string { return strings.ToLower(p.String
 func servedBy(r *apiv1.Read) string {
 	if r == nil {
 		return ""
+	}
+	if r.Role == apiv1.Role_UNSPECIFIED { // a file
+		return fmt.Sprintf("%s, index %d", r.ServedBy, r.Index)
 	}
 	s := r.ServedBy + " " + strings.ToLower(r.Role.String())
 	if r.ForwardedBy != "" {

@@ -213,14 +213,17 @@ func (d *demoCmd) collect(r io.Reader) error {
 	return in.Err()
 }
 
-// query saves and verifies a snapshot, lists the members and looks up one identity.
+// query saves and verifies a snapshot, and looks up one identity in the cluster and in the file.
 func (d *demoCmd) query(ctx context.Context) error {
 	file := filepath.Join(d.dir, "demo.berth")
 	sample := placement.Identity{Kind: "file", Key: "src/fmt/print.go"}
 	if _, ok := d.placed[sample]; !ok {
 		sample = slices.MinFunc(slices.Collect(maps.Keys(d.placed)), placement.Identity.Compare)
 	}
-	for _, args := range [][]string{{"snapshot", "save", file}, {"snapshot", "verify", file}, {"member", "list"}, {"lookup", sample.String()}} {
+	for _, args := range [][]string{
+		{"lookup", sample.String()}, {"snapshot", "save", file}, {"snapshot", "verify", file},
+		{"lookup", sample.String(), "--snapshot", file}, {"member", "list", "--snapshot", file},
+	} {
 		out, err := d.command(ctx, args...).Output()
 		d.Logf("     %s", strings.ReplaceAll(strings.ReplaceAll(strings.TrimSpace(string(out)), d.dir, "$DIR"), "\n", "\n     "))
 		if err != nil {

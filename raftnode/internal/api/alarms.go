@@ -27,15 +27,11 @@ func (s *Server) ListAlarms(ctx context.Context, req *apiv1.ListAlarmsRequest) (
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.RequireLeader()
+	t, v, err := s.LeaderQueryView(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.ReadView(ctx)
-	if err != nil {
-		return nil, s.ReadError(ctx, err)
-	}
-	resp := &apiv1.ListAlarmsResponse{Read: s.ReadInfo(ctx, v)}
+	resp := &apiv1.ListAlarmsResponse{Read: s.QueryInfo(ctx, req, v)}
 	size := apimsg.PageSize(req.PageSize, apimsg.PageMax)
 	caller, describer := access.CallerOf(ctx), newKeptDescriber(v)
 	for kind := range v.AlarmKinds() {
@@ -47,7 +43,7 @@ func (s *Server) ListAlarms(ctx context.Context, req *apiv1.ListAlarmsRequest) (
 			last = alarmToken{kind: kind}
 		}
 		for at := range v.AlarmsAfter(kind, last.at) {
-			m := alarmMessage(placement.Identity{Kind: kind, Key: at.Key}, at.Due, t.Driver, describer)
+			m := s.alarmMessage(placement.Identity{Kind: kind, Key: at.Key}, at.Due, t.Driver, describer)
 			if req.Overdue && m.Overdue == nil {
 				break
 			}
@@ -86,15 +82,19 @@ func parseAlarmToken(text string) (alarmToken, error) {
 	return alarmToken{}, apimsg.Invalid("invalid page token: must be the next_page_token of ListAlarms")
 }
 
-// alarmMessage describes an alarm. driver is nil on a follower, which does not know about delays.
-func alarmMessage(id placement.Identity, due uint64, driver *leader.Driver, unplaced keptDescriber) *apiv1.Alarm {
+// alarmMessage describes an alarm. driver is nil unless the leader serves the call: only it knows
+// why an alarm is late.
+func (s *Server) alarmMessage(id placement.Identity, due uint64, driver *leader.Driver, unplaced keptDescriber) *apiv1.Alarm {
 	m := &apiv1.Alarm{Kind: id.Kind, Key: id.Key, Due: apimsg.Timestamp(due)}
-	overdue := time.Since(time.UnixMilli(int64(due)))
-	if driver == nil || overdue < 0 {
+	overdue := s.Now().Sub(time.UnixMilli(int64(due)))
+	if overdue < 0 {
+		return m
+	}
+	m.Overdue = durationpb.New(overdue.Truncate(time.Millisecond))
+	if driver == nil {
 		return m
 	}
 	delay := driver.Alarms.Delay(id)
-	m.Overdue = durationpb.New(overdue.Truncate(time.Millisecond))
 	m.Failures, m.LastFailure = delay.Failures, delay.LastFailure
 	if m.WaitsFor = delay.WaitsFor; m.WaitsFor == "" {
 		e, _ := unplaced.view.Lookup(id)

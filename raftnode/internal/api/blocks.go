@@ -31,11 +31,11 @@ func (s *blockService) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequ
 	if err != nil {
 		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListBlocks")
 	}
-	v, err := s.ReadView(ctx)
+	v, err := s.QueryView(ctx, req)
 	if err != nil {
-		return nil, s.ReadError(ctx, err)
+		return nil, err
 	}
-	resp := &apiv1.ListBlocksResponse{Read: s.ReadInfo(ctx, v)}
+	resp := &apiv1.ListBlocksResponse{Read: s.QueryInfo(ctx, req, v)}
 	last, caller := "", access.CallerOf(ctx)
 	for b := range v.BlocksAfter(string(after)) {
 		if b.Member == "" && !caller.MayUse(b.Identity.Kind) {

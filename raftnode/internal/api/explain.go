@@ -37,7 +37,7 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 		x.Kept = newKeptDescriber(v).message(&k)
 	}
 	if a, ok := v.Alarm(id); ok {
-		x.Alarm = alarmMessage(id, a.Due, s.Backend.Driver(), newKeptDescriber(v))
+		x.Alarm = s.alarmMessage(id, a.Due, s.Backend.Driver(), newKeptDescriber(v))
 	}
 	if c, ok := v.Crash(id); ok {
 		x.Crashes, x.LastCrash, x.LastCrashMember = c.Count, apimsg.Timestamp(c.Last), string(c.Member)

@@ -14,9 +14,12 @@ func (s *Server) History(ctx context.Context, req *apiv1.HistoryRequest) (*apiv1
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.ReadView(ctx)
+	if s.Saved != nil {
+		return nil, apimsg.Invalid("a snapshot has no history of events; berth snapshot diff compares two snapshots")
+	}
+	v, err := s.QueryView(ctx, req)
 	if err != nil {
-		return nil, s.ReadError(ctx, err)
+		return nil, err
 	}
 	g, err := s.RequireGroup()
 	if err != nil {
@@ -24,7 +27,7 @@ func (s *Server) History(ctx context.Context, req *apiv1.HistoryRequest) (*apiv1
 	}
 	limit := apimsg.PageSize(req.Limit, apimsg.PageDefault)
 	h := g.Events().History(id, limit, v.Index)
-	resp := &apiv1.HistoryResponse{AfterIndex: h.After, More: h.More, Read: s.ReadInfo(ctx, v)}
+	resp := &apiv1.HistoryResponse{AfterIndex: h.After, More: h.More, Read: s.QueryInfo(ctx, req, v)}
 	for i := range h.Events {
 		resp.Events = append(resp.Events, apimsg.PlacementEvent(&h.Events[i]))
 	}

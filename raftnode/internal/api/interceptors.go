@@ -31,7 +31,7 @@ func (s *Server) route(ctx context.Context, method string, req any, handler grpc
 	ctx, cancel := serving.WithRequestBudget(ctx, req, serving.BudgetMargin)
 	defer cancel()
 	info := rpcinfo.Of(method)
-	if !info.LeaderOnly {
+	if !info.LeaderOnly || serving.IsStale(req) {
 		resp, err := handler(ctx, req)
 		return resp, apimsg.AsStatus(err)
 	}

@@ -71,11 +71,11 @@ func (s *Server) ListKept(ctx context.Context, req *apiv1.ListKeptRequest) (*api
 	if err != nil {
 		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListKept")
 	}
-	v, err := s.ReadView(ctx)
+	v, err := s.QueryView(ctx, req)
 	if err != nil {
-		return nil, s.ReadError(ctx, err)
+		return nil, err
 	}
-	resp := &apiv1.ListKeptResponse{Read: s.ReadInfo(ctx, v)}
+	resp := &apiv1.ListKeptResponse{Read: s.QueryInfo(ctx, req, v)}
 	var last placement.Identity
 	caller, describer := access.CallerOf(ctx), newKeptDescriber(v)
 	for k := range v.KeptAfter(string(after)) {

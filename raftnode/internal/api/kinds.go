@@ -30,11 +30,11 @@ func (s *kindService) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest
 	if req.PageToken != "" && placement.ValidateKind(req.PageToken) != nil {
 		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListKinds")
 	}
-	v, err := s.ReadView(ctx)
+	v, err := s.QueryView(ctx, req)
 	if err != nil {
-		return nil, s.ReadError(ctx, err)
+		return nil, err
 	}
-	resp := &apiv1.ListKindsResponse{Read: s.ReadInfo(ctx, v)}
+	resp := &apiv1.ListKindsResponse{Read: s.QueryInfo(ctx, req, v)}
 	members, caller := apimsg.LiveMembers(v), access.CallerOf(ctx)
 	for name := range v.Kinds() {
 		if name <= req.PageToken || !caller.MayUse(name) {

@@ -30,11 +30,11 @@ func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListR
 	if holder := tokenServer(req.PageToken); holder != "" && holder != s.Backend.Self().Name {
 		return s.forwardList(ctx, holder, req)
 	}
-	c, err := s.openList(ctx, req, filterHash(&filter))
+	c, err := s.openList(ctx, req, filterHash(&filter, serving.IsStale(req)))
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListResponse{Read: s.ReadInfo(ctx, c.view)}
+	resp := &apiv1.ListResponse{Read: s.QueryInfo(ctx, req, c.view)}
 	if g := s.Backend.Group(); g != nil && req.Unsettled {
 		resp.Hold = holdMessage(g, g.View())
 	}
@@ -104,8 +104,9 @@ func parseListRequest(req *apiv1.ListRequest) (size int, f snapshot.Filter, err 
 	return size, f, nil
 }
 
-// filterHash returns a hash that ties a page token to its filter.
-func filterHash(f *snapshot.Filter) uint32 {
+// filterHash returns a hash that ties a page token to its filter. It also keeps a linearizable list
+// from continuing a stale one.
+func filterHash(f *snapshot.Filter, stale bool) uint32 {
 	h := xxh3.New()
 	for _, text := range []string{f.Kind, f.Prefix, string(f.Member)} {
 		_, _ = h.WriteString(text + "\x00") // never fails; no name contains the separator
@@ -113,6 +114,9 @@ func filterHash(f *snapshot.Filter) uint32 {
 	flags := []byte{byte(f.Phase), 0}
 	if f.Unsettled {
 		flags[1] = 1
+	}
+	if stale {
+		flags[1] |= 2
 	}
 	_, _ = h.Write(flags)
 	return uint32(h.Sum64())
@@ -128,9 +132,9 @@ type cursor struct {
 
 func (s *Server) openList(ctx context.Context, req *apiv1.ListRequest, filter uint32) (cursor, error) {
 	if req.PageToken == "" {
-		v, err := s.ReadView(ctx)
+		v, err := s.QueryView(ctx, req)
 		if err != nil {
-			return cursor{}, s.ReadError(ctx, err)
+			return cursor{}, err
 		}
 		return cursor{view: v, filter: filter}, nil
 	}

@@ -35,6 +35,8 @@ const (
 // listPins retains the views of lists that are being read, so that all pages of a list show the
 // same state.
 type listPins struct {
+	saved *snapshot.View // the state of a file, which also serves the tokens of earlier processes
+
 	mu      sync.Mutex
 	next    uint64
 	list    []*pin
@@ -212,6 +214,10 @@ func (p *listPins) find(token string) (cursor, error) {
 		return cursor{}, apimsg.Invalid("invalid page token: must be the next_page_token of List")
 	}
 	number, index := binary.BigEndian.Uint64(b[0:]), binary.BigEndian.Uint64(b[8:])
+	c := cursor{pin: number, view: p.saved, at: snapshot.Cursor(binary.BigEndian.Uint64(b[16:])), filter: binary.BigEndian.Uint32(b[24:])}
+	if p.saved != nil && p.saved.Index == index {
+		return c, nil
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	x := p.findLocked(number)
@@ -225,5 +231,6 @@ func (p *listPins) find(token string) (cursor, error) {
 			"started too many lists; retry from the first page", index), data, apimsg.RetrySoon).Err()
 	}
 	x.state, x.expires = pinReading, time.Now().Add(pinTTL)
-	return cursor{pin: number, view: x.view, at: snapshot.Cursor(binary.BigEndian.Uint64(b[16:])), filter: binary.BigEndian.Uint32(b[24:])}, nil
+	c.view = x.view
+	return c, nil
 }

@@ -135,6 +135,9 @@ func unclaimedLockError(t serving.Leader, v *snapshot.View, name string) error {
 	if !held {
 		return lockError(t, name, &fsm.Result{Verdict: placement.LockNotFound})
 	}
+	if t.Driver == nil { // a stale read
+		return apimsg.Errorf(apiv1.ReasonLockHeld, map[string]string{"lock": name}, "lock %.80q cannot be granted yet: the cluster was restored, and holders in the previous cluster may rely on their locks", name)
+	}
 	left := claimMessage(t, v, former, c, true).Left.AsDuration()
 	if c.Lost == placement.LockKept {
 		left += lease.Stretch(c.Delay)
@@ -276,15 +279,15 @@ func (s *lockService) GetLock(ctx context.Context, req *apiv1.GetLockRequest) (*
 	if err := validateLockName(req.Name); err != nil {
 		return nil, err
 	}
-	t, v, err := s.LeaderView(ctx)
+	t, v, err := s.LeaderQueryView(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	l, ok := v.Lock(req.Name)
 	if !ok {
-		return nil, unclaimedLockError(t, v, req.Name)
+		return nil, markStale(unclaimedLockError(t, v, req.Name), req, v)
 	}
-	return &apiv1.GetLockResponse{Lock: lockMessage(t, v, l, claimsPerLock), Read: s.ReadInfo(ctx, v)}, nil
+	return &apiv1.GetLockResponse{Lock: lockMessage(t, v, l, claimsPerLock), Read: s.QueryInfo(ctx, req, v)}, nil
 }
 
 // ListLocks returns a page of the locks. The page token is the last name of the previous page.
@@ -293,11 +296,11 @@ func (s *lockService) ListLocks(ctx context.Context, req *apiv1.ListLocksRequest
 	if req.PageToken != "" && placement.ValidateLockName(req.PageToken) != nil {
 		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListLocks")
 	}
-	t, v, err := s.LeaderView(ctx)
+	t, v, err := s.LeaderQueryView(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListLocksResponse{Read: s.ReadInfo(ctx, v)}
+	resp := &apiv1.ListLocksResponse{Read: s.QueryInfo(ctx, req, v)}
 	after := req.PageToken
 	if req.Prefix > after { // Locks starts above its argument, so a lock with exactly this name needs a lookup
 		after = req.Prefix
@@ -341,6 +344,7 @@ func claimMessage(t serving.Leader, v *snapshot.View, name string, c placement.C
 		out.Claimed = apimsg.Timestamp(latest)
 	}
 	switch {
+	case t.Driver == nil: // a stale read
 	case c.Lost != placement.LockKept:
 		out.Left = durationpb.New(t.Driver.Locks.DelayLeft(name, c))
 	case open:

@@ -79,10 +79,14 @@ func openSession(ctx context.Context, t serving.Leader, c fsm.Command) (session 
 }
 
 func sessionMessage(t serving.Leader, v *snapshot.View, s placement.Session) *apiv1.Session {
-	return &apiv1.Session{
+	m := &apiv1.Session{
 		Id: uint64(s.ID), Ttl: durationpb.New(s.TTL), Holder: s.Holder, Owner: s.Owner, Claims: uint32(v.SessionClaimCount(s.ID)),
-		LeaseLeft: durationpb.New(t.Driver.Locks.SessionLeft(s)), Caller: s.Caller,
+		Caller: s.Caller,
 	}
+	if t.Driver != nil {
+		m.LeaseLeft = durationpb.New(t.Driver.Locks.SessionLeft(s))
+	}
+	return m
 }
 
 // KeepSession renews a session's lease for another TTL.
@@ -171,11 +175,11 @@ func (s *lockService) ListSessions(ctx context.Context, req *apiv1.ListSessionsR
 			return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListSessions")
 		}
 	}
-	t, v, err := s.LeaderView(ctx)
+	t, v, err := s.LeaderQueryView(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListSessionsResponse{Read: s.ReadInfo(ctx, v)}
+	resp := &apiv1.ListSessionsResponse{Read: s.QueryInfo(ctx, req, v)}
 	for x := range v.Sessions(placement.SessionID(above)) {
 		if len(resp.Sessions) == size {
 			resp.NextPageToken = strconv.FormatUint(resp.Sessions[size-1].Id, 10)

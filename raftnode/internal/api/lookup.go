@@ -36,7 +36,7 @@ func (s *Server) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.L
 		return &apiv1.LookupResponse{Placement: apimsg.Placement(id, e, owner), Read: s.lookupReadInfo(ctx, a), Explanation: s.explain(a.view, id)}, nil
 	}
 	if err := s.requireSettled(a.view, id, e, owner); err != nil {
-		return nil, err
+		return nil, markStale(err, req, a.view)
 	}
 	return &apiv1.LookupResponse{Placement: apimsg.Placement(id, e, owner), Read: s.lookupReadInfo(ctx, a)}, nil
 }

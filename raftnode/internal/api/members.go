@@ -36,7 +36,7 @@ func (s *memberService) ListMembers(ctx context.Context, req *apiv1.ListMembersR
 	if err != nil {
 		return nil, err
 	}
-	t, v, err := s.LeaderView(ctx)
+	t, v, err := s.LeaderQueryView(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -47,14 +47,15 @@ func (s *memberService) ListMembers(ctx context.Context, req *apiv1.ListMembersR
 		}
 	}
 	slices.SortFunc(members, compareMembers)
-	resp := &apiv1.ListMembersResponse{Read: s.ReadInfo(ctx, v), CompleteIndex: raftgroup.CompleteIndex(v), Name: req.Name}
+	resp := &apiv1.ListMembersResponse{Read: s.QueryInfo(ctx, req, v), CompleteIndex: raftgroup.CompleteIndex(v), Name: req.Name}
 	paged, size, bytes := req.PageSize != 0 || req.PageToken != "", apimsg.PageSize(req.PageSize, apimsg.PageMax), 0
 	for i, m := range members {
 		out := apimsg.Member(m, v.MemberLoad(m.Incarnation))
 		if !raftgroup.Complete(v, m.Ended) {
 			out.State = apiv1.Member_ENDING // a server with a read lease may still report it as an owner
 		}
-		if m.State.Alive() {
+		leaseKnown := m.State.Alive() && t.Driver != nil
+		if leaseKnown {
 			out.LeaseLeft = durationpb.New(t.Driver.LeaseLeft(m.Incarnation))
 		}
 		bytes += proto.Size(out)
@@ -63,7 +64,7 @@ func (s *memberService) ListMembers(ctx context.Context, req *apiv1.ListMembersR
 			break
 		}
 		resp.Members = append(resp.Members, out)
-		if req.Name != "" && m.State.Alive() && t.Driver.Attached(m.Incarnation) {
+		if req.Name != "" && leaseKnown && t.Driver.Attached(m.Incarnation) {
 			resp.ConnectedAddresses = append(resp.ConnectedAddresses, m.Address)
 		}
 	}

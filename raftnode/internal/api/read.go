@@ -3,12 +3,16 @@ package api
 import (
 	"context"
 	"errors"
+	"maps"
+	"strconv"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/raftgroup"
@@ -130,6 +134,9 @@ func (s *Server) awaitMinIndex(ctx context.Context, v *snapshot.View, index uint
 // limit, it queries the leader, because an idle cluster commits nothing that would show the view to
 // be fresh.
 func (s *Server) readStale(ctx context.Context, q readOptions) (readResult, error) {
+	if s.Saved != nil {
+		return s.readSaved(q)
+	}
 	g, err := s.RequireGroup()
 	if err != nil {
 		return readResult{}, err
@@ -161,6 +168,17 @@ func (s *Server) readStale(ctx context.Context, q readOptions) (readResult, erro
 		age = a.age.Round(time.Millisecond).String() + " old"
 	}
 	return readResult{}, apimsg.Errorf(apiv1.ReasonTooStale, nil, "the state of %s is %s, the max staleness is %v, and the leader did not confirm a newer state", s.Backend.Self().Name, age, q.maxStaleness)
+}
+
+// markStale adds the index of v to the metadata of a stale query's error, which has no Read field.
+func markStale(err error, q serving.Query, v *snapshot.View) error {
+	if !serving.IsStale(q) {
+		return err
+	}
+	reason, original, retry := apiv1.ReasonOf(err)
+	data := map[string]string{rpcinfo.StaleIndexKey: strconv.FormatUint(v.Index, 10)}
+	maps.Copy(data, original)
+	return apiv1.Status(reason, status.Convert(err).Message(), data, retry).Err()
 }
 
 // lookupReadInfo returns the Read field of a lookup response.

@@ -54,7 +54,10 @@ func (s *Server) Stop() {
 // Register adds the services to a gRPC server. That server must use [requestlimit.Codec] and accept messages of
 // [requestlimit.ReceiveBytesMax].
 func (s *Server) Register(to grpc.ServiceRegistrar) {
-	g := requestlimit.Registrar{ServiceRegistrar: to, Memory: &s.memory}
+	s.registerServices(requestlimit.Registrar{ServiceRegistrar: to, Memory: &s.memory})
+}
+
+func (s *Server) registerServices(g grpc.ServiceRegistrar) {
 	apiv1.RegisterPlacementsServer(g, s)
 	apiv1.RegisterMembersServer(g, &s.memberService)
 	apiv1.RegisterKindsServer(g, &kindService{Base: s.Base})

@@ -43,24 +43,27 @@ type exportSlots chan struct{}
 // the call. The caller must close the reader. Errors are API errors: Export returns OVERLOADED if
 // too many exports are in progress, and so does a read after the reader has stalled for a minute.
 func (s *snapshotService) Export(ctx context.Context) (io.ReadCloser, error) {
-	return s.export(ctx, fsm.FeatureLevel)
+	return s.export(ctx, &apiv1.SaveRequest{FeatureLevel: fsm.FeatureLevel})
 }
 
 // BackupSent records that a caller has received a whole snapshot as a backup.
 func (s *snapshotService) BackupSent() { s.Backend.Monitor().BackupSent() }
 
-// export is like Export for a reader that supports the given feature level.
-func (s *snapshotService) export(ctx context.Context, level uint32) (io.ReadCloser, error) {
+// export is like Export with the feature level and the consistency of req.
+func (s *snapshotService) export(ctx context.Context, req *apiv1.SaveRequest) (io.ReadCloser, error) {
 	select {
 	case s.exports <- struct{}{}:
 	default:
 		return nil, apimsg.Errorf(apiv1.ReasonOverloaded, nil, "cannot export a snapshot: this server already has the maximum of %d exports in progress", exportsMax)
 	}
-	v, err := s.BoundedReadView(ctx)
+	ctx, cancel := serving.WithBudget(ctx, serving.BudgetMargin) // a stream has no budget of its own
+	defer cancel()
+	v, err := s.QueryView(ctx, req)
 	if err != nil {
 		<-s.exports
 		return nil, err
 	}
+	level := req.GetFeatureLevel()
 	if n := v.AlarmCount(); n > 0 && level < fsm.AlarmLevel {
 		s.Backend.Logger().Warn("a snapshot for an older berth omits all alarms; upgrade the berth that takes backups", "alarms", n)
 	}
@@ -98,7 +101,7 @@ func (s *snapshotService) Save(req *apiv1.SaveRequest, stream grpc.ServerStreami
 		s.BackupSent()
 		return nil
 	}
-	r, err := s.export(stream.Context(), req.GetFeatureLevel())
+	r, err := s.export(stream.Context(), req)
 	if err != nil {
 		return err
 	}
@@ -113,7 +116,7 @@ func (s *snapshotService) Save(req *apiv1.SaveRequest, stream grpc.ServerStreami
 		}
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-			if !req.GetTransient() {
+			if !req.GetTransient() && !serving.IsStale(req) {
 				s.BackupSent()
 			}
 			return nil

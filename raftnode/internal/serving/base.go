@@ -16,6 +16,8 @@ import (
 type Base struct {
 	// Backend is the server.
 	Backend Backend
+	// Saved, if set, is the only state: the handlers serve a snapshot file, and only stale reads.
+	Saved *snapshot.View
 	// Tracer creates spans for the waits within a call. It is nil if tracing is off.
 	Tracer trace.Tracer
 	// Stopping is closed when the server stops. That ends member streams and watches.
@@ -27,6 +29,9 @@ type Base struct {
 
 // Role returns the server's role in the Raft group.
 func (s *Base) Role() apiv1.Role_Name {
+	if s.Saved != nil {
+		return apiv1.Role_UNSPECIFIED
+	}
 	g := s.Backend.Group()
 	if g == nil {
 		return apiv1.Role_FORMING

@@ -1,4 +1,4 @@
-package admincmd
+package backupdir
 
 import (
 	"fmt"
@@ -12,14 +12,14 @@ import (
 // restoredPrefix starts the name of an empty file that records a restore. The generation follows.
 const restoredPrefix = ".berth-restored-"
 
-// dirsOf returns the directory of a snapshot file, followed by that of path if it is a link. A pipe
+// Of returns the directory of a snapshot file, followed by that of path if it is a link. A pipe
 // has none.
-func dirsOf(path string) []backupDir {
+func Of(path string) []Dir {
 	target, err := filepath.EvalSymlinks(path)
 	if err != nil || !isRegular(target) {
 		return nil
 	}
-	return slices.Compact([]backupDir{backupDir(filepath.Dir(target)), backupDir(filepath.Dir(path))})
+	return slices.Compact([]Dir{Dir(filepath.Dir(target)), Dir(filepath.Dir(path))})
 }
 
 func isRegular(path string) bool {
@@ -27,9 +27,9 @@ func isRegular(path string) bool {
 	return err == nil && about.Mode().IsRegular()
 }
 
-// highestGeneration returns the highest generation of the snapshots and the recorded restores in d,
+// HighestGeneration returns the highest generation of the snapshots and the recorded restores in d,
 // and the file that has it. It skips what it cannot read.
-func (d backupDir) highestGeneration() (highest uint16, path string) {
+func (d Dir) HighestGeneration() (highest uint16, path string) {
 	entries, _ := os.ReadDir(string(d))
 	for _, e := range entries {
 		if generation := d.generationOf(e.Name()); generation > highest {
@@ -40,7 +40,7 @@ func (d backupDir) highestGeneration() (highest uint16, path string) {
 }
 
 // generationOf returns the generation that a file shows, or zero.
-func (d backupDir) generationOf(name string) uint16 {
+func (d Dir) generationOf(name string) uint16 {
 	if number, ok := strings.CutPrefix(name, restoredPrefix); ok {
 		if generation, err := strconv.ParseUint(number, 10, 16); err == nil {
 			return uint16(generation)
@@ -56,13 +56,13 @@ func (d backupDir) generationOf(name string) uint16 {
 	return h.Generation
 }
 
-// recordRestore records that a generation is taken, before its cluster has saved a backup.
-func (d backupDir) recordRestore(generation uint16) error {
+// RecordRestore records that a generation is taken, before its cluster has saved a backup.
+func (d Dir) RecordRestore(generation uint16) error {
 	// O_EXCL follows no link, which matters if root restores from another user's directory.
 	f, err := os.OpenFile(d.path(fmt.Sprint(restoredPrefix, generation)), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
 		return err
 	}
 	_ = f.Close()
-	return syncDir(string(d))
+	return d.Sync()
 }

@@ -1,4 +1,6 @@
-package admincmd
+// Package backupdir manages a directory of backups: their names, their order, and the generations that
+// restores have taken.
+package backupdir
 
 import (
 	"cmp"
@@ -10,13 +12,14 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/berth/berth/snapshot"
 )
 
-// backupDir is the path of a directory that berth snapshot save --keep fills.
-type backupDir string
+// Dir is the path of a directory that berth snapshot save --keep fills.
+type Dir string
 
 // backupName matches TIME-CLUSTER.berth. The names sort by time.
 var backupName = regexp.MustCompile(`^\d{8}T\d{6}\.\d{3}Z-(.+)\.berth$`)
@@ -29,13 +32,14 @@ const (
 	partialAgeMax = time.Hour
 )
 
-func (d backupDir) pathFor(cluster string, now time.Time) string {
+// PathFor returns the path for a backup of a cluster that is saved now.
+func (d Dir) PathFor(cluster string, now time.Time) string {
 	return filepath.Join(string(d), now.UTC().Format(backupTimeLayout)+"-"+url.PathEscape(cluster)+".berth")
 }
 
-// createTemp creates the directory if necessary, and a file for the next backup. It first deletes
+// CreateTemp creates the directory if necessary, and a file for the next backup. It first deletes
 // abandoned files, which may have filled the disk.
-func (d backupDir) createTemp() (*os.File, error) {
+func (d Dir) CreateTemp() (*os.File, error) {
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return nil, fmt.Errorf("--keep needs a directory: %w", err)
 	}
@@ -55,7 +59,7 @@ func (d backupDir) createTemp() (*os.File, error) {
 }
 
 // names returns the names of the backups, sorted.
-func (d backupDir) names() (names []string, _ error) {
+func (d Dir) names() (names []string, _ error) {
 	entries, err := os.ReadDir(string(d))
 	for _, e := range entries {
 		if e.Type().IsRegular() && backupName.MatchString(e.Name()) {
@@ -65,9 +69,9 @@ func (d backupDir) names() (names []string, _ error) {
 	return names, err
 }
 
-func (d backupDir) path(name string) string { return filepath.Join(string(d), name) }
+func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
 
-func (d backupDir) header(name string) (snapshot.Header, error) {
+func (d Dir) header(name string) (snapshot.Header, error) {
 	f, err := os.Open(d.path(name))
 	if err != nil {
 		return snapshot.Header{}, err
@@ -80,7 +84,7 @@ func (d backupDir) header(name string) (snapshot.Header, error) {
 // oldest first. It orders them by log index and then by name, so that all processes agree whatever
 // their clocks say. A corrupt header counts as the oldest. A file that this process cannot read is
 // omitted, because another process may know it as the newest.
-func (d backupDir) series(names []string, like string) (series []string) {
+func (d Dir) series(names []string, like string) (series []string) {
 	cluster := func(name string) string { return backupName.FindStringSubmatch(name)[1] }
 	index := map[string]uint64{}
 	for _, name := range names {
@@ -97,9 +101,9 @@ func (d backupDir) series(names []string, like string) (series []string) {
 	return series
 }
 
-// newest returns the path of the newest backup of the cluster that saved last. If the last file is
+// Newest returns the path of the newest backup of the cluster that saved last. If the last file is
 // unreadable, it returns that file, so that the caller does not silently use an older state.
-func (d backupDir) newest() (string, error) {
+func (d Dir) Newest() (string, error) {
 	names, err := d.names()
 	if err != nil {
 		return "", err
@@ -115,13 +119,13 @@ func (d backupDir) newest() (string, error) {
 	return d.path(last), nil
 }
 
-// prune deletes the oldest backups of the cluster that saved belongs to, until keep are left. It
+// Prune deletes the oldest backups of the cluster that saved belongs to, until keep are left. It
 // returns the names of all remaining backups.
 //
 // It deletes only backups that are older than saved, which the caller has verified. So concurrent
 // processes never delete the newest one. It keeps the backups of other clusters, because an empty
 // cluster that replaced a lost one would otherwise delete them all.
-func (d backupDir) prune(saved string, keep int) (left []string, _ error) {
+func (d Dir) Prune(saved string, keep int) (left []string, _ error) {
 	names, err := d.names()
 	if err != nil {
 		return nil, err
@@ -130,7 +134,9 @@ func (d backupDir) prune(saved string, keep int) (left []string, _ error) {
 	series := d.series(names, saved)
 	older := slices.Index(series, saved) // -1 if a newer backup has already replaced it
 	for i := range min(older, len(series)-keep) {
-		err = errors.Join(err, removeIfExists(d.path(series[i])))
+		if failed := os.Remove(d.path(series[i])); !errors.Is(failed, os.ErrNotExist) {
+			err = errors.Join(err, failed)
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -138,13 +144,26 @@ func (d backupDir) prune(saved string, keep int) (left []string, _ error) {
 	return d.names()
 }
 
-// previousBackup returns the path of the same cluster's backup before the one at path, or "".
-func previousBackup(path string) string {
-	d, name := backupDir(filepath.Dir(path)), filepath.Base(path)
+// Previous returns the path of the same cluster's backup before the one at path, or "".
+func Previous(path string) string {
+	d, name := Dir(filepath.Dir(path)), filepath.Base(path)
 	names, _ := d.names()
 	earlier := names[:max(0, slices.Index(names, name))]
 	if series := d.series(earlier, name); len(series) > 0 {
 		return d.path(series[len(series)-1])
 	}
 	return ""
+}
+
+// Sync makes a directory's entries durable, unless it is unlistable or its file system cannot
+// sync directories.
+func (d Dir) Sync() error {
+	f, err := os.Open(string(d))
+	if err == nil {
+		err = errors.Join(f.Sync(), f.Close())
+	}
+	if errors.Is(err, os.ErrPermission) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) {
+		return nil
+	}
+	return err
 }

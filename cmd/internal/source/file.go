@@ -1,0 +1,94 @@
+package source
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/berth/berth/cmd/internal/backupdir"
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/internal/safetext"
+	"github.com/berth/berth/snapshot"
+)
+
+// Stdio is the file name that stands for standard input or output.
+const Stdio = "-"
+
+// File is a verified snapshot file.
+type File struct {
+	Path   string
+	Size   uint64
+	SHA256 string // in hexadecimal
+	View   *snapshot.View
+}
+
+// Origin describes the file for [NoteStale].
+func (f *File) Origin() string {
+	origin := "the state in " + f.Path
+	if f.View.Time != 0 {
+		origin += " of " + time.UnixMilli(int64(f.View.Time)).UTC().Format(time.DateTime) + " UTC"
+	}
+	return origin
+}
+
+// ReadFile reads and verifies a snapshot file. The path may also be [Stdio], or a directory for its
+// newest backup.
+func ReadFile(a *cli.App, path string) (*File, error) {
+	if path == Stdio {
+		return DecodeFile(a, a.In, path, 0)
+	}
+	if about, err := os.Stat(path); err == nil && about.IsDir() {
+		if path, err = backupdir.Dir(path).Newest(); err != nil {
+			return nil, &cli.ExitError{Status: cli.ExitCheckFailed, Err: err}
+		}
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, &cli.ExitError{Status: cli.ExitNotFound, Err: err}
+	}
+	defer func() { _ = f.Close() }()
+	size := int64(0)
+	if about, err := f.Stat(); err == nil {
+		size = about.Size()
+	}
+	return DecodeFile(a, f, path, size)
+}
+
+// DecodeFile reads and verifies the snapshot in r. size is zero if it is unknown.
+func DecodeFile(a *cli.App, r io.Reader, path string, size int64) (*File, error) {
+	sum, n := sha256.New(), byteCounter(0)
+	bar := a.NewByteProgress("reading "+filepath.Base(path), size)
+	v, err := snapshot.Decode(io.TeeReader(r, io.MultiWriter(sum, &n, bar)))
+	bar.Done()
+	if err != nil {
+		return nil, badSnapshot(path, err)
+	}
+	return &File{Path: path, Size: uint64(n), SHA256: hex.EncodeToString(sum.Sum(nil)), View: v}, nil
+}
+
+// badSnapshot returns the error for an unusable snapshot file.
+func badSnapshot(path string, err error) error {
+	next := "save a new snapshot; the servers have their own copies of the state"
+	if previous := backupdir.Previous(path); previous != "" {
+		next = "try the previous backup, which lacks the later changes: berth snapshot verify " + safetext.Shell(previous)
+	}
+	var newer *snapshot.NewerFormatError
+	if errors.As(err, &newer) {
+		next = "use the version of berth that saved it, or a newer one"
+	}
+	return &cli.ExitError{Status: cli.ExitCheckFailed, Err: fmt.Errorf("%s: %w", path, err), Hint: next}
+}
+
+// byteCounter counts the bytes that are written to it.
+type byteCounter uint64
+
+// Write implements io.Writer.
+func (c *byteCounter) Write(b []byte) (int, error) {
+	*c += byteCounter(len(b))
+	return len(b), nil
+}
