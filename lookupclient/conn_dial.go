@@ -84,8 +84,10 @@ func describeDialError(err error) string {
 		return "connection refused: nothing is listening on this port"
 	case errors.Is(err, context.DeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
 		return "connection timed out"
+	case strings.Contains(err.Error(), "tls: no application protocol"):
+		return "this is not the server's gRPC port, but probably its HTTP port"
 	case strings.Contains(err.Error(), "remote error: tls: "):
-		return "the server does not trust this certificate (see its log for the reason): " + err.Error()
+		return "the server does not trust this certificate (see its log for the reason), or this is its Raft port: " + err.Error()
 	}
 	return err.Error()
 }

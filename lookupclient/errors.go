@@ -117,7 +117,7 @@ func (e *Error) Error() string {
 	if e.Attempts > 1 {
 		s += fmt.Sprintf(" (%d attempts, the last: %s)", e.Attempts, e.LastReason)
 	}
-	return safetext.Line(s)
+	return safetext.Message(s)
 }
 
 // Unwrap returns the underlying gRPC error.

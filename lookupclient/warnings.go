@@ -83,7 +83,7 @@ func (h safeHandler) Handle(ctx context.Context, r slog.Record) error {
 	safe := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	r.Attrs(func(a slog.Attr) bool {
 		text := a.Value.Resolve().String()
-		if line := safetext.Line(text); line != text && a.Key != stackKey {
+		if line := safetext.Message(text); line != text && a.Key != stackKey {
 			a.Value = slog.StringValue(line)
 		}
 		safe.AddAttrs(a)

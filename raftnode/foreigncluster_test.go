@@ -212,3 +212,55 @@ func TestForeignCluster_ProbesItsOldAddress(t *testing.T) {
 		}
 	})
 }
+
+// Three servers start without --join, and then with it. The first to restart meets no other cluster, so
+// it serves, and the later ones neither serve nor stop it. Once it is gone, another may serve.
+func TestForeignCluster_EarlierStartAlone(t *testing.T) {
+	join, expect := []string(nil), 1
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Join, c.Expect = join, expect }, func(t *testing.T, c *raftnodetest.Cluster) {
+		wantReady := func(want ...bool) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			for i, s := range c.Servers {
+				if got := s.Node != nil && s.Node.Ready(t.Context()) == nil; got != want[i] {
+					t.Fatalf("%s is ready: %t, want %t", s.Name, got, want[i])
+				}
+			}
+		}
+		wantReady(true, true, true)
+		for _, s := range c.Servers {
+			s.Stop()
+		}
+		join, expect = []string{"s1:7421", "s2:7421", "s3:7421"}, 3
+		for _, s := range c.Servers {
+			s.Start()
+			wantReady(true, false, false)
+		}
+		c.Servers[0].Stop()
+		wantReady(false, false, false)
+		c.Servers[1].Stop()
+		wantReady(false, false, true)
+	})
+}
+
+// One of three new servers lacks --join, so it forms a cluster alone. The others must join that cluster,
+// and not count the server for a second one. The delay lets all three decide before they hear the news.
+func TestForeignCluster_OneStartsWithoutJoin(t *testing.T) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
+		c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421"}, 3
+		if c.Name == "s3" {
+			c.Join, c.Expect = nil, 1
+		}
+	}, func(t *testing.T, c *raftnodetest.Cluster) {
+		for _, host := range []string{"s1", "s2"} {
+			c.Network.Delay("s3", host, 7*time.Millisecond)
+		}
+		time.Sleep(20 * time.Second)
+		for _, s := range c.Servers {
+			if got, want := s.Node.Cluster(), c.Servers[2].Node.Cluster(); got != want {
+				t.Fatalf("%s is in cluster %q, want %q", s.Name, got, want)
+			}
+		}
+		nodetest.AwaitConvergence(t, c, 3)
+	})
+}

@@ -54,6 +54,8 @@ func (n *Node) readinessChecks(ctx context.Context, exclude func(string) bool) [
 			return false, serving.NotTakenIn
 		case g != nil:
 			return true, n.Cluster()
+		case n.bootstrap.Rivals() != "":
+			return false, "the server once started alone, and --join leads to another cluster; see berth status"
 		case n.Cluster() != "":
 			return false, "the server is loading its state or, after a restore, waiting for the previous cluster's leases to expire"
 		}
@@ -104,14 +106,31 @@ func (n *Node) Ready(ctx context.Context) error {
 }
 
 // WaitsForPeers reports whether the server cannot become ready until other servers respond: it has
-// no cluster, or it has loaded its state and knows no leader.
+// no cluster, it does not serve beside another, or it has loaded its state and knows no leader.
 func (n *Node) WaitsForPeers() bool {
 	g := n.group()
 	if g == nil {
-		return n.Cluster() == ""
+		return n.Cluster() == "" || n.bootstrap.Rivals() != ""
 	}
 	leader, _ := g.Leader()
 	return leader == ""
+}
+
+// problems returns what keeps the server from forming or joining its cluster, each with the next step.
+func (n *Node) problems() (list []string) {
+	if rivals := n.bootstrap.Rivals(); rivals != "" {
+		list = append(list, rivals)
+	}
+	if n.WaitsForPeers() {
+		list = append(list, n.bootstrap.Obstacles()...)
+		if cause := n.loopback.cause.Load(); cause != nil {
+			list = append(list, "is unreachable from other machines: "+*cause+"; listen on :PORT, and pass the host in --advertise")
+		}
+	}
+	for i := range list {
+		list[i] = n.config.Name + " " + list[i]
+	}
+	return list
 }
 
 func allOK(list []readinessCheck) bool {

@@ -25,14 +25,15 @@ import (
 
 // Node is a running server. Its methods are safe for concurrent use.
 type Node struct {
-	addresses
+	addresses // as advertised
 	*security
 
-	config  Config       // with defaults
-	started time.Time    // when Open was called
-	dir     *storage.Dir // locked until the shutdown ends
-	api     *api.Server  // handles the calls of clients and of forwarding peers
-	servers *servers     // the gRPC and HTTP servers; set by listen
+	listening addresses    // what the ports are bound to
+	config    Config       // with defaults
+	started   time.Time    // when Open was called
+	dir       *storage.Dir // locked until the shutdown ends
+	api       *api.Server  // handles the calls of clients and of forwarding peers
+	servers   *servers     // the gRPC and HTTP servers; set by listen
 
 	metrics   *metrics
 	monitor   *diagnosis.Monitor // records failures and backups for the status
@@ -65,7 +66,7 @@ type Node struct {
 	}
 }
 
-// addresses are those that a server advertises.
+// addresses are those of a server's ports.
 type addresses struct{ raftAddress, grpcAddress, httpAddress string }
 
 // Open starts a server. It returns as soon as the server listens, which may be before the cluster
@@ -86,6 +87,7 @@ func Open(c Config) (*Node, error) {
 	n.tracing = newTracing(c.TracerProvider)
 	n.security = newSecurity(&n.config, &n.addresses)
 	n.api = api.New(backend{n}, n.tracing.tracer)
+	n.api.Problems = n.problems
 	n.api.Stops = n.config.stopLog()
 	if err := n.open(); err != nil {
 		n.cancel(err)
@@ -148,6 +150,7 @@ func (n *Node) openRaftPort() (err error) {
 	n.port.LimitHandshakes(func() int { return c.connectionBudget().Handshakes })
 	n.loopback.add(c, "--raft-addr", c.RaftAddress, n.port.Address())
 	n.raftAddress = c.advertisedAddress(c.RaftAddress, n.port.Address())
+	n.listening.raftAddress = n.port.Address().String()
 	n.bootstrap.Bind(n.port, n.raftAddress)
 
 	n.peers = peer.NewPool(n.ctx, peer.PoolConfig{
@@ -430,3 +433,8 @@ func (n *Node) GRPCAddr() string { return n.grpcAddress }
 
 // HTTPAddr returns the advertised address of the HTTP port.
 func (n *Node) HTTPAddr() string { return n.httpAddress }
+
+// ListenAddrs returns the addresses that the ports are bound to, which may differ from the advertised ones.
+func (n *Node) ListenAddrs() (grpc, http, raft string) {
+	return n.listening.grpcAddress, n.listening.httpAddress, n.listening.raftAddress
+}

@@ -88,6 +88,7 @@ func (n *Node) listen() error {
 	}
 	n.loopback.add(&n.config, "--grpc-addr", n.config.GRPCAddress, grpcListener.Addr())
 	n.loopback.add(&n.config, "--http-addr", n.config.HTTPAddress, webListener.Addr())
+	n.listening.grpcAddress, n.listening.httpAddress = grpcListener.Addr().String(), webListener.Addr().String()
 	conns := newConnectionTable(&n.config, n.metrics.registry)
 	grpcListener = n.keys.Listener(conns.Listener(grpcListener), mtls.Members, "h2")
 	webListener = n.keys.Listener(conns.Listener(webListener), mtls.Anybody, "http/1.1")

@@ -8,14 +8,18 @@ import (
 	"unicode/utf16"
 )
 
-// Lines is [Line] for text of several lines: it keeps line feeds.
+// Lines is [Line] for text of several lines: it keeps line feeds, and indents with spaces for tabs.
 func Lines(s string) string {
 	lines := strings.Split(s, "\n")
 	for i, line := range lines {
-		lines[i] = Line(line)
+		text := strings.TrimLeft(line, "\t")
+		lines[i] = strings.Repeat("  ", len(line)-len(text)) + Line(text)
 	}
 	return strings.Join(lines, "\n")
 }
+
+// Message is [Line] for the message of an error. It puts "; " between the lines of [errors.Join].
+func Message(s string) string { return Line(strings.ReplaceAll(s, "\n", "; ")) }
 
 // JSON escapes the characters in encoded JSON that [Line] replaces and that encoders write
 // unescaped, such as U+202E. The result decodes to the same value.

@@ -22,3 +22,12 @@ func TestLine(t *testing.T) {
 		}
 	}
 }
+
+func TestLayoutIsNotGarbled(t *testing.T) {
+	if got, want := safetext.Lines("Did you mean this?\n\ta\tb"), "Did you mean this?\n  a�b"; got != want {
+		t.Errorf("Lines = %q, want %q", got, want)
+	}
+	if got, want := safetext.Message("a\nb\x1b"), "a; b�"; got != want {
+		t.Errorf("Message = %q, want %q", got, want)
+	}
+}

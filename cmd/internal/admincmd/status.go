@@ -1,12 +1,12 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -33,6 +33,8 @@ func Status(a *cli.App) *cobra.Command {
 		return a.WithClient(func(c *lookupclient.Client) error { return cmd.status(ctx, c, wait) })
 	})
 	c.Long = `Show the cluster's status as the leader sees it. If there is no leader, show each server's own view.
+The command also queries every address in --server. It names a server that cannot form or join the
+cluster, with the cause and the next step, and addresses that belong to separate clusters.
 
 The exit status is 4 if no server responds, or if a majority responds but has no leader. It is 8 if
 only a minority responds, or if the servers have any other problem.
@@ -44,7 +46,7 @@ that differ and an old backup. They affect neither the exit status nor --wait wi
 READ LEASE is how much longer a server may serve lookups locally. "-" is normal for a server that
 has had no recent lookups.`
 	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the cluster to become healthy")
-	c.Flags().BoolVar(&cmd.strict, "strict", false, "treat warnings as problems, except SHORT_LEASE and SLOW_NETWORK")
+	c.Flags().BoolVar(&cmd.strict, "strict", false, "treat warnings as problems, except SHORT_LEASE, SLOW_NETWORK and ADDRESS_UNREACHABLE")
 	c.Flags().BoolVar(&cmd.callers, "callers", false, "also show the busiest callers of the past minute")
 	a.AddClientFlags(c)
 	return c
@@ -55,6 +57,9 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 	begin := time.Now()
 	for {
 		resp, err := cli.ClusterStatus(ctx, c, cmd.Timeout)
+		if err == nil {
+			cmd.poll(ctx, cmd.givenAddresses()).amend(resp)
+		}
 		good := err == nil && resp.Healthy && len(resp.Problems) == 0 && (!cmd.strict || !slices.ContainsFunc(resp.Warnings, isFault))
 		if !good && time.Since(begin) < wait {
 			select {
@@ -78,17 +83,24 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 	}
 }
 
-// reportNoLeader handles a failed status call. If the cause is a missing leader or quorum, it
-// prints each server's own view, which shows which servers are down. It returns any other cause
-// unchanged.
+// leaderlessReasons are the failures of a status call that the servers' own views can explain.
+var leaderlessReasons = []apiv1.Reason{apiv1.ReasonNoLeader, apiv1.ReasonNoQuorum, apiv1.ReasonClusterMismatch}
+
+// reportNoLeader handles a failed status call. If the cause is a missing leader or quorum, or a mix of
+// clusters, it prints each server's own view. It returns any other cause unchanged.
 func (cmd *statusCmd) reportNoLeader(ctx context.Context, c *lookupclient.Client, cause error, show func(*apiv1.StatusResponse, func(*output.Rows)) error) error {
 	var e *lookupclient.Error
-	if !errors.As(cause, &e) || e.Reason != apiv1.ReasonNoLeader && e.Reason != apiv1.ReasonNoQuorum || ctx.Err() != nil {
+	if !errors.As(cause, &e) || !slices.Contains(leaderlessReasons, e.Reason) || ctx.Err() != nil {
 		return cause
 	}
-	resp := cmd.pollServers(ctx, c)
+	polled := cmd.pollCluster(ctx, c)
+	separate := polled.separateClusters() != ""
+	if e.Reason == apiv1.ReasonClusterMismatch && !separate {
+		return cause
+	}
+	resp := polled.status()
 	// a restarted server may not know its peers yet, so the poll may have counted only that server
-	if e.Reason == apiv1.ReasonNoQuorum {
+	if e.Reason == apiv1.ReasonNoQuorum || separate {
 		resp.Healthy = false
 	}
 	err := show(resp, func(r *output.Rows) {
@@ -96,75 +108,30 @@ func (cmd *statusCmd) reportNoLeader(ctx context.Context, c *lookupclient.Client
 		if !resp.Healthy {
 			word = "NO MAJORITY"
 		}
-		r.Line("cluster %s   %s   term %d, no leader: showing each server's own view", resp.Cluster, word, resp.Term)
+		if separate {
+			r.Line("SEPARATE CLUSTERS: showing each server's own view")
+		} else {
+			r.Line("cluster %s   %s   term %d, no leader: showing each server's own view", cmp.Or(resp.Cluster, "not formed"), word, resp.Term)
+		}
 		r.Line("")
 		serverTable(r, resp.Servers)
 		if resp.Generation != nil {
 			r.Line("")
 			r.Line("generation %d", *resp.Generation)
 		}
+		r.Line("")
+		for _, p := range resp.Problems {
+			r.Line("! %s", p)
+		}
 	})
+	if cmd.Printer.Format == output.Table && (separate || resp.Cluster == "") { // the reason's own hint is to retry
+		cause = &cli.ExitError{Status: cli.ExitStatus(e.Reason), Err: fmt.Errorf("%s  the servers have not formed one cluster", e.Reason), Hint: `follow the lines that start with "!"`}
+	}
 	if err != nil || resp.Healthy {
 		return errors.Join(err, cause)
 	}
 	cmd.Report(ctx, cause)
 	return &cli.ExitError{Status: cli.ExitCheckFailed}
-}
-
-// serverStatusTimeout bounds the status call to one server.
-const serverStatusTimeout = time.Second
-
-// pollServers queries the status of every discovered server or, if discovery fails, of every
-// configured one. The result is healthy if a majority responds.
-func (cmd *statusCmd) pollServers(ctx context.Context, c *lookupclient.Client) *apiv1.StatusResponse {
-	ctx, cancel := context.WithTimeout(ctx, 3*serverStatusTimeout)
-	defer cancel()
-	addresses, files := cmd.Endpoints()
-	if len(addresses) == 0 {
-		addresses = []string{lookupclient.DefaultServer}
-	}
-	if d, err := apiv1.NewClusterClient(c.Conn()).Discover(ctx, &apiv1.DiscoverRequest{}); err == nil && len(d.GetServers().GetAddresses()) > 0 {
-		addresses = d.Servers.Addresses
-	}
-	var tasks sync.WaitGroup
-	list := make([]*apiv1.ServerStatusResponse, len(addresses))
-	for i, address := range addresses {
-		tasks.Go(func() { list[i] = cmd.serverStatus(ctx, address, files) })
-	}
-	tasks.Wait()
-	resp, up := &apiv1.StatusResponse{Problems: []string{"no leader"}}, 0
-	for i, s := range list {
-		if s == nil {
-			resp.Servers = append(resp.Servers, &apiv1.ServerInfo{GrpcAddress: addresses[i]})
-			resp.Problems = append(resp.Problems, addresses[i]+" does not respond")
-			continue
-		}
-		up++
-		resp.Cluster, resp.Term = s.Cluster, max(resp.Term, s.Term)
-		if s.Generation != nil {
-			resp.Generation = new(max(resp.GetGeneration(), *s.Generation))
-		}
-		resp.Servers = append(resp.Servers, &apiv1.ServerInfo{Name: s.Name, Role: s.Role, Reachable: true, Index: s.Index, Digest: s.Digest, ReadLease: s.ReadLease,
-			GrpcAddress: s.GrpcAddress, RaftAddress: s.RaftAddress, HttpAddress: s.HttpAddress, Version: s.Version})
-	}
-	resp.Healthy = up > len(list)/2
-	return resp
-}
-
-// serverStatus returns the status of one server, or nil if it does not respond.
-func (cmd *statusCmd) serverStatus(ctx context.Context, address string, files lookupclient.TLSFiles) *apiv1.ServerStatusResponse {
-	c, err := lookupclient.Open(lookupclient.Config{Servers: []string{address}, ServersOnly: true, Timeout: serverStatusTimeout, TLS: files})
-	if err != nil {
-		return nil
-	}
-	defer func() { _ = c.Close() }()
-	ctx, cancel := context.WithTimeout(ctx, serverStatusTimeout)
-	defer cancel()
-	s, err := apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, &apiv1.ServerStatusRequest{})
-	if err != nil {
-		return nil
-	}
-	return s
 }
 
 func (cmd *statusCmd) table(r *output.Rows, s *apiv1.StatusResponse) {
@@ -244,5 +211,5 @@ func serverTable(r *output.Rows, list []*apiv1.ServerInfo) {
 
 // isFault is false for advice about settings that an operator may have chosen. It would never pass.
 func isFault(w *apiv1.Warning) bool {
-	return w.Code != apiv1.Warning_SHORT_LEASE && w.Code != apiv1.Warning_SLOW_NETWORK
+	return w.Code != apiv1.Warning_SHORT_LEASE && w.Code != apiv1.Warning_SLOW_NETWORK && w.Code != apiv1.Warning_ADDRESS_UNREACHABLE
 }

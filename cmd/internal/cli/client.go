@@ -69,6 +69,17 @@ func (a *App) WithCachingClient(size int, log *slog.Logger, f func(*lookupclient
 	return a.withClient(lookupclient.Config{Cache: size}, f)
 }
 
+// ServerStatus returns the status of the server at one address, whichever cluster it belongs to.
+func (a *App) ServerStatus(ctx context.Context, address string) (*apiv1.ServerStatusResponse, error) {
+	_, files := a.Endpoints()
+	c, err := lookupclient.Open(lookupclient.Config{Servers: []string{address}, ServersOnly: true, Attempts: 1, TLS: files, CRLFile: a.CRLFile, Dial: a.Dial})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = c.Close() }()
+	return apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, &apiv1.ServerStatusRequest{})
+}
+
 // withClient completes config from the flags, calls f with such a client, and closes it.
 func (a *App) withClient(config lookupclient.Config, f func(*lookupclient.Client) error) error {
 	if a.Timeout <= 0 || a.Timeout > time.Minute {

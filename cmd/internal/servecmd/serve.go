@@ -226,8 +226,11 @@ func (s *serveCmd) explainSlot(err error) error {
 
 // announce prints the server's addresses on standard output. Collectors often merge that with the
 // log, so the line is a JSON log record if the others are.
-func (s *serveCmd) announce(self *apiv1.ServerStatusResponse) error {
+func (s *serveCmd) announce(node *raftnode.Node, self *apiv1.ServerStatusResponse) error {
 	line := fmt.Sprintf("%s listens: gRPC %s, HTTP %s, Raft %s", self.Name, self.GrpcAddress, self.HttpAddress, self.RaftAddress)
+	if grpc, http, raft := node.ListenAddrs(); grpc != self.GrpcAddress || http != self.HttpAddress || raft != self.RaftAddress {
+		line += fmt.Sprintf(" (as advertised; bound to %s, %s, %s)", grpc, http, raft)
+	}
 	if s.format == "json" && s.Printer.Format == output.Table {
 		hclog.New(&hclog.LoggerOptions{Name: s.label(), Output: s.Printer.Out, JSONFormat: true}).Info(line)
 		return nil
@@ -264,7 +267,7 @@ func (s *serveCmd) runNode(ctx context.Context) error {
 		Name: node.Name(), Cluster: node.Cluster(), Version: s.config.Version,
 		GrpcAddress: node.GRPCAddr(), HttpAddress: node.HTTPAddr(), RaftAddress: node.RaftAddr(),
 	}
-	if err := s.announce(self); err != nil {
+	if err := s.announce(node, self); err != nil {
 		return errors.Join(err, node.Close(ctx))
 	}
 	systemd := newNotifier(s.config.Logger)

@@ -186,6 +186,9 @@ func (s *clusterService) ServerStatus(ctx context.Context, req *apiv1.ServerStat
 		Name: self.Name, Incarnation: self.Incarnation, Cluster: s.Backend.Cluster(), Role: s.Role(), Version: self.Version,
 		Started: timestamppb.New(self.Started), GrpcAddress: self.GRPCAddress, HttpAddress: self.HTTPAddress, RaftAddress: self.RaftAddress,
 	}
+	if s.Problems != nil {
+		resp.Problems = s.Problems()
+	}
 	if g := s.Backend.Group(); g != nil {
 		v := g.View()
 		resp.Leader, resp.Term = g.Leader()

@@ -90,6 +90,7 @@ type Bootstrapper struct {
 	probes      foreignProbes
 	warnings    *throttle.Limiter[string]
 	formedAlone atomic.Bool // this process formed a single-server cluster
+	probedAll   atomic.Bool // a round of hellos has finished
 }
 
 // New returns a Bootstrapper for server. The caller must call [Bootstrapper.Bind] before any other method.

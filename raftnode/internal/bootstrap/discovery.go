@@ -38,6 +38,7 @@ func (a *Bootstrapper) Discover(ctx context.Context) {
 			tasks.Go(func() { a.probeAll(ctx, address) })
 		}
 		tasks.Wait()
+		a.probedAll.Store(true)
 		a.checkForeignCluster(&foreign)
 		interval := helloIntervalForming
 		if a.server.Group() != nil {
@@ -113,9 +114,7 @@ func (a *Bootstrapper) probe(ctx context.Context, address string) {
 	reply, err := a.port.Hello(ctx, address, a.encodeHello(false))
 	name, _ := dnsname.Split(address)
 	inJoin := slices.Contains(a.config.Join, name)
-	if inJoin {
-		a.peers.recordJoinResult(address, err)
-	}
+	a.peers.recordProbe(address, inJoin, err)
 	if err != nil {
 		var dns *net.DNSError
 		switch {

@@ -34,8 +34,11 @@ var errTooManyServers = fmt.Errorf("%w: too many servers", ErrForming)
 
 // FindCluster blocks until the server's identity names a cluster. If the data directory does not
 // name one yet, FindCluster forms or joins one, based on what [Bootstrapper.Discover] finds. The Raft port
-// must already accept connections.
+// must already accept connections. A server that once started alone also waits while it has rivals.
 func (a *Bootstrapper) FindCluster(ctx context.Context) error {
+	if a.cluster() != "" {
+		return a.awaitNoRivals(ctx)
+	}
 	reachable := time.Now()
 	var logged, tooManySince time.Time
 	for a.cluster() == "" {
@@ -68,7 +71,11 @@ func (a *Bootstrapper) FindCluster(ctx context.Context) error {
 func (a *Bootstrapper) logWaiting() {
 	seen := serverNames(a.formingServers())
 	args := []any{"join", a.config.Join}
-	if failures := a.peers.joinFailures(); len(failures) > 0 {
+	var failures []string
+	for _, f := range a.peers.probeFailures() {
+		failures = append(failures, f.address+": "+f.err.Error())
+	}
+	if len(failures) > 0 {
 		args = append(args, "silent", failures)
 	}
 	switch {

@@ -20,7 +20,7 @@ type hello struct {
 	IsLeader bool `json:"leads,omitempty"`
 	// Forming lists the servers that the sender currently sees forming a cluster, including itself.
 	Forming []storage.BootstrapServer `json:"sees,omitempty"`
-	// JoinOnly is set if the sender never forms a cluster, and waits for one to join.
+	// JoinOnly is set if the sender forms no cluster with others: it joins one, or forms its own.
 	JoinOnly bool `json:"joins,omitempty"`
 	// BootstrapServers lists the servers that formed the sender's cluster.
 	BootstrapServers []storage.BootstrapServer `json:"founders,omitempty"`
@@ -58,7 +58,7 @@ func (h *hello) isForming() bool { return h.Cluster == "" && !h.JoinOnly }
 
 // encodeHello returns this server's hello. toClone indicates that the receiver is a clone.
 func (a *Bootstrapper) encodeHello(toClone bool) []byte {
-	h := hello{Forming: a.formingServers(), JoinOnly: a.config.Expect == 0}
+	h := hello{Forming: a.formingServers(), JoinOnly: a.config.Expect <= 1}
 	if id := a.server.Identity(); id.Cluster != "" {
 		h = hello{Cluster: id.Cluster, IsLeader: a.server.IsLeader(), BootstrapServers: id.BootstrapServers, Servers: map[string]string{}}
 		if g := a.server.Group(); g != nil {

@@ -24,11 +24,11 @@ const (
 // peerTable records the servers that this server has exchanged handshakes with, in any cluster.
 type peerTable struct {
 	mu            sync.Mutex
-	observations  map[string]observation // by server name
-	lastAddress   map[string]string      // by server name
-	heardOwn      time.Time              // last hello from this server's cluster; zero if none
-	joinErrors    map[string]string      // by --join endpoint, if its last probe failed
-	joinEndpoints map[string][]string    // by --join address
+	observations  map[string]observation  // by server name
+	lastAddress   map[string]string       // by server name
+	heardOwn      time.Time               // last hello from this server's cluster; zero if none
+	failures      map[string]probeFailure // by address
+	joinEndpoints map[string][]string     // by --join address
 }
 
 // observation is the result of one handshake with a server.
@@ -41,7 +41,7 @@ type observation struct {
 
 // newPeerTable returns a table that starts with the given addresses, by server name.
 func newPeerTable(addresses map[string]string) *peerTable {
-	t := &peerTable{observations: map[string]observation{}, lastAddress: map[string]string{}, joinErrors: map[string]string{}, joinEndpoints: map[string][]string{}}
+	t := &peerTable{observations: map[string]observation{}, lastAddress: map[string]string{}, failures: map[string]probeFailure{}, joinEndpoints: map[string][]string{}}
 	maps.Copy(t.lastAddress, addresses)
 	return t
 }
@@ -95,12 +95,15 @@ func pickVictim(names iter.Seq[string], inCluster func(string) bool) (name strin
 }
 
 // recent returns the observations that have not expired, sorted by server name.
-func (t *peerTable) recent() []observation {
+func (t *peerTable) recent() []observation { return t.seenWithin(observationTTL) }
+
+// seenWithin is like recent for another age. An expired observation stays only until the next is recorded.
+func (t *peerTable) seenWithin(age time.Duration) []observation {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var list []observation
 	for _, o := range t.observations {
-		if time.Since(o.at) < observationTTL {
+		if time.Since(o.at) < age {
 			list = append(list, o)
 		}
 	}
@@ -141,16 +144,10 @@ func (t *peerTable) heardSince(since time.Time) bool {
 	return t.heardOwn.After(since)
 }
 
-// setJoinEndpoints records what a --join address stands for, and drops the errors of endpoints
-// that it no longer has.
+// setJoinEndpoints records what a --join address stands for.
 func (t *peerTable) setJoinEndpoints(address string, endpoints []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, old := range t.joinEndpoints[address] {
-		if !slices.Contains(endpoints, old) {
-			delete(t.joinErrors, old)
-		}
-	}
 	t.joinEndpoints[address] = endpoints
 }
 
@@ -164,25 +161,33 @@ func (t *peerTable) joinCount(join []string) (n int) {
 	return n
 }
 
-// recordJoinResult records the result of probing a --join address.
-func (t *peerTable) recordJoinResult(address string, err error) {
+// probeFailure is the result of the last probe of an address, if that failed.
+type probeFailure struct {
+	address string
+	inJoin  bool // otherwise a peer advertised it
+	err     error
+	at      time.Time
+}
+
+// failureTTL is how long a failure outlasts the probing of its address. It spans two rounds of hellos.
+const failureTTL = 2 * (helloInterval + helloTimeout)
+
+// recordProbe records the result of probing an address.
+func (t *peerTable) recordProbe(address string, inJoin bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.joinErrors, address)
-	switch {
-	case errors.Is(err, syscall.ECONNREFUSED):
-		t.joinErrors[address] = "connection refused"
-	case err != nil:
-		t.joinErrors[address] = err.Error()
+	maps.DeleteFunc(t.failures, func(a string, f probeFailure) bool { return a == address || time.Since(f.at) > failureTTL })
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		err = syscall.ECONNREFUSED // without the address
+	}
+	if err != nil {
+		t.failures[address] = probeFailure{address, inJoin, err, time.Now()}
 	}
 }
 
-// joinFailures returns "address: error" for each --join address whose last probe failed.
-func (t *peerTable) joinFailures() (list []string) {
+// probeFailures returns the failures, sorted by address.
+func (t *peerTable) probeFailures() []probeFailure {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, address := range slices.Sorted(maps.Keys(t.joinErrors)) {
-		list = append(list, address+": "+t.joinErrors[address])
-	}
-	return list
+	return slices.SortedFunc(maps.Values(t.failures), func(a, b probeFailure) int { return strings.Compare(a.address, b.address) })
 }

@@ -18,6 +18,8 @@ type Base struct {
 	Backend Backend
 	// Saved, if set, is the only state: the handlers serve a snapshot file, and only stale reads.
 	Saved *snapshot.View
+	// Problems returns what keeps the server from forming or joining its cluster. It may be nil.
+	Problems func() []string
 	// Tracer creates spans for the waits within a call. It is nil if tracing is off.
 	Tracer trace.Tracer
 	// Stopping is closed when the server stops. That ends member streams and watches.
@@ -58,10 +60,10 @@ func (s *Base) ReadInfo(ctx context.Context, v *snapshot.View) *apiv1.Read {
 func (s *Base) RequireGroup() (*raftgroup.Group, error) {
 	g := s.Backend.Group()
 	if g == nil && s.Backend.Cluster() != "" {
-		return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil, "the server has not started Raft yet: it is loading its state, or was restored and is waiting for the previous cluster's leases to expire")
+		return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil, "the server has not started Raft yet: it is loading its state, has found another cluster in --join, or was restored and is waiting for the previous cluster's leases to expire")
 	}
 	if g == nil {
-		return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil, "the server does not belong to a cluster yet: it is looking for its peers")
+		return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil, "the server does not belong to a cluster yet: berth status shows what it is waiting for")
 	}
 	return g, nil
 }

@@ -1,0 +1,166 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// pollTimeout bounds each call of a poll.
+const pollTimeout = 2 * time.Second
+
+// serverPoll holds the own view of the server at each of several addresses.
+type serverPoll []polledServer
+
+type polledServer struct {
+	address string
+	status  *apiv1.ServerStatusResponse // nil if err is set
+	err     error
+	extra   bool // the cluster does not list the address, so it does not count for a majority
+}
+
+func (cmd *statusCmd) givenAddresses() []string {
+	if addresses, _ := cmd.Endpoints(); len(addresses) > 0 {
+		return addresses
+	}
+	return []string{lookupclient.DefaultServer}
+}
+
+// poll queries the addresses concurrently.
+func (cmd *statusCmd) poll(ctx context.Context, addresses []string) serverPoll {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	var tasks sync.WaitGroup
+	p := make(serverPoll, len(addresses))
+	for i, address := range addresses {
+		p[i].address = address
+		tasks.Go(func() { p[i].status, p[i].err = cmd.ServerStatus(ctx, address) })
+	}
+	tasks.Wait()
+	return p
+}
+
+// pollCluster queries the discovered and the given addresses.
+func (cmd *statusCmd) pollCluster(ctx context.Context, c *lookupclient.Client) serverPoll {
+	discovery, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	d, _ := apiv1.NewClusterClient(c.Conn()).Discover(discovery, &apiv1.DiscoverRequest{}) // the given addresses remain
+	discovered := d.GetServers().GetAddresses()
+	var p serverPoll
+	for i, s := range cmd.poll(ctx, slices.Concat(discovered, cmd.givenAddresses())) {
+		s.extra = len(discovered) > 0 && i >= len(discovered)
+		if !slices.ContainsFunc(p, s.isSame) {
+			p = append(p, s)
+		}
+	}
+	return p
+}
+
+// isSame reports whether two results belong to one process, which may have several addresses.
+func (s polledServer) isSame(other polledServer) bool {
+	if s.err != nil || other.err != nil {
+		return s.address == other.address
+	}
+	return s.status.Incarnation == other.status.Incarnation && s.status.GrpcAddress == other.status.GrpcAddress
+}
+
+// describeFailure returns why an address does not respond, and the next step.
+func (s polledServer) describeFailure() string {
+	cause := s.err.Error()
+	if e, ok := errors.AsType[*lookupclient.Error](s.err); ok {
+		cause = strings.TrimPrefix(e.Message, "no server could be reached: "+s.address+": ")
+	}
+	next := "if that server has exited, its error names the cause; otherwise check --server, its --grpc-addr and the firewall"
+	if strings.Contains(cause, "tls: ") {
+		next = "check that server's --tls-cert, --tls-key and --tls-ca: all certificates must come from one CA, and name the server's host"
+	}
+	return fmt.Sprintf("%s does not respond: %s; %s", s.address, cause, next)
+}
+
+// separateClusters describes the clusters if there are several, and otherwise returns "".
+func (p serverPoll) separateClusters() string {
+	servers := map[string][]string{} // by cluster
+	for _, s := range p {
+		if id := s.status.GetCluster(); id != "" {
+			servers[id] = append(servers[id], s.status.Name+" at "+s.address)
+		}
+	}
+	if len(servers) < 2 {
+		return ""
+	}
+	var clusters []string
+	for _, id := range slices.Sorted(maps.Keys(servers)) {
+		clusters = append(clusters, fmt.Sprintf("%s (%s)", id, strings.Join(servers[id], ", ")))
+	}
+	return fmt.Sprintf("the addresses belong to %d separate clusters: %s; correct --server, or keep one cluster, "+
+		"and restart the servers of the others together, each with --join and a new, empty --data-dir", len(clusters), strings.Join(clusters, ", "))
+}
+
+// problems returns what the responses show.
+func (p serverPoll) problems() (list []string) {
+	if separate := p.separateClusters(); separate != "" {
+		list = append(list, separate)
+	}
+	for _, s := range p {
+		list = append(list, s.status.GetProblems()...)
+	}
+	return list
+}
+
+// amend adds to the leader's status what the leader cannot know. An address that does not respond is
+// only a warning, because lists of addresses outlive their servers.
+func (p serverPoll) amend(resp *apiv1.StatusResponse) {
+	resp.Problems = append(resp.Problems, p.problems()...)
+	for _, s := range p {
+		if s.err != nil {
+			resp.Warnings = append(resp.Warnings, &apiv1.Warning{Code: apiv1.Warning_ADDRESS_UNREACHABLE, Message: s.describeFailure()})
+			continue
+		}
+		unreachable := func(x *apiv1.ServerInfo) bool { return x.Name == s.status.Name && !x.Reachable }
+		if s.status.Cluster == resp.Cluster && slices.ContainsFunc(resp.Servers, unreachable) {
+			resp.Problems = append(resp.Problems, fmt.Sprintf("%s runs, but the leader cannot reach its Raft address %s; "+
+				"open that port, or correct its --raft-addr or --advertise", s.status.Name, s.status.RaftAddress))
+		}
+	}
+}
+
+// status returns a status that no leader has confirmed. It is healthy if a majority responds.
+func (p serverPoll) status() *apiv1.StatusResponse {
+	resp := &apiv1.StatusResponse{}
+	if p.separateClusters() == "" {
+		resp.Problems = []string{"no leader"}
+	}
+	resp.Problems = append(resp.Problems, p.problems()...)
+	up, down := 0, 0
+	for _, polled := range p {
+		s := polled.status
+		if s == nil {
+			resp.Problems = append(resp.Problems, polled.describeFailure())
+			if !polled.extra {
+				down++
+				resp.Servers = append(resp.Servers, &apiv1.ServerInfo{GrpcAddress: polled.address})
+			}
+			continue
+		}
+		if !polled.extra {
+			up++
+		}
+		resp.Cluster, resp.Term = cmp.Or(resp.Cluster, s.Cluster), max(resp.Term, s.Term)
+		if s.Generation != nil {
+			resp.Generation = new(max(resp.GetGeneration(), *s.Generation))
+		}
+		resp.Servers = append(resp.Servers, &apiv1.ServerInfo{Name: s.Name, Role: s.Role, Reachable: true, Index: s.Index, Digest: s.Digest, ReadLease: s.ReadLease,
+			GrpcAddress: s.GrpcAddress, RaftAddress: s.RaftAddress, HttpAddress: s.HttpAddress, Version: s.Version})
+	}
+	resp.Healthy = up > down
+	return resp
+}

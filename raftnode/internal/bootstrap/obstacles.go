@@ -1,0 +1,65 @@
+package bootstrap
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"syscall"
+
+	"github.com/berth/berth/internal/mtls"
+)
+
+// obstacleAddressesMax limits the failing addresses that a server reports.
+const obstacleAddressesMax = 2 * BootstrapServersMax
+
+// Obstacles describes what may keep a server from having a cluster or a leader, each with the next
+// step. The server is the subject of each sentence.
+func (a *Bootstrapper) Obstacles() (list []string) {
+	if a.cluster() == "" {
+		list = append(list, a.describeWait())
+	}
+	failures := a.peers.probeFailures()
+	for _, f := range failures[:min(len(failures), obstacleAddressesMax)] {
+		list = append(list, f.describe())
+	}
+	return list
+}
+
+// describeWait returns what a server without a cluster is waiting for.
+func (a *Bootstrapper) describeWait() string {
+	seen := serverNames(a.formingServers())
+	switch {
+	case a.config.Cluster != "":
+		return fmt.Sprintf("has found no server of cluster %s; check --join and --join-cluster", a.config.Cluster)
+	case a.config.Expect == 0:
+		return "has no --expect, so it waits for a cluster to join; to form a new one, give every server --expect with their number"
+	case len(seen) < a.config.Expect:
+		return fmt.Sprintf("sees %d of the %d servers that must form the cluster (%s); start the others, with the same --join and --expect",
+			len(seen), a.config.Expect, strings.Join(seen, ", "))
+	case a.probes.active():
+		return fmt.Sprintf("forms no cluster, because %s of another cluster is looking for it; add that server to --join, or remove this one from that cluster", a.probes.lastSender())
+	}
+	return fmt.Sprintf("waits until the servers (%s) all see each other; if this lasts, check their --join and --advertise", strings.Join(seen, ", "))
+}
+
+func (f probeFailure) describe() string {
+	origin := "that server's --advertise"
+	if f.inJoin {
+		origin = "--join"
+	}
+	_, unresolved := errors.AsType[*net.DNSError](f.err)
+	network, _ := errors.AsType[*net.OpError](f.err)
+	next := "check that " + origin + " leads to a Raft port, and that either all servers use TLS or none"
+	switch text := f.err.Error(); {
+	case unresolved:
+		next = "correct DNS or " + origin
+	case strings.Contains(text, "x509: certificate is valid for"), strings.Contains(text, "IP SANs"), strings.Contains(text, "not valid for any names"):
+		next = origin + " must name a host in that server's certificate: correct it, or issue a certificate with that --host"
+	case mtls.Failed(f.err) && strings.Contains(text, "certificate"):
+		next = "each server needs a valid server certificate from the same CA: check --tls-cert and --tls-ca on both"
+	case errors.Is(f.err, syscall.ECONNREFUSED), network != nil && network.Op == "dial":
+		next = "start that server, open its Raft port, or correct its --raft-addr or " + origin
+	}
+	return strings.ToValidUTF8(fmt.Sprintf("cannot reach %s: %.300s; %s", f.address, f.err, next), "?")
+}
