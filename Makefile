@@ -337,7 +337,7 @@ growth: build ## Benchmarks: measure berth with up to 10 million identities and 
 AGAIN := $(MAKE)
 both = trap 'exit 130' INT; set -x; failed=0; $(1) || failed=1; $(2) || failed=1; exit $$failed
 
-jepsen: build ## Faults: run all fault scenarios on simulated and real clusters, and check the histories: about twelve minutes, root, Linux
+jepsen: build ## Faults: run all fault scenarios on simulated and real clusters, and check the histories: under 20 minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --seed $(SEED) --store .ci/faults)
 
 sites: build ## Faults: check that members keep their leases, in every site and cluster size: 18 runs, root, Linux

@@ -9,6 +9,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/cmdtree"
+	"github.com/berth/berth/lookupclient"
 )
 
 // TestCommandTree checks the conventions that every command follows.
@@ -46,5 +47,11 @@ func TestCommandTree(t *testing.T) {
 	walk(root)
 	if n < 20 {
 		t.Errorf("the walk visited %d commands, want at least 20", n)
+	}
+}
+
+func TestRoot_SuggestsCommand(t *testing.T) {
+	if got := query(t, lookupclient.Config{}, "members").stderr; !strings.Contains(got, "  member\n") {
+		t.Errorf("got %q, want the suggestion member, indented with spaces", got)
 	}
 }

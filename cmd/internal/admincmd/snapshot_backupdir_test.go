@@ -54,8 +54,8 @@ func TestBackupDir_ConcurrentSavesKeepNewest(t *testing.T) {
 					t.Fatalf("%s, order %v: got the newest backup %q (%v), want %q", name, order, got, err, saved[tt.newest])
 				}
 			}
-			if left, _ := d.names(); len(left) != 1 {
-				t.Errorf("%s, order %v: got %q, want one backup", name, order, left)
+			if left, _ := os.ReadDir(string(d)); len(left) != 1 {
+				t.Errorf("%s, order %v: got %v, want one backup", name, order, left)
 			}
 		}
 	}

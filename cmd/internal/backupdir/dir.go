@@ -1,5 +1,8 @@
 // Package backupdir manages a directory of backups: their names, their order, and the generations that
 // restores have taken.
+//
+// Several processes may save into one directory, also for different clusters. They share no lock, so
+// they order backups by log index, and delete only those older than one that they have verified.
 package backupdir
 
 import (

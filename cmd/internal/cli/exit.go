@@ -155,7 +155,7 @@ func (a *App) printRetryableError(reason apiv1.Reason, message string, metadata 
 		message = string(reason) + "  " + message
 	}
 	// Further lines are indented, so that no text in the message can pass for a hint or an error.
-	a.Logf("error: %s", strings.ReplaceAll(strings.TrimSpace(message), "\n", "\n       "))
+	a.Logf("error: %s", strings.ReplaceAll(safetext.Lines(strings.TrimSpace(message)), "\n", "\n       "))
 	if hint != "" {
 		a.Logf("  next: %s", hint)
 	}

@@ -1,5 +1,8 @@
 // Package source selects the state that a command reads: the cluster's, one server's (--consistency
 // stale) or a file's (--snapshot). The command makes the same calls in each case.
+//
+// A file is verified and loaded whole, and then served by a server's own handlers, so its filters and
+// errors are those of a cluster.
 package source
 
 import (
