@@ -27,7 +27,7 @@ import (
 
 // Open returns a State in db, and creates the table unless it exists. Any number of processes may
 // call it concurrently. An identity without a stored value has the zero value. Open returns [ErrValue]
-// if T is a struct of which JSON would store no field.
+// if T is a struct of which JSON would store no field, or only an embedded one.
 func Open[T any](ctx context.Context, db *sql.DB) (*lookupclient.State[T], error) {
 	return open[T](ctx, standardDatabase(db))
 }

@@ -48,16 +48,52 @@ func decode[T any](text sql.NullString) (T, error) {
 // checkType rejects a struct that would seem to work, and lose everything when its identity moves.
 func checkType[T any]() error {
 	t := reflect.TypeFor[T]()
+	if err := checkEmbedding(t, map[reflect.Type]bool{}); err != nil {
+		return err
+	}
 	if k := t.Kind(); k == reflect.Pointer || k == reflect.Slice || k == reflect.Map {
 		t = t.Elem()
 	}
-	switch reflect.New(t).Interface().(type) {
-	case json.Marshaler, encoding.TextMarshaler:
-		return nil
-	}
 	hasFields := t.Kind() == reflect.Struct && t.NumField() > 0
-	if hasFields && !slices.ContainsFunc(reflect.VisibleFields(t), reflect.StructField.IsExported) {
+	if hasFields && !hasMarshaler(t) && !slices.ContainsFunc(reflect.VisibleFields(t), reflect.StructField.IsExported) {
 		return fmt.Errorf("%w: type %v has no exported field, so JSON would store nothing", ErrValue, t)
 	}
 	return nil
+}
+
+func hasMarshaler(t reflect.Type) bool {
+	p := reflect.PointerTo(t)
+	return p.Implements(reflect.TypeFor[json.Marshaler]()) || p.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+}
+
+// checkEmbedding rejects a type that contains a struct whose marshaler is that of an embedded field.
+// JSON would store only that field.
+func checkEmbedding(t reflect.Type, seen map[reflect.Type]bool) (err error) {
+	if seen[t] {
+		return nil
+	}
+	seen[t] = true
+	if t.Kind() != reflect.Struct {
+		isContainer := slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map}, t.Kind())
+		if isContainer && !hasMarshaler(t) {
+			return checkEmbedding(t.Elem(), seen)
+		}
+		return nil
+	}
+	stored := slices.DeleteFunc(slices.Collect(t.Fields()), func(f reflect.StructField) bool {
+		return (!f.IsExported() && !f.Anonymous) || f.Tag.Get("json") == "-"
+	})
+	for _, f := range stored {
+		if !hasMarshaler(t) {
+			err = errors.Join(err, checkEmbedding(f.Type, seen))
+		} else if f.Anonymous && len(stored) > 1 && hasMarshaler(f.Type) && zeroJSON(t) == zeroJSON(f.Type) {
+			return fmt.Errorf("%w: JSON would store only the embedded %v of type %v; give that field a name", ErrValue, f.Type, t)
+		}
+	}
+	return err
+}
+
+func zeroJSON(t reflect.Type) string {
+	b, _ := json.Marshal(reflect.New(t).Interface())
+	return string(b)
 }
