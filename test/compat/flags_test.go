@@ -76,9 +76,10 @@ var textValues = map[string][]string{
 	"server":        {"127.0.0.1:7420", "s1:7420,s2:7420"},
 }
 
-// changedDefaults differ between releases. The tree must have those of the last one.
+// changedDefaults are the defaults of a release that the tree no longer shows.
 var changedDefaults = []tolerated{
 	{`berth serve: --member-ttl has the default "5s"`, "it still has, except with --timing wan, where a failover cost leases"},
+	{`berth fault run: --duration has the default "15s"`, "that is now the minimum: a run passed without most of its faults"},
 	{`berth place: --timeout has the default "10s"`, "the call ended before a second member was tried"},
 	{`berth lock acquire: --holder has the default "host and process"`, "the help did not show the value's form"},
 	{`berth lock run: --holder has the default "host and process"`, "the help did not show the value's form"},
