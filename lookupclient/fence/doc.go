@@ -47,10 +47,10 @@
 //		return err
 //	})
 //
-// These transactions hold a row lock. PostgreSQL aborts one if its client's machine does not respond
-// for 10s, or if it is idle for as long as its context had left. For a claim without a deadline, that
-// is 10s. Give a write a deadline, as a State does, or a paused process keeps its lock. Timeouts and
-// keepalives that are configured in the database take precedence.
+// These transactions hold a row lock. PostgreSQL aborts one if it is idle for as long as its context had
+// left, or if its client accepts no data for that time or 10s, whichever is longer. Give the context a
+// deadline, as a State does for a write, or a paused process keeps its lock. Timeouts and keepalives
+// that are configured in the database take precedence.
 //
 // The token is stored under the name of the resource, so the data must have only one name: 42 and
 // 042 are two resources, but one row of a table with a numeric key. If the data is one row, keep the

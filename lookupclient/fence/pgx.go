@@ -3,7 +3,6 @@ package fence
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/berth/berth/lookupclient/internal/outcome"
 	"github.com/berth/berth/placement"
@@ -26,20 +25,16 @@ type commandTag interface{ RowsAffected() int64 }
 
 // ClaimPgx is [ClaimSQL] for the native interface of github.com/jackc/pgx.
 func ClaimPgx[Tx PgxTx[Tag], Tag commandTag](ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, load func(tx Tx) error) error {
-	return transactPgx(ctx, db, resource, token, claimIdleTimeout, load)
+	return WritePgx(ctx, db, resource, token, load)
 }
 
 // WritePgx is [WriteSQL] for the native interface of github.com/jackc/pgx.
 func WritePgx[Tx PgxTx[Tag], Tag commandTag](ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, write func(tx Tx) error) error {
-	return transactPgx(ctx, db, resource, token, noIdleTimeout, write)
-}
-
-func transactPgx[Tx PgxTx[Tag], Tag commandTag](ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, idleTimeout time.Duration, f func(tx Tx) error) error {
 	rejected := outcome.Begin(ctx)
 	tx, err := db.Begin(ctx)
 	if err == nil {
 		defer tx.Rollback(ctx) // does nothing after Commit; if it fails, pgx closes the connection
-		_, err = tx.Exec(ctx, limitsSQL(ctx, idleTimeout))
+		_, err = tx.Exec(ctx, limitsSQL(ctx))
 	}
 	if err != nil {
 		return rejected(fmt.Errorf("fence %.80q: %w", resource, err))
@@ -49,7 +44,7 @@ func transactPgx[Tx PgxTx[Tag], Tag commandTag](ctx context.Context, db PgxBegin
 		return tag.RowsAffected(), err
 	})
 	if err == nil {
-		err = f(tx)
+		err = write(tx)
 	}
 	if err != nil {
 		return rejected(err)

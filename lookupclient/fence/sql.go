@@ -4,9 +4,9 @@ import (
 	"context"
 	"database/sql"
 	_ "embed"
+	"errors"
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/berth/berth/lookupclient/internal/outcome"
 	"github.com/berth/berth/placement"
@@ -85,7 +85,7 @@ type Beginner interface {
 // back and returns it, so load must handle [sql.ErrNoRows] for a new resource. After any error,
 // discard what was loaded.
 func ClaimSQL(ctx context.Context, db Beginner, resource string, token placement.Epoch, load func(tx *sql.Tx) error) error {
-	return transact(ctx, db, resource, token, claimIdleTimeout, load)
+	return transact(ctx, db, resource, token, load)
 }
 
 // WriteSQL checks the token and calls write in one transaction. It returns the errors of [SQL]
@@ -94,17 +94,17 @@ func ClaimSQL(ctx context.Context, db Beginner, resource string, token placement
 // If the commit fails, the write may have been applied. State in memory may then differ from the
 // database, so load it again before the next write.
 func WriteSQL(ctx context.Context, db Beginner, resource string, token placement.Epoch, write func(tx *sql.Tx) error) error {
-	return transact(ctx, db, resource, token, noIdleTimeout, write)
+	return transact(ctx, db, resource, token, write)
 }
 
 // transact runs f in a transaction that starts with the check. The check must come first: it waits
 // for a writer that is in progress, so that f sees that writer's changes.
-func transact(ctx context.Context, db Beginner, resource string, token placement.Epoch, idleTimeout time.Duration, f func(tx *sql.Tx) error) error {
+func transact(ctx context.Context, db Beginner, resource string, token placement.Epoch, f func(tx *sql.Tx) error) error {
 	rejected := outcome.Begin(ctx)
 	tx, err := db.BeginTx(ctx, nil)
 	if err == nil {
 		defer tx.Rollback() // does nothing after Commit
-		_, err = tx.ExecContext(ctx, limitsSQL(ctx, idleTimeout))
+		_, err = tx.ExecContext(ctx, limitsSQL(ctx))
 	}
 	if err != nil {
 		return rejected(fmt.Errorf("fence %.80q: %w", resource, err))
@@ -139,7 +139,7 @@ func CheckUpdate(resource string, token placement.Epoch, rowsAffected int64, err
 	switch {
 	case err == nil && rowsAffected == 0:
 		return fmt.Errorf("%w: %w, or the row was deleted", outcome.ErrNotWritten, &StaleError{Resource: resource, Token: token})
-	case outcome.IsRejection(err):
+	case outcome.IsRejection(err) && !errors.Is(err, outcome.ErrNotWritten):
 		return fmt.Errorf("%w: %w", outcome.ErrNotWritten, err)
 	}
 	return err

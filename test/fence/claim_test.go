@@ -218,7 +218,7 @@ func TestSQL_IdleTimeout(t *testing.T) {
 	_, err := db.Exec("SET idle_in_transaction_session_timeout = '1h'")
 	check(t, err)
 	check(t, fence.ClaimSQL(t.Context(), db, "report", 7, show))
-	if want := []string{"10s", "2073601s", "0", "1h"}; !slices.Equal(got, want) {
+	if want := []string{"0", "2073601s", "0", "1h"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
