@@ -102,7 +102,7 @@ test-node: build jstools ## Tests: run the part of test-system that tests the No
 	node --test --test-timeout 300000 --test-reporter spec $(NODE)/test/*.test.js
 
 # The tag nomsgpack spares gin its largest dependency.
-test-differential: build # the part of test-system that compares applications with and without berth
+test-differential: # the part of test-system that compares applications with and without berth
 	$(GO) -C test/differential test -count=1 -vet=off -tags nomsgpack .
 
 # The cases mostly wait, so many run at the same time.
@@ -141,7 +141,7 @@ testdrivers: databases # the part of test-system that tests fencing and the tuto
 # protoactor-go has data races of its own, which the suppressions list. The tests mostly wait. The adapter must also
 # build with a newer version, which has changed some types. That compiles berth again, so it needs TEST_LONG.
 NEWER_ACTOR := github.com/asynkron/protoactor-go@v0.0.0-20260118094027-288962e52f3f
-test-protoactor: build ## Tests: run the part of test-system that tests the protoactor-go adapter, with the race detector; Linux
+test-protoactor: ## Tests: run the part of test-system that tests the protoactor-go adapter, with the race detector; Linux
 	GORACE="suppressions=$(CURDIR)/$(ACTOR)/testdata/races.txt atexit_sleep_ms=10" $(GO) -C $(ACTOR) test -count=1 -race -vet=off -parallel 8 .
 	@test -n "$(TEST_LONG)" || exit 0; set -ex; dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; cp $(ACTOR)/go.mod $(ACTOR)/go.sum "$$dir"; \
 	$(GO) -C $(ACTOR) get -modfile="$$dir/go.mod" $(NEWER_ACTOR); $(GO) -C $(ACTOR) vet -modfile="$$dir/go.mod" -mod=mod ./...

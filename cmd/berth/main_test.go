@@ -29,8 +29,8 @@ func TestMain(m *testing.M) {
 		}
 		defer func() { _ = os.RemoveAll(dir) }()
 		executable = filepath.Join(dir, "berth")
-		undetected, err = proctest.Build(false)
-		if err := errors.Join(err, install(executable)); err != nil {
+		undetected = filepath.Join(dir, "undetected")
+		if err := errors.Join(proctest.Install(executable, underrace.On), proctest.Install(undetected, false)); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
@@ -40,19 +40,6 @@ func TestMain(m *testing.M) {
 		}
 		return scratch.Tests(m) // avoids failures caused by a stalling disk
 	}())
-}
-
-// install copies berth to path. If this run is killed, the next finds its detached servers by that path.
-func install(path string) error {
-	built, err := proctest.Build(underrace.On)
-	if err != nil {
-		return err
-	}
-	program, err := os.ReadFile(built)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(path, program, 0o755)
 }
 
 // stopClusters stops the clusters that a script left running with `berth dev --detach`, in any

@@ -33,15 +33,25 @@ func Binary(t testing.TB) string { return mustBuild(t, underrace.On) }
 func PlainBinary(t testing.TB) string { return mustBuild(t, false) }
 
 func mustBuild(t testing.TB, race bool) string {
-	path, err := Build(race)
+	path, err := builds[race]()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
 
-// Build builds berth, once in each process, and returns its path. It is for a TestMain.
-func Build(race bool) (string, error) { return builds[race]() }
+// Install copies berth to path, for tests that recognize their processes by the executable.
+func Install(path string, race bool) error {
+	built, err := builds[race]()
+	if err != nil {
+		return err
+	}
+	// If this process wrote the file, a concurrent fork could keep it open, and exec would fail.
+	if out, err := exec.Command("cp", built, path).CombinedOutput(); err != nil {
+		return fmt.Errorf("copy berth: %w: %s", err, out)
+	}
+	return nil
+}
 
 var builds = map[bool]func() (string, error){
 	false: sync.OnceValues(func() (string, error) { return build("plain", "-race=false") }),

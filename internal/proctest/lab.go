@@ -17,6 +17,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -40,7 +41,9 @@ type Lab struct {
 	Client  *lookupclient.Client  // set by StartServers
 	TLS     lookupclient.TLSFiles // of Client; set it before StartServers
 
-	mark     string // an entry in the environment of all its processes
+	mark string // an entry in the environment of all its processes
+
+	mu       sync.Mutex // parallel subtests may share a lab
 	children []*child.Process
 	ports    []*freeport.Ports
 }
@@ -56,6 +59,8 @@ func New(t testing.TB) *Lab {
 // stop kills the children by their IDs, because some overwrite their environment, as Redis does.
 // The mark finds the descendants.
 func (l *Lab) stop() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.Await("the end of all processes", func() error {
 		pids := l.Running()
 		for _, pid := range pids {
@@ -97,6 +102,8 @@ func (l *Lab) Address() string {
 	l.T.Helper()
 	p, err := freeport.Take(1)
 	l.Must(err)
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.ports = append(l.ports, p)
 	return fmt.Sprint("127.0.0.1:", p.First)
 }

@@ -65,6 +65,8 @@ func (p *Process) Start() *Process {
 // with that thread.
 func (p *Process) StartOnThisThread() (err error) {
 	if p.run, err = child.Start(p.Cmd); err == nil {
+		p.lab.mu.Lock()
+		defer p.lab.mu.Unlock()
 		p.lab.children = append(p.lab.children, p.run)
 	}
 	return err

@@ -18,9 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/child"
-	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/jepsen-lite/overlay"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -42,14 +41,10 @@ func build(t *testing.T, files *overlay.Files) string {
 // site is a single-server cluster on a lossy disk, with a member that hosts carts and a client that
 // places them and records the acknowledged placements.
 type site struct {
-	t       *testing.T
-	disk    *Disk
-	dataDir string
-	binary  string
-	address string
-	server  *child.Process
-	log     bytes.Buffer
-	client  *lookupclient.Client
+	t      *testing.T
+	disk   *Disk
+	lab    *proctest.Lab
+	server *proctest.Server
 
 	mu     sync.Mutex
 	placed map[placement.Identity]placement.Epoch
@@ -57,36 +52,25 @@ type site struct {
 
 func newSite(t *testing.T, binary string) *site {
 	t.Helper()
-	s := &site{t: t, disk: start(t), binary: binary, address: freeport.Address(t), placed: map[placement.Identity]placement.Epoch{}}
-	s.dataDir = filepath.Join(s.disk.Dir(), "var", "s1")
+	s := &site{t: t, disk: start(t), lab: proctest.New(t), placed: map[placement.Identity]placement.Epoch{}}
+	s.lab.Binary = binary
 	return s
 }
 
 // open starts the server, and also the member and the client if they do not exist yet.
 func (s *site) open() {
 	s.t.Helper()
-	s.log.Reset()
-	serve := child.Server{Name: "s1", DataDir: s.dataDir, Raft: "127.0.0.1:0", GRPC: s.address, HTTP: "127.0.0.1:0"}
-	cmd := exec.Command(s.binary, serve.Args("--member-ttl", "1h", "--timing", "local")...)
-	cmd.Stderr = &s.log
-	var err error
-	s.server, err = child.Start(cmd)
-	must(s.t, err)
-	if s.client != nil {
+	if s.server != nil {
+		s.server.Restart()
 		return
 	}
-	s.client, err = lookupclient.Open(lookupclient.Config{Servers: []string{s.address}})
-	must(s.t, err)
-	s.t.Cleanup(func() { _ = s.client.Close() })
+	s.server = s.lab.StartServers(1, "--data-dir", filepath.Join(s.disk.Dir(), "var", "s1"), "--member-ttl=1h", "--timing=local")[0]
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	m, err := s.client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {}}})
+	m, err := s.lab.Client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {}}})
 	must(s.t, err)
 	s.t.Cleanup(m.Close)
 }
-
-// kill sends SIGKILL to the server.
-func (s *site) kill() { _ = s.server.Kill() }
 
 // stacks returns the kernel and goroutine stacks of a stuck server, and stops it. It also makes
 // the disk's process dump its stacks to standard error and exit, because a server that is waiting
@@ -105,14 +89,14 @@ func (s *site) stacks() string {
 			fmt.Fprintf(&kernel, "%s/%s: %s\n", thread, name, bytes.TrimSpace(b))
 		}
 	}
-	_ = s.server.Signal(syscall.SIGQUIT)
+	s.server.Signal(syscall.SIGQUIT)
 	select {
 	case <-s.server.Done():
 	case <-time.After(5 * time.Second): // time to dump the stacks
 	}
 	_ = syscall.Kill(s.disk.PID(), syscall.SIGQUIT)
 	<-s.server.Done()
-	return fmt.Sprintf("the server's threads are\n%sand its log is\n%s", kernel.String(), s.log.String())
+	return fmt.Sprintf("the server's threads are\n%sand its log is\n%s", kernel.String(), s.server.Log())
 }
 
 // placeLoop places carts with unique keys until ctx is done.
@@ -122,7 +106,7 @@ func (s *site) placeLoop(ctx context.Context, round int) {
 		callers.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
 				id := placement.Identity{Kind: "cart", Key: fmt.Sprintf("%d-%d-%d", round, n, i)}
-				p, _, err := s.client.Place(ctx, id)
+				p, _, err := s.lab.Client.Place(ctx, id)
 				if err != nil {
 					continue
 				}
@@ -155,11 +139,11 @@ func (s *site) faults() []string {
 	}
 	var out []string
 	for chunk := range slices.Chunk(ids, lookupclient.BatchMax) {
-		results, err := s.client.LookupAll(ctx, chunk)
+		results, err := s.lab.Client.LookupAll(ctx, chunk)
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return append(out, fmt.Sprintf("%v; %s", err, s.stacks()))
 		} else if err != nil {
-			return append(out, fmt.Sprintf("%v; the server's log:\n%s", err, s.log.String()))
+			return append(out, fmt.Sprintf("%v; the server's log:\n%s", err, s.server.Log()))
 		}
 		for i, r := range results {
 			if r.Err != nil || r.Placement.Epoch != s.placed[chunk[i]] {
@@ -191,7 +175,7 @@ func (s *site) powerLosses(loss func(seed uint64) PowerLoss) []string {
 			}
 		}
 		time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
-		s.kill()
+		s.server.Kill()
 		cancel()
 		<-placeLoop
 		if err := s.disk.PowerLoss(loss(uint64(round))); err != nil {
@@ -199,7 +183,7 @@ func (s *site) powerLosses(loss func(seed uint64) PowerLoss) []string {
 		}
 		s.open()
 		faults := s.faults()
-		s.kill()
+		s.server.Kill()
 		if faults != nil {
 			return faults
 		}
@@ -233,7 +217,7 @@ var losses = map[string]struct {
 
 // Acknowledged placements survive a kill followed by a power loss.
 func TestBerth_SurvivesPowerLoss(t *testing.T) {
-	binary := build(t, &overlay.Files{})
+	binary := proctest.Binary(t)
 	for name, tt := range losses {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, binary)

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/proctest"
 )
 
 // role is an environment variable that makes the test binary act as a file system server, or as a
@@ -160,15 +162,7 @@ func TestDisk_PowerLossRejectsOpenFiles(t *testing.T) {
 // awaitExit waits for a process to exit, and checks that its file system is not mounted here.
 func awaitExit(t *testing.T, pid int) {
 	t.Helper()
-	for begin := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil || bytes.Contains(stat, []byte(") Z ")) { // a zombie
-			break
-		}
-		if time.Since(begin) > 20*time.Second {
-			t.Fatalf("timed out waiting for process %d to exit", pid)
-		}
-	}
+	proctest.Await(t, "the process's exit", func() bool { return !proctest.Runs(pid) })
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	must(t, err)
 	if bytes.Contains(mounts, []byte("lossyfs")) {

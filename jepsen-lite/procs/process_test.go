@@ -2,13 +2,14 @@ package procs
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/proctest"
 )
 
 // process returns a Process that runs a shell script on the local machine.
@@ -29,12 +30,11 @@ func start(t *testing.T, p *Process) {
 // state returns the kernel's state of a process: S or R if it is running, T if it is stopped.
 func state(t *testing.T, pid int) string {
 	t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	stat, err := proctest.Stat(pid)
 	if err != nil {
 		return "gone"
 	}
-	_, rest, _ := strings.Cut(string(b), ") ")
-	return rest[:1]
+	return stat.State
 }
 
 // await waits until a process is in the given state.

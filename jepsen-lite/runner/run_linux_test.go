@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/jepsen-lite/check"
@@ -31,11 +31,7 @@ import (
 // berth builds the real binary, once.
 var berth = sync.OnceValues(func() (string, error) {
 	path := filepath.Join(built, "berth")
-	out, err := exec.Command("go", "build", "-o", path, "../../cmd/berth").CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return path, nil
+	return path, proctest.Install(path, false)
 })
 
 // built is a directory that is removed after the tests.

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/proctest"
 )
 
 // TestMain runs the tests, or acts as a helper process that a test has started.
@@ -303,15 +305,7 @@ func TestNetwork_CleansUpIfOwnerKilled(t *testing.T) {
 	}
 	must(t, owner.Process.Kill())
 	_ = owner.Wait()
-	for deadline := time.Now().Add(5 * time.Second); ; {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil || strings.Contains(string(b), ") Z ") {
-			break // the namespace has no processes left
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("process %d is left in %s: %s", pid, namespace, b)
-		}
-	}
+	proctest.Await(t, "the exit of the last process in "+namespace, func() bool { return !proctest.Runs(pid) })
 }
 
 func must(t *testing.T, err error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/asynkron/protoactor-go/cluster"
 
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/underrace"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/protoactor"
@@ -33,7 +34,7 @@ func (s *scripts) testCache(t *testing.T) {
 		}
 		return calls.Load()
 	}
-	await(t, "the cache is in use", func() bool { return count(1) == 0 })
+	proctest.Await(t, "the cache is in use", func() bool { return count(1) == 0 })
 	if n := count(100); n != 0 {
 		t.Errorf("100 requests made %d calls", n)
 	}
@@ -46,7 +47,7 @@ func (s *scripts) testCache(t *testing.T) {
 // testTopology checks the member lists, while other clusters use the same servers.
 func (s *scripts) testTopology(t *testing.T) {
 	for _, c := range s.members {
-		await(t, "the topology has two members", func() bool { return len(membersOf(c)) == 2 })
+		proctest.Await(t, "the topology has two members", func() bool { return len(membersOf(c)) == 2 })
 		for _, other := range s.members {
 			m := memberAt(c, other.ActorSystem.Address())
 			if m.GetId() != other.ActorSystem.ID || !m.HasKind(scripted) || !m.HasKind(cluster.TopicActorKind) {
@@ -68,7 +69,7 @@ func (s *scripts) testAbruptShutdown(t *testing.T) {
 		t.Errorf("the kind counts %d grains, want 1", kind.Count())
 	}
 	members[0].Shutdown(false)
-	await(t, "the grain has moved", func() bool {
+	proctest.Await(t, "the grain has moved", func() bool {
 		return members[1].Get("abrupt", scripted).GetAddress() == members[1].ActorSystem.Address()
 	})
 	if epoch := call(t, members[1], "abrupt", "hello"); epoch <= first || kind.Count() != 0 {
@@ -83,10 +84,10 @@ func (s *scripts) testBlock(t *testing.T) {
 	system := startMembers(t, 1, "block", config, s.kind())[0].ActorSystem
 	client := startClient(t, "block", config)
 	first := call(t, client, "block", "hello")
-	s.servers.run("member", "block", "suspect")
-	await(t, "the member has left the topology", func() bool { return memberAt(client, system.Address()).GetId() == "" })
-	s.servers.run("member", "unblock", "suspect")
-	await(t, "the member is back", func() bool { return memberAt(client, system.Address()).GetId() == system.ID })
+	s.servers.Run("member", "block", "suspect")
+	proctest.Await(t, "the member has left the topology", func() bool { return memberAt(client, system.Address()).GetId() == "" })
+	s.servers.Run("member", "unblock", "suspect")
+	proctest.Await(t, "the member is back", func() bool { return memberAt(client, system.Address()).GetId() == system.ID })
 	if epoch := call(t, client, "block", "hello"); epoch <= first {
 		t.Errorf("epoch %d follows %d", epoch, first)
 	}
@@ -120,7 +121,7 @@ func (s *scripts) testStartErrors(t *testing.T) {
 
 // testExample runs the example, which has generated grains.
 func (s *scripts) testExample(t *testing.T) {
-	cmd := exec.Command("go", "run", fmt.Sprint("-race=", underrace.On), "./example", "-servers", strings.Join(s.servers.addresses, ","))
+	cmd := exec.Command("go", "run", fmt.Sprint("-race=", underrace.On), "./example", "-servers", strings.Join(s.servers.Servers, ","))
 	out, err := cmd.CombinedOutput()
 	m := regexp.MustCompile(`(?s)visits = 1 on (\S+) .*visits = 2 on (\S+) `).FindStringSubmatch(string(out))
 	// Gossip may dial a member in the instant between the end of its connection and its removal.

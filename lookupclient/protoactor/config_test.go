@@ -12,6 +12,7 @@ import (
 	"github.com/asynkron/protoactor-go/cluster"
 	"github.com/asynkron/protoactor-go/cluster/identitylookup/disthash"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient/protoactor"
 )
 
@@ -34,7 +35,7 @@ func (s *scripts) testOptions(t *testing.T) {
 			var requests atomic.Int32
 			options := []cluster.ConfigOption{
 				cluster.WithClusterContextProducer(func(c *cluster.Cluster) cluster.Context { return countingContext{inner(c), &requests} }),
-				cluster.WithHeartbeatExpiration(time.Second), cluster.WithRequestTimeout(waitLimit),
+				cluster.WithHeartbeatExpiration(time.Second), cluster.WithRequestTimeout(proctest.Timeout),
 			}
 			if berth := protoactor.WithBerth(s.servers.config()); berthFirst {
 				options = append([]cluster.ConfigOption{berth}, options...)
@@ -68,7 +69,7 @@ func (s *scripts) testLookupConflict(t *testing.T) {
 
 // testPreferLocal checks that a grain starts on the member that calls it, also after a stop.
 func (s *scripts) testPreferLocal(t *testing.T) {
-	s.servers.run("kind", "set", "scripts."+nearby, "--strategy", "prefer-local")
+	s.servers.Run("kind", "set", "scripts."+nearby, "--strategy", "prefer-local")
 	for i := range 8 {
 		for _, c := range s.members {
 			pid := c.Get(fmt.Sprint(i), nearby)

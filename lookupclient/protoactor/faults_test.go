@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/asynkron/protoactor-go/cluster"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/fence"
 )
@@ -41,7 +41,7 @@ func (f *fleet) joinAndLeave() {
 	begin := time.Now()
 	f.addMembers(1)
 	if f.lookup == onBerth {
-		f.servers.run("rebalance", "--kind", "berth.probe", "--within", "1")
+		f.servers.Run("rebalance", "--kind", "berth.probe", "--within", "1")
 	}
 	l.awaitAnswers(t)
 	moved := f.analyze(begin)
@@ -82,21 +82,17 @@ func (f *fleet) pause() {
 	defer l.end()
 	begin, m := time.Now(), f.busiest()
 	before := f.memberID(m.address)
-	if err := m.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
-	await(t, "the member has left the topology", func() bool { return f.memberID(m.address) == "" })
+	m.Signal(syscall.SIGSTOP)
+	proctest.Await(t, "the member has left the topology", func() bool { return f.memberID(m.address) == "" })
 	l.awaitAnswers(t)
 	frozen := f.running(m.address)
-	if err := m.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	m.Signal(syscall.SIGCONT)
 	if f.lookup == onStock {
-		await(t, "the probe finds a late handler with the stock lookup", func() bool { return f.analyze(begin).begins > 0 })
+		proctest.Await(t, "the probe finds a late handler with the stock lookup", func() bool { return f.analyze(begin).begins > 0 })
 		t.Logf("pause: %d grains, at least %d handlers began late", len(frozen), f.analyze(begin).begins)
 		return
 	}
-	await(t, "the frozen grains have stopped", func() bool { return len(f.running(m.address)) == 0 })
+	proctest.Await(t, "the frozen grains have stopped", func() bool { return len(f.running(m.address)) == 0 })
 	r := f.analyze(begin)
 	t.Logf("pause: %d grains, %d handlers began late, %d writes were late", len(frozen), r.begins, len(r.writes))
 	if r.begins > 0 || len(r.writes) == 0 || slices.ContainsFunc(r.writes, func(e event) bool { return e.what == "stop" && e.leased }) {
@@ -106,9 +102,9 @@ func (f *fleet) pause() {
 		t.Errorf("a fenced store refuses %+v, want exactly the late writes %+v", refused, r.writes)
 	}
 
-	await(t, "the member is in the topology under its ID", func() bool { return f.memberID(m.address) == before })
+	proctest.Await(t, "the member is in the topology under its ID", func() bool { return f.memberID(m.address) == before })
 	fresh := 0
-	await(t, "the member hosts grains again", func() bool {
+	proctest.Await(t, "the member hosts grains again", func() bool {
 		fresh++
 		return f.client.Get(fmt.Sprint(fresh), "echo").GetAddress() == m.address
 	})
@@ -139,7 +135,7 @@ func (f *fleet) kill() {
 	t, l := f.t, f.startLoad()
 	defer l.end()
 	begin, m := time.Now(), f.busiest()
-	_ = m.Kill()
+	m.Kill()
 	var orphan string
 	for _, e := range f.running(m.address) {
 		orphan = e.identity
@@ -165,8 +161,8 @@ func TestServerFaults(t *testing.T) {
 	s := startServers(t)
 	f := startFleet(t, s, onBerth)
 	l := f.startLoad(cluster.WithTimeout(3 * memberTTL))
-	begin, leader := time.Now(), s.leader()
-	_ = s.processes[leader].Kill()
+	begin, leader := time.Now(), slices.Index(s.processes, s.Leader(s.processes))
+	s.processes[leader].Kill()
 	for time.Since(begin) < memberTTL*5/4 { // a lease that was not renewed would have expired by then
 		l.awaitAnswers(t)
 	}
@@ -175,10 +171,10 @@ func TestServerFaults(t *testing.T) {
 	}
 
 	l = f.startLoad()
-	_ = s.processes[(leader+1)%3].Kill()
+	s.processes[(leader+1)%3].Kill()
 	outage := time.Now()
 	for address := range f.members {
-		await(t, "all grains have stopped without a majority", func() bool { return len(f.running(address)) == 0 })
+		proctest.Await(t, "all grains have stopped without a majority", func() bool { return len(f.running(address)) == 0 })
 	}
 	// The second of slack is for the renewals that a leader grants before it notices the outage.
 	for _, e := range f.history() {
@@ -186,25 +182,11 @@ func TestServerFaults(t *testing.T) {
 			t.Errorf("a handler began %v after the majority was lost", late)
 		}
 	}
-	s.start(leader)
+	s.processes[leader].Restart()
 	l.awaitAnswers(t)
 	if r := f.analyze(begin); r.starts < identities || r.overlaps > 0 {
 		t.Errorf("after the outage, %d grains started, and %d were active twice", r.starts, r.overlaps)
 	}
-}
-
-// leader returns the index of the server that leads.
-func (s *servers) leader() int {
-	status := s.run("status")
-	for line := range strings.Lines(status) {
-		for i := range s.processes {
-			if fields := strings.Fields(line); slices.Index(fields, fmt.Sprint("s", i)) == 0 && slices.Contains(fields, "leader") {
-				return i
-			}
-		}
-	}
-	s.t.Fatalf("no leader in:\n%s", status)
-	return 0
 }
 
 // TestReplacedCluster checks that the application learns when its member can never join again.
@@ -215,13 +197,12 @@ func TestReplacedCluster(t *testing.T) {
 	config.OnFailure = func(err error) { failed <- err }
 	startMembers(t, 1, "replaced", config)
 	for _, p := range s.processes {
-		_ = p.Kill()
+		p.Kill()
 	}
-	for i := range s.processes {
-		s.args[i] = append(s.args[i], "--data-dir", t.TempDir())
-		s.start(i)
+	for _, p := range s.processes {
+		p.Restart("--data-dir", s.Path(p.Name+"-new"))
 	}
-	await(t, "OnFailure is called", func() bool { return len(failed) > 0 })
+	proctest.Await(t, "OnFailure is called", func() bool { return len(failed) > 0 })
 	if err := <-failed; !errors.Is(err, lookupclient.ErrClusterMismatch) {
 		t.Errorf("OnFailure got %v", err)
 	}

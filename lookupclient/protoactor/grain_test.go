@@ -16,6 +16,7 @@ import (
 	"github.com/asynkron/protoactor-go/cluster"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/protoactor"
 )
@@ -77,7 +78,7 @@ func text(ctx actor.Context) string {
 	return m.GetValue()
 }
 
-var longTimeout = cluster.WithTimeout(waitLimit)
+var longTimeout = cluster.WithTimeout(proctest.Timeout)
 
 // call returns the epoch of the activation that handled the message.
 func call(t *testing.T, c *cluster.Cluster, identity, message string) uint64 {
@@ -189,7 +190,7 @@ func (s *scripts) testSelf(t *testing.T) {
 	if got := <-self; !pid.Equal(got) {
 		t.Errorf("Self() = %v, but Get returned %v", got, pid)
 	}
-	if err := root.RequestFuture(pid, wrapperspb.Bool(true), waitLimit).Wait(); err != nil {
+	if err := root.RequestFuture(pid, wrapperspb.Bool(true), proctest.Timeout).Wait(); err != nil {
 		t.Errorf("reentrant request: %v", err)
 	}
 	first := call(t, s.client, "self", "hello")
@@ -199,7 +200,7 @@ func (s *scripts) testSelf(t *testing.T) {
 	if second := call(t, s.client, "self", "hello"); first == 0 || second <= first {
 		t.Errorf("epoch %d follows %d", second, first)
 	}
-	if err := root.RequestFuture(pid, wrapperspb.String("hello"), waitLimit).Wait(); !errors.Is(err, actor.ErrDeadLetter) {
+	if err := root.RequestFuture(pid, wrapperspb.String("hello"), proctest.Timeout).Wait(); !errors.Is(err, actor.ErrDeadLetter) {
 		t.Errorf("request to the earlier PID: %v", err)
 	}
 }
@@ -271,7 +272,7 @@ func (s *scripts) testStop(t *testing.T) {
 func (s *scripts) flush(t *testing.T) {
 	for _, m := range s.members {
 		nobody := m.ActorSystem.NewLocalPID("absent")
-		if err := s.client.ActorSystem.Root.RequestFuture(nobody, wrapperspb.Bool(true), waitLimit).Wait(); !errors.Is(err, actor.ErrDeadLetter) {
+		if err := s.client.ActorSystem.Root.RequestFuture(nobody, wrapperspb.Bool(true), proctest.Timeout).Wait(); !errors.Is(err, actor.ErrDeadLetter) {
 			t.Errorf("request to no actor: %v", err)
 		}
 	}

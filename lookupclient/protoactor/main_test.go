@@ -4,14 +4,10 @@ package protoactor_test
 
 import (
 	"cmp"
-	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -20,13 +16,12 @@ import (
 	"github.com/asynkron/protoactor-go/cluster/identitylookup/disthash"
 	"github.com/asynkron/protoactor-go/remote"
 
-	"github.com/berth/berth/internal/child"
-	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/protoactor"
 )
 
-// These tests run protoactor-go on berth processes. `make test-protoactor` builds berth and runs them.
+// These tests run protoactor-go on berth processes. `make test-protoactor` runs them.
 
 // memberVariable makes the test binary run as a member. Its value is the lookup and the servers.
 const memberVariable = "PROTOACTOR_TEST_MEMBER"
@@ -45,83 +40,25 @@ const (
 	onStock = "stock"
 
 	memberTTL = 5 * time.Second // berth's default
-	// waitLimit limits the waits that end much sooner unless the test fails.
-	waitLimit = 45 * time.Second
 )
-
-func await(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for begin := time.Now(); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Since(begin) > waitLimit {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
-// startProcess starts a process that is killed at the end of the test. It fails the test at a data
-// race.
-func startProcess(t testing.TB, cmd *exec.Cmd) *child.Process {
-	t.Helper()
-	var stderr strings.Builder
-	cmd.Stderr, cmd.SysProcAttr = &stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	p, err := child.Start(cmd)
-	if err != nil {
-		t.Fatalf("%v: run these tests with make test-protoactor", err)
-	}
-	t.Cleanup(func() {
-		_ = p.Kill() // it may have exited
-		if text := stderr.String(); strings.Contains(text, "DATA RACE") || strings.Contains(text, "\ngoroutine ") {
-			t.Errorf("%s reported:\n%s", cmd, text)
-		} else if t.Failed() {
-			t.Logf("%s ended with:\n%s", cmd, text[max(0, len(text)-2000):])
-		}
-	})
-	return p
-}
 
 // servers is a berth cluster of three processes.
 type servers struct {
-	t         testing.TB
-	addresses []string
-	args      [3][]string
-	processes [3]*child.Process
-}
-
-func berthCommand(args ...string) *exec.Cmd {
-	return exec.Command(cmp.Or(os.Getenv("TEST_BERTH"), "../../bin/berth"), args...)
+	*proctest.Lab
+	processes []*proctest.Server
 }
 
 func startServers(t testing.TB, flags ...string) *servers {
 	t.Helper()
-	s, dir := &servers{t: t}, t.TempDir()
-	raft := []string{freeport.Address(t), freeport.Address(t), freeport.Address(t)}
-	for i := range s.args {
-		name := fmt.Sprint("s", i)
-		s.addresses = append(s.addresses, freeport.Address(t))
-		serve := child.Server{Name: name, DataDir: filepath.Join(dir, name), Raft: raft[i], GRPC: s.addresses[i], HTTP: freeport.Address(t), Join: raft, Expect: 3}
-		s.args[i] = append(serve.Args("--log-level", "warn"), flags...)
-		s.start(i)
-	}
-	s.run("status", "--wait", waitLimit.String())
+	l := proctest.New(t)
+	l.Binary = cmp.Or(os.Getenv("TEST_BERTH"), proctest.PlainBinary(t))
+	s := &servers{l, l.StartServers(3, append([]string{"--log-level=warn"}, flags...)...)}
+	s.Run("status", "--wait", proctest.Timeout.String())
 	return s
 }
 
-func (s *servers) start(i int) {
-	s.processes[i] = startProcess(s.t, berthCommand(s.args[i]...))
-}
-
-// run runs a berth command against the servers, and returns its output.
-func (s *servers) run(args ...string) string {
-	s.t.Helper()
-	out, err := berthCommand(append(args, "--server", strings.Join(s.addresses, ","))...).CombinedOutput()
-	if err != nil {
-		s.t.Fatalf("berth %q: %v\n%s", args, err, out)
-	}
-	return string(out)
-}
-
 func (s *servers) config() protoactor.Config {
-	return protoactor.Config{Client: lookupclient.Config{Servers: s.addresses}}
+	return protoactor.Config{Client: lookupclient.Config{Servers: s.Servers}}
 }
 
 // newCluster returns a cluster that has not been started. If its name is onStock, it uses

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/berth/berth/internal/child"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/protoactor"
 	"github.com/berth/berth/placement"
@@ -97,7 +97,7 @@ type fleet struct {
 }
 
 type memberProcess struct {
-	*child.Process
+	*proctest.Process
 	address string
 	stdin   io.Closer
 }
@@ -110,12 +110,14 @@ func startFleet(t testing.TB, s *servers, lookup string) *fleet {
 }
 
 func (f *fleet) addMembers(count int) {
+	lab := proctest.New(f.t)
+	self, err := os.Executable()
+	lab.Must(err)
 	ready := make(chan *memberProcess, count)
 	for range count {
-		m := &memberProcess{}
-		cmd := exec.Command(os.Args[0])
-		cmd.Env = append(os.Environ(), memberVariable+"="+f.lookup+" "+strings.Join(f.servers.addresses, ","))
-		var err error
+		m := &memberProcess{Process: lab.Command("members", self)}
+		cmd := m.Cmd
+		cmd.Env = append(cmd.Env, memberVariable+"="+f.lookup+" "+strings.Join(f.servers.Servers, ","))
 		if m.stdin, err = cmd.StdinPipe(); err != nil {
 			f.t.Fatal(err)
 		}
@@ -131,13 +133,13 @@ func (f *fleet) addMembers(count int) {
 			}
 			f.record(e)
 		}}
-		m.Process = startProcess(f.t, cmd)
+		m.Start()
 	}
 	for range count {
 		select {
 		case m := <-ready:
 			f.members[m.address] = m
-		case <-time.After(waitLimit):
+		case <-time.After(proctest.Timeout):
 			f.t.Fatal("a member did not start")
 		}
 	}
@@ -263,7 +265,7 @@ func (f *fleet) startLoad(options ...cluster.GrainCallOption) *load {
 func (l *load) awaitAnswers(t testing.TB) {
 	t.Helper()
 	since := time.Now()
-	await(t, "every identity answers", func() bool {
+	proctest.Await(t, "every identity answers", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, at := range l.answered {

@@ -15,6 +15,7 @@ import (
 	"github.com/asynkron/protoactor-go/cluster"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -52,7 +53,7 @@ func (j *journal) recorder(name string) func(actor.Context) {
 // expect waits for the last entry of want, and then compares all entries.
 func (j *journal) expect(t *testing.T, name string, want ...string) {
 	t.Helper()
-	await(t, name+" has "+want[len(want)-1], func() bool { return slices.Contains(j.get(name), want[len(want)-1]) })
+	proctest.Await(t, name+" has "+want[len(want)-1], func() bool { return slices.Contains(j.get(name), want[len(want)-1]) })
 	if got := j.get(name); !slices.Equal(got, want) {
 		t.Errorf("%s got %q, want %q", name, got, want)
 	}
@@ -127,7 +128,7 @@ func (s *scripts) testAbsentKind(t *testing.T) {
 		}
 	}
 	c := newCluster("absent", config, s.kind())
-	c.Config.RequestTimeoutTime, c.Config.PubSubConfig.SubscriberTimeout = 2*waitLimit, 2*waitLimit
+	c.Config.RequestTimeoutTime, c.Config.PubSubConfig.SubscriberTimeout = 2*proctest.Timeout, 2*proctest.Timeout
 	startMember(t, c)
 	var j journal
 	s.on("present", j.recorder("present"))
@@ -167,7 +168,7 @@ func (s *scripts) testConcurrentWake(t *testing.T) {
 		}
 	}
 	c := newCluster("wake", config, s.kind())
-	c.Config.PubSubConfig.SubscriberTimeout = waitLimit
+	c.Config.PubSubConfig.SubscriberTimeout = proctest.Timeout
 	startMember(t, c)
 	var j journal
 	for i := range subscribers {
@@ -213,7 +214,7 @@ func (s *scripts) testGracefulShutdown(t *testing.T) {
 	release := sync.OnceFunc(func() { close(resume) })
 	defer release()
 	tasks.Go(func() { leaving.Shutdown(true) })
-	await(t, "the grains are stopping", func() bool { return stopping.Load() == grains })
+	proctest.Await(t, "the grains are stopping", func() bool { return stopping.Load() == grains })
 	for _, identity := range identities {
 		tasks.Go(func() { call(t, leaving, identity, "call") })
 	}
@@ -236,7 +237,7 @@ func (s *scripts) startPatientMembers(t *testing.T, count int, name string) (mem
 	var starts sync.WaitGroup
 	for range count {
 		c := newCluster(name, s.servers.config(), s.kind())
-		c.Config.RequestTimeoutTime, c.Config.PubSubConfig.SubscriberTimeout = waitLimit, waitLimit
+		c.Config.RequestTimeoutTime, c.Config.PubSubConfig.SubscriberTimeout = proctest.Timeout, proctest.Timeout
 		members = append(members, c)
 		starts.Go(func() { startMember(t, c) })
 	}

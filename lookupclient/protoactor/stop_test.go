@@ -13,6 +13,7 @@ import (
 	"github.com/asynkron/protoactor-go/cluster"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/protoactor"
 )
@@ -48,7 +49,7 @@ func (s *scripts) testForward(t *testing.T) {
 	for _, c := range []*cluster.Cluster{s.client, s.members[0], s.members[1]} {
 		begin := time.Now()
 		_, err := c.Request("gateway", scripted, wrapperspb.Bool(true), longTimeout)
-		if took := time.Since(begin); !errors.Is(err, actor.ErrDeadLetter) || took >= waitLimit {
+		if took := time.Since(begin); !errors.Is(err, actor.ErrDeadLetter) || took >= proctest.Timeout {
 			t.Errorf("got %v after %v, want a dead letter before the timeout", err, took)
 		}
 	}
@@ -58,7 +59,7 @@ func (s *scripts) testForward(t *testing.T) {
 func (s *scripts) testTerminatedEvent(t *testing.T) {
 	var j journal
 	for _, c := range s.members {
-		await(t, "the topology has two members", func() bool { return len(membersOf(c)) == 2 })
+		proctest.Await(t, "the topology has two members", func() bool { return len(membersOf(c)) == 2 })
 		c.ActorSystem.EventStream.Subscribe(func(event any) {
 			if e, ok := event.(*cluster.ActivationTerminated); ok && e.ClusterIdentity.Identity == "mortal" {
 				j.add(c.ActorSystem.ID, e.ClusterIdentity.Kind+" "+e.Pid.Id)
@@ -79,7 +80,7 @@ func (s *scripts) startExpiringMember(t *testing.T, name string) (c *cluster.Clu
 	var offset atomic.Int64
 	offset.Store(int64(time.Hour))
 	config := s.servers.config()
-	config.StopTimeout = 2 * waitLimit
+	config.StopTimeout = 2 * proctest.Timeout
 	config.Member.Now = func() time.Duration { return lookupclient.BootClock() + time.Duration(offset.Load()) }
 	return startMembers(t, 1, name, config, s.kind())[0], func() { offset.Store(0) }
 }
@@ -116,13 +117,13 @@ func (s *scripts) testLeaseCheck(t *testing.T) {
 	}
 	s.on("lease", receive(0))
 	first, second := send(t, c, "lease", "pause"), send(t, c, "lease", "queued")
-	await(t, "all actors are busy", func() bool { return busy.Load() == actors })
+	proctest.Await(t, "all actors are busy", func() bool { return busy.Load() == actors })
 	expire()
 	close(expired)
 	if a, b := epochFrom(t, first), epochFrom(t, second); b <= a {
 		t.Errorf("the queued message was handled under epoch %d, whose lease had expired; the first had %d", b, a)
 	}
-	await(t, "all actors have stopped", func() bool { return stopped.Load() == actors })
+	proctest.Await(t, "all actors have stopped", func() bool { return stopped.Load() == actors })
 	if got := late.get("late"); len(got) > 0 {
 		t.Errorf("these began after the lease, want none: %q", got)
 	}

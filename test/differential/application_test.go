@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/berth/berth/internal/proctest"
 )
 
 // payload is the source of all bodies. It has no period, so a checksum notices any lost part.
@@ -82,7 +84,7 @@ func (r *run) recordHeader(what string, header map[string][]string) {
 
 // finish waits for the handler, and returns the observation.
 func (r *run) finish() observation {
-	r.record("handler returned", eventually(func() bool { return r.running.Load() == 0 }))
+	r.record("handler returned", proctest.Eventually(func() bool { return r.running.Load() == 0 }))
 	r.record("handler runs", r.started.Load())
 	runs.Delete(r.id)
 	r.mu.Lock()
@@ -134,7 +136,7 @@ func (x exchange) serve(r *run, w http.ResponseWriter, req *http.Request) {
 	case handlerAborts:
 		panic(http.ErrAbortHandler)
 	case leavesInResponse:
-		r.record("handler canceled", eventually(func() bool { return req.Context().Err() != nil }))
+		r.record("handler canceled", proctest.Eventually(func() bool { return req.Context().Err() != nil }))
 	}
 }
 
@@ -186,7 +188,7 @@ func (x exchange) writeParts(r *run, w http.ResponseWriter) {
 			continue
 		}
 		_ = http.NewResponseController(w).Flush()
-		if !eventually(func() bool { return r.received.Load() >= sent }) {
+		if !proctest.Eventually(func() bool { return r.received.Load() >= sent }) {
 			r.record("flush", "did not reach the client")
 			return
 		}

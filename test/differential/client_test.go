@@ -14,6 +14,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/berth/berth/internal/proctest"
 )
 
 var http1, http2 = newTransport(false), newTransport(true)
@@ -22,7 +24,7 @@ func newTransport(h2 bool) *http.Transport {
 	var protocols http.Protocols
 	protocols.SetHTTP1(!h2)
 	protocols.SetUnencryptedHTTP2(h2)
-	return &http.Transport{Protocols: &protocols, DisableCompression: true, ExpectContinueTimeout: waitMax, MaxIdleConnsPerHost: 32}
+	return &http.Transport{Protocols: &protocols, DisableCompression: true, ExpectContinueTimeout: proctest.Timeout, MaxIdleConnsPerHost: 32}
 }
 
 type readerFunc func([]byte) (int, error)
@@ -33,7 +35,7 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 func (x exchange) send(address string) observation {
 	r := newRun()
 	r.handle(func(w http.ResponseWriter, req *http.Request) { x.serve(r, w, req) })
-	ctx, cancel := context.WithTimeout(context.Background(), 2*waitMax)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*proctest.Timeout)
 	defer cancel()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		Got1xxResponse: func(status int, header textproto.MIMEHeader) error {
@@ -92,10 +94,10 @@ func (x exchange) request(r *run, address string) *http.Request {
 func (x exchange) interruptUpload(r *run) error {
 	switch {
 	case x.ending == leavesInUpload:
-		eventually(func() bool { return r.started.Load() > 0 })
+		proctest.Eventually(func() bool { return r.started.Load() > 0 })
 		return errors.New("the client has left")
 	case x.reading == readsDuplex && x.chunked && x.size > 1:
-		r.record("full duplex", eventually(func() bool { return r.received.Load() >= 0 }))
+		r.record("full duplex", proctest.Eventually(func() bool { return r.received.Load() >= 0 }))
 	case x.slowClient:
 		time.Sleep(20 * time.Millisecond)
 	}

@@ -2,26 +2,10 @@ package differential
 
 import (
 	"net"
-	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
-	"syscall"
 	"testing"
-	"time"
 
-	"github.com/berth/berth/internal/child"
-	"github.com/berth/berth/internal/freeport"
-	"github.com/berth/berth/internal/localcluster"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/placement"
-)
-
-const (
-	program = "../../bin/berth"
-	// waitMax limits each wait. Only a test that fails reaches it.
-	waitMax = 30 * time.Second
 )
 
 func check(t *testing.T, err error) {
@@ -31,132 +15,65 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// eventually reports whether condition becomes true in time.
-func eventually(condition func() bool) bool {
-	for begin := time.Now(); !condition(); time.Sleep(time.Millisecond + time.Since(begin)/10) {
-		if time.Since(begin) > waitMax {
-			return false
-		}
-	}
-	return true
-}
-
-func await(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	if !eventually(condition) {
-		t.Fatal("timed out waiting for ", what)
-	}
-}
-
-// start runs berth until the test ends, and then sends it a signal.
-func start(t *testing.T, stop os.Signal, args ...string) *child.Process {
-	cmd := exec.Command(program, args...)
-	cmd.Env, cmd.SysProcAttr = child.Environment(), child.Attributes()
-	log := filepath.Join(t.TempDir(), "log")
-	p, err := child.StartLogged(cmd, log)
-	check(t, err)
-	t.Cleanup(func() {
-		_ = p.Signal(stop)
-		<-p.Done()
-		if t.Failed() {
-			t.Logf("berth %v:\n%s", args, child.Tail(log, 2000))
-		}
-	})
-	return p
-}
-
 // cluster is three server processes.
-type cluster struct{ state *localcluster.State }
+type cluster struct {
+	*proctest.Lab
+	servers []*proctest.Server
+}
 
 func startCluster(t *testing.T) *cluster {
-	c, dir := &cluster{}, filepath.Join(t.TempDir(), "cluster")
-	start(t, syscall.SIGTERM, "dev", "--data-dir", dir, "--port", "0", "--hosts", "0")
-	await(t, "the servers", func() bool {
-		c.state, _ = localcluster.Load(dir)
-		return c.state != nil && len(c.state.Servers) == 3 && c.state.Servers[2].PID != 0
-	})
-	return c
+	l := proctest.New(t)
+	return &cluster{l, l.StartServers(3, "--member-ttl=30s")} // the exchanges saturate the machine
 }
 
 func (c *cluster) client(t *testing.T) *lookupclient.Client {
-	client, err := lookupclient.Open(lookupclient.Config{Servers: c.state.Addresses(), Cache: 1000, Timeout: waitMax})
+	client, err := lookupclient.Open(lookupclient.Config{Servers: c.Servers, Cache: 1000, Timeout: proctest.Timeout})
 	check(t, err)
 	t.Cleanup(func() { _ = client.Close() })
 	return client
 }
 
-// killServer kills the server that the seed selects, which may be the leader.
-func (c *cluster) killServer(t *testing.T, seed uint64) {
-	server := c.state.Servers[seed%3]
-	if server.PID == 0 {
-		t.Fatalf("server %s is not running", server.Name)
-	}
-	check(t, syscall.Kill(server.PID, syscall.SIGKILL))
-}
+const (
+	agentKind  = "agent-lot"
+	agentRoute = "--route=" + agentKind + "=/lots/{key}"
+)
 
-const agentKind = "agent-lot"
-
-// agents are two agents that each have a copy of the application, and a gateway.
-type agents struct{ owner, other, gateway *agent }
-
-type agent struct {
-	name           placement.MemberID
-	address, admin string
-	process        *child.Process
-}
+// agents are two agents that each have a copy of the application, and a gateway. closing is an agent
+// with --upstream-close, which has a kind of its own.
+type agents struct{ owner, other, gateway, closing *proctest.Agent }
 
 // startAgents starts the agents, and places all keys on the first.
 func (c *cluster) startAgents(t *testing.T) *agents {
-	a := &agents{gateway: c.startAgent(t), owner: c.startAgentWithService(t, "agent-owner")}
-	client := c.client(t)
+	a := &agents{gateway: c.NewAgent("gateway", nil, agentRoute), owner: c.startAgent(t, "agent-owner", agentRoute)}
+	a.gateway.Start()
 	for _, id := range identitiesOf(agentKind) {
-		_, _, err := client.Place(t.Context(), id)
+		_, _, err := c.Client.Place(t.Context(), id)
 		check(t, err)
 	}
-	a.other = c.startAgentWithService(t, "agent-other")
-	await(t, "the gateway", a.gateway.isReady)
+	a.other = c.startAgent(t, "agent-other", agentRoute)
+	a.closing = c.startAgent(t, "agent-closing", "--route=closing-lot=/lots/{key}", "--upstream-close")
+	a.gateway.AwaitReady()
 	return a
 }
 
 func (a *agents) paths() []path {
 	return []path{
-		{name: "owning agent", address: a.owner.address, relayed: true, agent: true},
-		{name: "forwarding agent", address: a.other.address, relayed: true, agent: true},
-		{name: "gateway agent", address: a.gateway.address, relayed: true, agent: true},
+		{name: "owning agent", address: a.owner.Listen, relayed: true, agent: true},
+		{name: "forwarding agent", address: a.other.Listen, relayed: true, agent: true},
+		{name: "gateway agent", address: a.gateway.Listen, relayed: true, agent: true},
+		{name: "agent with --upstream-close", address: a.closing.Listen, relayed: true, agent: true},
 	}
 }
 
-func (c *cluster) startAgent(t *testing.T, args ...string) *agent {
-	a := &agent{address: freeport.Address(t), admin: freeport.Address(t)}
-	a.process = start(t, os.Kill, append([]string{
-		"agent", "--server", strings.Join(c.state.Addresses(), ","), "--route", agentKind + "=/lots/{key}",
-		"--listen", a.address, "--admin-listen", a.admin,
-	}, args...)...)
-	return a
-}
-
-// startAgentWithService serves the upstream from this process. The agent's command only shows
-// when the agent expects the port to open.
-func (c *cluster) startAgentWithService(t *testing.T, name string) *agent {
-	upstream, marker := freeport.Address(t), filepath.Join(t.TempDir(), "started")
-	a := c.startAgent(t, "--name", name, "--upstream", upstream, "--", "sh", "-c", `touch "$0"; exec sleep 3600`, marker)
-	a.name = placement.MemberID(name)
-	await(t, "the command of "+name, func() bool {
-		_, err := os.Stat(marker)
-		return err == nil
-	})
-	l, err := net.Listen("tcp", upstream)
+// startAgent serves the upstream from this process. The agent's command only shows when the agent
+// expects the port to open.
+func (c *cluster) startAgent(t *testing.T, name string, flags ...string) *proctest.Agent {
+	a := c.NewAgent(name, func(string) []string { return []string{"sh", "-c", `echo started >"$0"; exec sleep 3600`, name} }, flags...)
+	a.Start()
+	proctest.Await(t, "the command of "+name, func() bool { return c.Read(name) != "" })
+	l, err := net.Listen("tcp", a.Upstream)
 	check(t, err)
 	serve(t, l, bareApplication(), 0)
-	await(t, name, a.isReady)
+	a.AwaitReady()
 	return a
-}
-
-func (a *agent) isReady() bool {
-	resp, err := http.Get("http://" + a.admin + "/readyz")
-	if err != nil {
-		return false
-	}
-	defer resp.Body.Close()
-	return resp.StatusCode == http.StatusOK
 }

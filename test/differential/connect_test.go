@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient/httproute"
 )
 
@@ -121,7 +122,7 @@ func testConnect(t *testing.T, s *service, paths []path) {
 }
 
 func (c connectCall) send(ctx context.Context, x exchange, option connect.ClientOption, address string) observation {
-	ctx, cancel := context.WithTimeout(ctx, waitMax)
+	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
 	r := newRun()
 	r.handle(c.handler.ServeHTTP)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/grpcroute"
@@ -66,7 +67,7 @@ type grpcCall struct {
 func (c grpcCall) send(ctx context.Context, conn grpc.ClientConnInterface) observation {
 	r := newRun()
 	runs.Store(r.id, r)
-	ctx, cancel := context.WithTimeout(ctx, waitMax)
+	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
 	ctx = metadata.AppendToOutgoingContext(ctx, "x-run", r.id, "list", "b", "list", "a")
 	var header, trailer metadata.MD

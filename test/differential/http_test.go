@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -92,7 +93,7 @@ func (g generator) finiteExchange() exchange {
 // moveOne reports whether it has moved id.
 func moveOne(t *testing.T, client *lookupclient.Client, id placement.Identity, to placement.MemberID) bool {
 	var err error
-	eventually(func() bool {
+	proctest.Eventually(func() bool {
 		_, err = client.Move(t.Context(), lookupclient.MoveRequest{Identity: id, To: to})
 		return !errors.Is(err, lookupclient.ErrUnsettled)
 	})
@@ -134,9 +135,9 @@ func testChanges(t *testing.T, c *cluster, s *service, a *agents, rpc *grpcSite)
 	})
 	awaitTraffic := func() {
 		calls := called.Load()
-		defer await(t, "another gRPC call", func() bool { return called.Load() > calls })
+		defer proctest.Await(t, "another gRPC call", func() bool { return called.Load() > calls })
 		goal := compared.Load() + 2*clients
-		await(t, "more exchanges", func() bool { return compared.Load() >= goal })
+		proctest.Await(t, "more exchanges", func() bool { return compared.Load() >= goal })
 	}
 	client := c.client(t)
 	move := func(ids []placement.Identity, to placement.MemberID) {
@@ -153,20 +154,22 @@ func testChanges(t *testing.T, c *cluster, s *service, a *agents, rpc *grpcSite)
 	}
 	for round := range 3 {
 		if round == 2 {
-			c.killServer(t, seed)
+			c.servers[seed%3].Kill() // it may be the leader
 		}
 		var moving sync.WaitGroup
 		moving.Go(func() { moveOne(t, client, grpcIdentity, grpcMember((round+1)%2)) })
 		move(s.identities(), s.other.name)
 		moving.Wait()
-		move(identitiesOf(agentKind), a.other.name)
+		move(identitiesOf(agentKind), placement.MemberID(a.other.Name))
 		move(s.identities(), s.owner.name)
-		move(identitiesOf(agentKind), a.owner.name)
+		move(identitiesOf(agentKind), placement.MemberID(a.owner.Name))
 	}
-	check(t, a.owner.process.Signal(syscall.SIGTERM))
+	a.owner.Signal(syscall.SIGTERM)
 	check(t, s.owner.router.Member.Leave(t.Context()))
 	check(t, rpc.members[1].Leave(t.Context()))
-	check(t, a.owner.process.Wait())
+	if status := a.owner.Status(); status != 0 {
+		t.Errorf("the agent exited with status %d, want 0", status)
+	}
 	awaitTraffic()
 	t.Logf("compared %d exchanges and %d gRPC calls during %d moves", compared.Load(), called.Load(), moved.Load())
 	if got, want := int(moved.Load()), 4*len(s.identities()); got < want {

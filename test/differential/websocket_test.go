@@ -11,6 +11,8 @@ import (
 
 	coder "github.com/coder/websocket"
 	gorilla "github.com/gorilla/websocket"
+
+	"github.com/berth/berth/internal/proctest"
 )
 
 // A WebSocket server echoes messages of these sizes, and then closes with closeCode.
@@ -72,7 +74,7 @@ func testWebSockets(t *testing.T, bare string, paths []path) {
 
 // chat is the client of a WebSocket. It returns the error that ends it.
 func (x exchange) chat(r *run, address string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
+	ctx, cancel := context.WithTimeout(context.Background(), proctest.Timeout)
 	defer cancel()
 	conn, resp, err := coder.Dial(ctx, "ws://"+address+"/lots/7/"+x.rest, &coder.DialOptions{
 		HTTPClient: &http.Client{Transport: http1}, Host: x.site.String(), HTTPHeader: http.Header{"X-Run": {r.id}},
