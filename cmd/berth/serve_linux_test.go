@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"errors"
+	"net/http"
 	"os"
 	"os/signal"
 	"strings"
@@ -96,4 +97,22 @@ func TestServe_StopsWithItsTerminal(t *testing.T) {
 	}
 	_ = keyboard.Close()
 	wantCleanExit(t, s)
+}
+
+func TestServe_AllowedHosts(t *testing.T) {
+	t.Parallel()
+	l := proctest.New(t)
+	s := l.StartServers(1, "--timing=local", "--allowed-hosts=berth.example")[0]
+	s.AwaitReady()
+	for host, want := range map[string]int{"berth.example": http.StatusOK, "other.example": http.StatusForbidden} {
+		req, err := http.NewRequest("GET", "http://"+s.Admin+"/v1/members", nil)
+		l.Must(err)
+		req.Host = host
+		resp, err := http.DefaultClient.Do(req)
+		l.Must(err)
+		_ = resp.Body.Close()
+		if resp.StatusCode != want {
+			t.Errorf("host %s: got status %d, want %d", host, resp.StatusCode, want)
+		}
+	}
 }

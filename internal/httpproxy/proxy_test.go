@@ -69,3 +69,32 @@ func TestUpload_BlamesClientOnlyForItsOwnErrors(t *testing.T) {
 		}
 	}
 }
+
+// Middleware that recovers from the proxy's panic must not make a cut response look complete.
+func TestProxy_CutResponseBehindRecovery(t *testing.T) {
+	t.Parallel()
+	owner := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "half")
+		_ = Flush(w)
+		panic(http.ErrAbortHandler)
+	}))
+	defer owner.Close()
+	proxy := &Proxy{
+		Transport: owner.Client().Transport,
+		Rewrite:   func(out *http.Request) { out.URL.Scheme, out.URL.Host = "http", owner.Listener.Addr().String() },
+		Fail:      func(_ http.ResponseWriter, _ *http.Request, err error) { t.Error(err) },
+	}
+	forwarder := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer func() { _ = recover() }()
+		proxy.ServeHTTP(w, r)
+	}))
+	defer forwarder.Close()
+	resp, err := forwarder.Client().Get(forwarder.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if body, err := io.ReadAll(resp.Body); string(body) != "half" || err == nil {
+		t.Errorf("got %q, %v; want half and an error", body, err)
+	}
+}

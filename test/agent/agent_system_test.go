@@ -264,16 +264,11 @@ func TestAgent_ConnectionLimit(t *testing.T) {
 func TestAgent_TLS(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	issue := func(name string, flags ...string) []string {
-		l.Must(wantEqual("status of berth certs", l.Berth("certs", append([]string{"certs", name}, flags...)...).Start().Status(), 0))
-		l.TLS = lookupclient.TLSFiles{Cert: l.Path("certs/" + name + ".crt"), Key: l.Path("certs/" + name + ".key"), CA: l.Path("certs/ca.crt")}
-		return []string{"--tls-cert", l.TLS.Cert, "--tls-key", l.TLS.Key, "--tls-ca", l.TLS.CA}
-	}
-	l.StartServers(1, append(issue("s1", "--host=127.0.0.1"), "--require-roles")...)
+	l.StartServers(1, append(l.issue("s1", "--host=127.0.0.1"), "--require-roles")...)
 	const create = "--create=doc=POST /docs/new json:PID={key}"
 	peer := l.Address()
-	a := l.StartAgents(1, docService, slices.Concat(issue("docs", "--role=member", "--kinds=doc"), []string{docRoute, create, "--peer-listen", peer})...)[0]
-	gateway := l.NewAgent("gateway", nil, append(issue("gateway", "--role=client"), docRoute, create)...)
+	a := l.StartAgents(1, docService, slices.Concat(l.issue("docs", "--role=member", "--kinds=doc"), []string{docRoute, create, "--peer-listen", peer})...)[0]
+	gateway := l.NewAgent("gateway", nil, append(l.issue("gateway", "--role=client"), docRoute, create)...)
 	gateway.Start()
 	gateway.AwaitReady()
 
@@ -294,7 +289,7 @@ func TestAgent_TLS(t *testing.T) {
 	l.Must(wantEqual("created keys", a.Metric(`berth_agent_created_keys_total{result="placed"}`), 1))
 
 	for flags, want := range map[string]int{"--role=client": 200, "--role=reader": 403, "--role=client --kinds=cart": 403} {
-		issue("caller", strings.Fields(flags)...)
+		l.issue("caller", strings.Fields(flags)...)
 		trust, err := peertls.Open(peertls.Config{TLS: l.TLS})
 		l.Must(err)
 		resp, err := (&http.Client{Transport: trust.Transport()}).Get("https://" + peer + "/docs/a")
