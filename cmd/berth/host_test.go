@@ -6,9 +6,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/proctest"
 )
 
 // cancelOnText is a writer that calls end once the given text has been written to it.
@@ -32,11 +33,11 @@ func (u *cancelOnText) Write(b []byte) (int, error) {
 
 // A member keeps trying to join, and logs why it cannot.
 func TestHost_LogsJoinFailure(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), proctest.Timeout)
 	defer cancel()
 	errs := &cancelOnText{text: "UNREACHABLE", end: cancel}
 	a := &cli.App{In: strings.NewReader(""), Out: io.Discard, Err: errs}
-	run(ctx, a, []string{"host", "--name", "h", "--kinds", "cart", "--server", "127.0.0.1:1"})
+	run(ctx, a, []string{"host", "--name", "h", "--kinds", "cart", "--server", freeport.Address(t)})
 	if printed := errs.printed.String(); !strings.Contains(printed, errs.text) {
 		t.Errorf("stderr = %q, want UNREACHABLE", printed)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/cputime"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
@@ -139,13 +140,10 @@ func crowd(t *testing.T, n int) *snapshot.View {
 // be cheap however many members there are.
 func TestNoEligible_CheapWithManyMembers(t *testing.T) {
 	took := func(members int) time.Duration {
-		v, least := crowd(t, members), time.Hour
-		for range 50 { // take the fastest run, to exclude scheduling noise
-			begin := time.Now()
+		v := crowd(t, members)
+		return cputime.Least(50, func() {
 			_ = apimsg.NoEligible(v, placement.Identity{Kind: "cart", Key: "42"}, nil)
-			least = min(least, time.Since(begin))
-		}
-		return least
+		})
 	}
 	if few, many := took(10), took(3000); many > 25*few {
 		t.Errorf("it takes %v with 10 members, and %v with 3000", few, many)
@@ -156,18 +154,15 @@ func TestNoEligible_CheapWithManyMembers(t *testing.T) {
 // must be cheap even with many members.
 func TestExpire_CheapWithManyMembers(t *testing.T) {
 	took := func(members int) time.Duration {
-		v, least := crowd(t, members), time.Hour
+		v := crowd(t, members)
 		of := []uint64{uint64(liveIncarnations(v, "m7", nil)[0])}
-		for range 50 { // take the fastest run, to exclude scheduling noise
-			begin := time.Now()
+		return cputime.Least(50, func() {
 			for range 100 {
 				if len(liveIncarnations(v, "m7", of)) != 1 || lastEndIndex(v, "m7", of) != 0 || len(liveIncarnations(v, "m8", of)) != 0 {
 					t.Fatal("want one live incarnation of m7, and none of m8")
 				}
 			}
-			least = min(least, time.Since(begin))
-		}
-		return least
+		})
 	}
 	if few, many := took(10), took(3000); many > 25*few {
 		t.Errorf("it takes %v with 10 members, and %v with 3000", few, many)

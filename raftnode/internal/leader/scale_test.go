@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/cputime"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
 )
@@ -85,13 +86,9 @@ func TestMemberEnd_IndependentOfOtherOrders(t *testing.T) {
 			s.join("a")
 			s.doAll(pending, func(i int) fsm.Body { return &fsm.Place{Identity: id(i)} })
 		})
-		least := time.Hour
-		for range 5 { // take the fastest run, to exclude scheduling noise
-			begin := time.Now()
+		return cputime.Least(5, func() {
 			d.applyChanges(changes)
-			least = min(least, time.Since(begin))
-		}
-		return least
+		})
 	}
 	if none, many := took(0), took(10_000); many > 50*none {
 		t.Errorf("%d ends take %v alone and %v with 10,000 other orders, want at most 50 times as long", len(changes), none, many)
@@ -108,15 +105,11 @@ func TestAttach_IndependentOfOtherOrders(t *testing.T) {
 			s.doAll(pending, func(i int) fsm.Body { return &fsm.Place{Identity: id(i)} })
 			inc = s.join("b")
 		})
-		least := time.Hour
-		for range 100 { // take the fastest run, to exclude scheduling noise
-			begin := time.Now()
+		return cputime.Least(100, func() {
 			if _, err := d.Attach(inc); err != nil {
 				t.Fatal(err)
 			}
-			least = min(least, time.Since(begin))
-		}
-		return least
+		})
 	}
 	if none, many := took(0), took(20_000); many > 50*none {
 		t.Errorf("Attach takes %v alone and %v with 20,000 other orders, want at most 50 times as long", none, many)

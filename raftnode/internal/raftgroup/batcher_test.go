@@ -5,6 +5,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/cputime"
 )
 
 // After a disk stall, thousands of callers time out together. Lease renewals need the same mutex,
@@ -31,16 +33,12 @@ func TestBatcher_WithdrawInConstantTime(t *testing.T) {
 		}
 		over, end := context.WithCancel(t.Context())
 		end()
-		least := time.Hour
-		for range 10 { // take the fastest run, to exclude scheduling noise
-			begin := time.Now()
+		return cputime.Least(10, func() {
 			for range 100 {
 				b.withdraw(submit(), over.Err())
 				_, _ = b.checkLeadership(over, 0)
 			}
-			least = min(least, time.Since(begin))
-		}
-		return least
+		})
 	}
 	if none, many := took(0), took(20_000); many > 50*none {
 		t.Errorf("withdrawing takes %v alone and %v with 20,000 waiters, want at most 50 times as long", none, many)
