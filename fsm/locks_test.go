@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
 )
@@ -391,7 +390,9 @@ func TestLocks_ClaimLimits(t *testing.T) {
 
 // Checks the cluster-wide limits.
 func TestLocks_TablesFull(t *testing.T) {
-	longtest.Skip(t)
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(1, 1)
 	e.SetCluster(snapshot.Cluster{ID: "C", Seed: 1, FeatureLevel: 1})

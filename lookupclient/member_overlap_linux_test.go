@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -27,7 +29,7 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-var overlapRounds = flag.Int("overlap.rounds", 24, "how often TestOverlap stops or kills a member's process")
+var overlapRounds = flag.Int("overlap.rounds", longtest.Rounds(24, 12), "how often TestOverlap stops or kills a member's process")
 
 // The tests in this file run in real time. Members are processes that are stopped and killed, and
 // the servers use TCP and disk. A round stops or kills one member that owns an identity.
@@ -176,6 +178,12 @@ func (s *overlapFixture) victim(rng *rand.Rand) string {
 	return name
 }
 
+func (s *overlapFixture) owns(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Contains(slices.Collect(maps.Values(s.owners)), placement.MemberID(name))
+}
+
 func (s *overlapFixture) free(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -203,6 +211,10 @@ func (s *overlapFixture) round(n int, rng *rand.Rand) error {
 			return err
 		}
 		time.Sleep(overlapTTL/2 + rand.N(2*overlapTTL))
+		if s.pausing { // on a slow machine too, the member resumes after its successors have begun
+			proctest.Eventually(func() bool { return !s.owns(name) })
+			time.Sleep(overlapTTL / 2)
+		}
 		if err := c.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 			return err
 		}
@@ -327,7 +339,9 @@ func (s *overlapFixture) report(rounds int, all []activePeriod) (found []overlap
 // Member processes are stopped and killed while they own identities. By a clock shared by all
 // processes, a previous owner never acts after the next one has started.
 func TestOverlap_StoppedAndKilledMembers(t *testing.T) {
-	longtest.Skip(t)
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	s := newOverlapFixture(t, false)
 	found, handovers := s.report(*overlapRounds, s.rounds(*overlapRounds))
 	for _, o := range found[:min(len(found), 10)] {
@@ -341,8 +355,10 @@ func TestOverlap_StoppedAndKilledMembers(t *testing.T) {
 // The same check does find overlaps if a member's clock does not advance while the process is
 // stopped.
 func TestOverlap_DetectedWithPausingClock(t *testing.T) {
-	longtest.Skip(t)
-	const rounds = 9
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	const rounds = 6
 	s := newOverlapFixture(t, true)
 	if found, handovers := s.report(rounds, s.rounds(rounds)); len(found) == 0 {
 		t.Errorf("no overlap was found in %d handovers", handovers)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
 )
@@ -47,30 +49,29 @@ func writeSnapshot(t testing.TB, path string, n int) {
 // A restore that is killed at any point leaves either the complete state or nothing that a server
 // accepts. It can then be repeated.
 func TestRestore_AtomicWhenKilled(t *testing.T) {
-	longtest.Skip(t)
-	const placed = 100_000
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	placed, rejected := longtest.Rounds(100_000, 30_000), longtest.Rounds(4, 2)
 	file := filepath.Join(t.TempDir(), "state.berth")
 	writeSnapshot(t, file, placed)
 	restore := func(dir string) *exec.Cmd {
 		return exec.Command(executable, "snapshot", "restore", file, "--name", "s1", "--data-dir", dir)
 	}
-	begin := time.Now()
-	if out, err := restore(filepath.Join(t.TempDir(), "data")).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	total := time.Since(begin)
 	outcomes := map[string]int{}
-	// Search for the interesting kill times: increase the delay if the restore had not finished,
-	// and decrease it if it had.
-	delay := total / 2
-	for try := 0; outcomes["rejected"] < 4 || outcomes["complete"] < 2; try++ {
+	// The delay counts from the first write. It grows if the restore had not finished, and starts again if it had.
+	var delay time.Duration
+	for try := 0; outcomes["rejected"] < rejected || outcomes["complete"] < rejected/2; try++ {
 		if try == 100 {
-			t.Fatalf("outcomes of 100 kills = %v, want at least 4 rejected and 2 complete", outcomes)
+			t.Fatalf("outcomes of 100 kills = %v, want at least %d rejected and half as many complete", outcomes, rejected)
 		}
 		dir := filepath.Join(t.TempDir(), "data")
 		c := restore(dir)
 		if err := c.Start(); err != nil {
 			t.Fatal(err)
+		}
+		for begin := time.Now(); !hasData(t, dir) && time.Since(begin) < proctest.Timeout; {
+			time.Sleep(100 * time.Microsecond)
 		}
 		time.Sleep(delay)
 		_ = c.Process.Signal(syscall.SIGKILL)
@@ -78,10 +79,10 @@ func TestRestore_AtomicWhenKilled(t *testing.T) {
 		what := classifyDataDir(t, dir, placed)
 		outcomes[what]++
 		if what == "complete" {
-			delay = delay * 9 / 10
+			delay = 0
 			continue
 		}
-		delay = delay * 11 / 10
+		delay = 2*delay + time.Millisecond
 		if out, err := restore(dir).CombinedOutput(); err != nil {
 			t.Fatalf("killed after %v with the outcome %s; second restore: %v\n%s", delay, what, err, out)
 		}
@@ -92,18 +93,22 @@ func TestRestore_AtomicWhenKilled(t *testing.T) {
 			t.Fatalf("outcome of the second restore = %s, want complete", what)
 		}
 	}
-	t.Logf("a restore takes %v; killed: %v", total, outcomes)
+	t.Logf("outcomes: %v", outcomes)
+}
+
+func hasData(t *testing.T, dir string) bool {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		t.Fatal(err)
+	}
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "LOCK" })
 }
 
 // classifyDataDir classifies a data directory: "nothing", "rejected" if a server rejects it, or
 // "complete" if a server serves the complete state from it.
 func classifyDataDir(t *testing.T, dir string, placed int) string {
 	t.Helper()
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		t.Fatal(err)
-	}
-	if len(entries) == 0 || len(entries) == 1 && entries[0].Name() == "LOCK" {
+	if !hasData(t, dir) {
 		return "nothing"
 	}
 	address := freeport.Address(t)

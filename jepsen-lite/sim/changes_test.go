@@ -5,14 +5,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
 // Two servers are replaced concurrently under load. Their replacements have the whole state and
 // serve requests.
 func TestRun_ReplacesServers(t *testing.T) {
-	longtest.Skip(t)
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	p := PlanOf(1) // for its clock rates
 	p.Servers, p.Length, p.SnapshotEntries, p.Patient = 3, 25*time.Second, 100, "s3"
 	for _, s := range []string{"s1", "s2", "s3", "s4", "s5", "locker-s1", "locker-s2", "locker-s3"} {

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/berth/berth/internal/longtest"
 )
 
 // A clock jumps with its host and keeps its rate. The clocks of other hosts are unaffected.
@@ -41,7 +39,9 @@ func TestClock_JumpAffectsOneHost(t *testing.T) {
 // drift bound, as in every seed's plan, all guarantees hold. Otherwise the checkers find the
 // violation.
 func TestRun_DetectsExcessiveSkew(t *testing.T) {
-	longtest.Skip(t)
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, x := range []struct {
 		name  string
 		rates map[string]int64 // clocks that do not run at the real rate

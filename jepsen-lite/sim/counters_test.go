@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/berth/berth/internal/longtest"
 )
 
 // A member crashes, and another is cut off. Requests that run inside their activation lose no
 // update. Those that only check ownership before a fenced write do, and only that is reported.
 func TestCounters(t *testing.T) {
-	longtest.Skip(t)
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, unclaimed := range []bool{false, true} {
 		p := Plan{Seed: 1, Servers: 3, Members: 3, Clients: 1, Length: 12 * time.Second, Latency: time.Millisecond, Tail: 1, Rates: map[string]int64{}}
 		p.Counters, p.Unclaimed = true, unclaimed

@@ -4,13 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/jepsen-lite/incident"
 )
 
 // The cluster recovers from each kind of incident in time.
 func TestIncidents(t *testing.T) {
-	longtest.Skip(t)
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for n, kind := range incident.Kinds() {
 		t.Run(string(kind), func(t *testing.T) {
 			for _, violation := range Run(t, PlanOf(IncidentSeed(uint64(n)))).Found {

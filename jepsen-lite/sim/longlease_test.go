@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/jepsen-lite/history"
 )
@@ -14,7 +13,9 @@ import (
 // After a seed's own faults, all servers are down for half a lease. A member is then partitioned for
 // longer than its lease.
 func TestLongLease(t *testing.T) {
-	longtest.Skip(t)
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	seed := cmp.Or(*first, testseed.Get(t))
 	for range *seeds {
 		for isLong(PlanOf(seed)) {

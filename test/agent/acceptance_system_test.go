@@ -128,7 +128,7 @@ func (c *incrementLog) lost(final int) int {
 }
 
 func TestAgent_Counter(t *testing.T) {
-	longtest.Skip(t)
+	t.Parallel()
 	l := newAgentLab(t)
 	l.StartServers(3)
 	agents := l.StartAgents(3, l.startCounterStore(), "--route=counter=/counters/{key}", "--hooks=/berth")
@@ -143,14 +143,15 @@ func TestAgent_Counter(t *testing.T) {
 				return
 			case <-t.Context().Done():
 				return
-			case <-time.After(20 * time.Millisecond):
+			case <-time.After(time.Second / time.Duration(longtest.Rounds(50, 10))):
 			}
 			limit <- struct{}{}
 			clients.Go(func() { acknowledged.increment(nginx); <-limit })
 		}
 	})
 	progress := func() (owner *proctest.Agent, others []*proctest.Agent) {
-		goal := acknowledged.count() + 20
+		t.Helper()
+		goal := acknowledged.count() + longtest.Rounds(20, 8)
 		l.Await("increments", func() error { return wantEqual("enough", acknowledged.count() >= goal, true) })
 		return l.owner(agents, id)
 	}
@@ -226,8 +227,7 @@ func TestAgent_Counter_Control(t *testing.T) {
 // A paused agent closes nothing, and cannot kill its service. That is the control of
 // TestAgent_Partition.
 func TestAgent_PausedOwner(t *testing.T) {
-	longtest.Skip(t)
-	const limit = 8 * time.Second
+	t.Parallel()
 	l := newAgentLab(t)
 	l.StartServers(3)
 	owner, others := l.owner(l.StartAgents(3, docService, docRoute, "--hooks=/berth"), docID("a"))
@@ -236,7 +236,7 @@ func TestAgent_PausedOwner(t *testing.T) {
 	one, two, control := l.openSocket(nginx, "a"), l.openSocket(nginx, "a"), l.openSocket(l.startNginx(owner.Listen), "a")
 	owner.Signal(syscall.SIGSTOP)
 	begin := time.Now()
-	l.Must(wantEqual("forwarded sockets closed", closesWithin(one, limit) && closesWithin(two, limit-time.Since(begin)), true))
+	l.Must(wantEqual("forwarded sockets closed", closesWithin(one, proctest.Timeout) && closesWithin(two, proctest.Timeout), true))
 	t.Logf("the sockets closed after %v", time.Since(begin))
 	l.Must(wantEqual("socket with nginx alone closed", closesWithin(control, time.Second), false))
 
@@ -264,37 +264,56 @@ func TestAgent_Partition(t *testing.T) {
 	l.Must(wantEqual("live previous owners", events[3].Rivals, 0))
 }
 
+// A move that waited for the socket would take the stop timeout, which no wait of the lab outlasts.
 func TestAgent_SocketDelaysMove(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
 	l.StartServers(3)
-	agents := l.StartAgents(3, docService, docRoute, "--stop-timeout=2s")
-	nginx := l.startNginx(listenAddresses(agents)...)
-	move := func() time.Duration {
-		_, others := l.owner(agents, docID("a"))
-		return l.move(docID("a"), others[0])
-	}
-	delay := time.Hour
-	for try := 0; try < 5 && delay >= time.Second; try++ { // other load can only lengthen a move
-		socket := l.openSocket(nginx, "a")
-		delay = move()
-		l.Must(wantEqual("socket closed", closesWithin(socket, proctest.Timeout), true))
-	}
-	// The control is a response that the agent cannot tell from one that will end.
+	agents := l.StartAgents(3, docService, docRoute, "--stop-timeout=5m")
+	socket := l.openSocket(l.startNginx(listenAddresses(agents)...), "a")
+	_, others := l.owner(agents, docID("a"))
+	l.move(docID("a"), others[0])
+	l.Must(wantEqual("socket closed", closesWithin(socket, proctest.Timeout), true))
+}
+
+// The agent cannot tell this response from one that will end.
+func TestAgent_SocketDelaysMove_Control(t *testing.T) {
+	t.Parallel()
+	l := newAgentLab(t)
+	l.StartServers(1)
+	agents := l.StartAgents(2, docService, docRoute, "--stop-timeout=2s")
 	resp, err := labClient.Get("http://" + agents[0].Listen + "/docs/a/sleep/1h?type=text/plain")
 	l.Must(err)
 	defer func() { _ = resp.Body.Close() }()
-	control := move()
-	if _, err := io.ReadAll(resp.Body); delay >= time.Second || control < 2*time.Second || err == nil {
-		t.Errorf("a move took %v with a socket, and %v with a request that ended with %v; want under 1s, and 2s with an error", delay, control, err)
+	_, others := l.owner(agents, docID("a"))
+	took := l.move(docID("a"), others[0])
+	if _, err := io.ReadAll(resp.Body); took < 2*time.Second || err == nil {
+		t.Errorf("the move took %v, and the request ended with %v; want at least the stop timeout, and an error", took, err)
 	}
-	t.Logf("a move took %v with a socket, and %v with an endless request", delay, control)
+}
+
+// The default lease outlasts the leader's death. That holds only for processes that get CPU time, so
+// this test is not parallel.
+func TestAgent_FailoverWithDefaultLease(t *testing.T) {
+	l := newAgentLab(t)
+	servers := l.StartServers(3)
+	a := l.StartAgents(1, docService, docRoute)[0]
+	before := l.getDoc(a.Listen, "/docs/a")
+	for _, s := range servers {
+		s.AwaitReady()
+	}
+	l.Leader(servers).Kill()
+	for begin := time.Now(); time.Since(begin) < 6*time.Second; time.Sleep(100 * time.Millisecond) { // beyond the old lease
+		l.Must(wantEqual("the service's process", l.getDoc(a.Listen, "/docs/a").PID, before.PID))
+	}
+	l.getDoc(a.Listen, "/docs/new") // needs the next leader
 }
 
 func TestAgent_CrashingKey(t *testing.T) {
-	longtest.Skip(t)
+	t.Parallel()
 	for _, key := range []string{"crash", "crash-activate"} {
 		t.Run(key, func(t *testing.T) {
+			t.Parallel()
 			l := newAgentLab(t)
 			l.StartServers(3)
 			agents := l.StartAgents(3, docService, docRoute, "--hooks=/berth")

@@ -19,10 +19,17 @@ import (
 // servers are killed until its time has passed. It then closes without a request.
 func TestAgent_AlarmSurvivesAllServers(t *testing.T) {
 	t.Parallel()
+	if !closeAuctionInOutage(t, "5") && !closeAuctionInOutage(t, "30") {
+		t.Fatal("the machine was too slow to kill the servers before the deadline")
+	}
+}
+
+// closeAuctionInOutage reports false if the auction's time passed before the servers were dead.
+func closeAuctionInOutage(t *testing.T, seconds string) bool {
 	l := newAgentLab(t)
 	servers := l.StartServers(3)
 	service := func(port string) []string {
-		return []string{"node", proctest.RepoPath("examples/rooms/auction.js"), port, l.Path("auctions"), "5"}
+		return []string{"node", proctest.RepoPath("examples/rooms/auction.js"), port, l.Path("auctions"), seconds}
 	}
 	a := l.StartAgents(1, service, "--route=auction=/auctions/{key}", "--hooks=/berth", "--alarms", "--idle-timeout=1s", "--health-interval=10s")[0]
 
@@ -49,7 +56,7 @@ func TestAgent_AlarmSurvivesAllServers(t *testing.T) {
 	}
 	left := time.Until(time.UnixMilli(state.Closes))
 	if left <= 0 {
-		t.Skip("the machine was too slow to kill the servers before the deadline")
+		return false
 	}
 	time.Sleep(left)
 	sales := func() int { return strings.Count(a.Log(), `sold "vase" for 70`) }
@@ -58,4 +65,5 @@ func TestAgent_AlarmSurvivesAllServers(t *testing.T) {
 		s.Restart()
 	}
 	l.Await("the end of the auction", func() error { return wantEqual("sales", sales(), 1) })
+	return true
 }

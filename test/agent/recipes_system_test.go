@@ -16,7 +16,10 @@ import (
 	"github.com/berth/berth/internal/proctest"
 )
 
-const servicesDir = "test/agent/services/"
+const (
+	servicesDir   = "test/agent/services/"
+	shutdownDelay = 2 * time.Second
+)
 
 // TestAgent_Recipes runs each recipe of the manual behind three agents and nginx. The service's users
 // check their data all the time, and a visit may fail only during the crash.
@@ -29,9 +32,9 @@ func TestAgent_Recipes(t *testing.T) {
 		t.Run(dir, func(t *testing.T) {
 			t.Parallel()
 			l := newAgentLab(t)
-			servers := l.StartServers(3, "--member-ttl=20s") // an election may be slow on a busy machine
+			servers := l.StartServers(3, "--member-ttl=20s") // the recipes saturate the machine; see TestAgent_FailoverWithDefaultLease
 			flags, service := l.readRecipe(title, dir)
-			agents := l.StartAgents(3, service, append(flags, "--shutdown-delay=2s")...)
+			agents := l.StartAgents(3, service, append(flags, "--shutdown-delay="+shutdownDelay.String())...)
 			users := l.startUsers(dir, l.startNginx(listenAddresses(agents)...))
 			users("progress")
 
@@ -100,14 +103,22 @@ func (l *agentLab) startUsers(dir, address string) func(command string) {
 }
 
 // redeploy stops an agent gracefully and starts it again. nginx skips it while it is not ready.
+// If it lingers, sessions that began before its SIGTERM continue afterwards.
 func (l *agentLab) redeploy(a *proctest.Agent, users func(command string)) {
+	lingers := slices.Contains(a.Cmd.Args, "--linger")
+	if lingers {
+		users("open")
+	}
 	a.Signal(syscall.SIGTERM)
+	stopBegun := time.After(shutdownDelay + time.Second)
 	l.Await("/readyz to fail", func() error {
 		return wantEqual("ready", labRequest("GET", a.Admin, "/readyz").status == 200, false)
 	})
 	l.Must(os.WriteFile(l.unreadyPath(a.Listen), nil, 0o644))
 	users("progress")
-	if slices.Contains(a.Cmd.Args, "--linger") {
+	if lingers {
+		<-stopBegun
+		users("resume")
 		_ = a.Cmd.Process.Signal(syscall.SIGTERM) // its sessions have ended, so it may have exited
 	}
 	l.Must(wantEqual("exit status of "+a.Name, a.Status(), 0))

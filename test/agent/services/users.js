@@ -13,8 +13,9 @@ import { setTimeout as sleep } from "node:timers/promises";
  * @property {string} [cookie]
  * @property {string[]} acknowledged
  *
- * @typedef {(url: string, user: User, entry: string, signal: AbortSignal) => Promise<string[]>} Visit
+ * @typedef {(url: string, user: User, entry: string, signal: AbortSignal, pause: () => unknown) => Promise<string[]>} Visit
  * A visit adds an entry, and returns all entries. The signal is aborted after the visit.
+ * A visit that is a session awaits pause in its middle.
  */
 
 const [service, url] = process.argv.slice(2);
@@ -22,6 +23,7 @@ const [service, url] = process.argv.slice(2);
 const { visit, saves } = await import(`./${service}/client.js`);
 const USERS = 4;
 const BURST = 20;
+const SESSIONS = 4;
 
 /** @returns {User} */
 const newUser = () => ({ key: randomUUID(), acknowledged: [] });
@@ -31,15 +33,18 @@ let crash = false;
 const running = new Set();
 let recoveries = 0;
 
-/** @param {User} user */
-async function visitAndCheck(user) {
+/**
+ * @param {User} user
+ * @param {() => unknown} pause
+ */
+async function visitAndCheck(user, pause = () => {}) {
   const entry = randomUUID();
   const end = new AbortController();
   const aborted = new Promise((_, reject) => end.signal.addEventListener("abort", reject));
   running.add(end);
   try {
     /** @type {string[]} */
-    const entries = await Promise.race([visit(url, user, entry, end.signal), aborted]);
+    const entries = await Promise.race([visit(url, user, entry, end.signal, pause), aborted]);
     user.acknowledged = saves === "never" ? [entry] : [...user.acknowledged, entry];
     assert.deepEqual(user.acknowledged.filter((e) => !entries.includes(e)), [], `${user.key} has lost entries`);
     assert.equal(new Set(entries).size, entries.length, `${user.key} has an entry twice`);
@@ -67,6 +72,25 @@ async function keepVisiting(index) {
   }
 }
 
+/**
+ * Runs a visit up to its pause, and returns a function that finishes it.
+ * @returns {Promise<() => Promise<void>>}
+ */
+function openSession() {
+  return new Promise((paused) => {
+    /** @type {Promise<void>} */
+    const finished = visitAndCheck(newUser(), () => new Promise((resume) => {
+      paused(() => {
+        resume(null);
+        return finished;
+      });
+    }));
+  });
+}
+
+/** @type {(() => Promise<void>)[]} */
+let sessions = [];
+
 /** @type {Record<string, () => unknown>} */
 const commands = {
   // Each user finishes a visit that begins after now.
@@ -75,6 +99,11 @@ const commands = {
     while (visits.some((n, i) => n < before[i] + 2)) await sleep(20);
   },
   burst: () => Promise.all(Array.from({ length: BURST }, () => visitAndCheck(newUser()))),
+  // Sessions last from "open" to "resume".
+  async open() {
+    sessions = await Promise.all(Array.from({ length: SESSIONS }, openSession));
+  },
+  resume: () => Promise.all(sessions.map((finish) => finish())),
   // From "crash" to "recover", visits may fail, and what the service has not saved may be lost.
   crash() {
     crash = true;

@@ -14,7 +14,7 @@ export const saves = "never";
  * Two players join a new match. The second must see the move of the first.
  * @type {import("../users.js").Visit}
  */
-export async function visit(server, _user, entry, signal) {
+export async function visit(server, _user, entry, signal, pause) {
   const lobby = new LobbyClient({ server });
   await lobby.listGames();
   const { matchID } = await lobby.createMatch(game.name ?? "", { numPlayers: 2 });
@@ -31,6 +31,7 @@ export async function visit(server, _user, entry, signal) {
     return player;
   }
   const first = await join("0");
+  await pause();
   const second = await join("1");
   first.moves.say(entry);
   while (second.getState()?.ctx.currentPlayer !== "1") await sleep(10, null, { signal });
