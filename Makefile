@@ -33,14 +33,20 @@ export TEST_SEED
 PARTS ?= 1
 tests = ^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(1) | awk '$(2)' | paste -s -d '|' -))$$
 
-# $(call install,CHECK,PACKAGES) installs Debian packages unless the shell command CHECK succeeds.
-install = if ! { $(1); } >/dev/null 2>&1; then \
-		test "$$(id -u)" = 0 && command -v apt-get >/dev/null || { echo "make $@: install these Debian packages, or run this as root on Debian: $(2)"; exit 1; }; \
-		apt-get update -q && DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends $(2); \
-	fi
+# Shell programs are in .ci/scripts. They run in this directory.
+SCRIPTS := .ci/scripts
+INSTALL := $(SCRIPTS)/install
+export GO
+export PATH := $(PATH):$(CURDIR)/$(CACHE)/conda/bin
+# By default the race detector sleeps for a second at exit, and the tests start a thousand processes.
+export GORACE := atexit_sleep_ms=10
+
+NEED_ROOT = test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make $@ must run as root on Linux: it creates namespaces and mounts"; exit 1; }
+# $(call strict,MODULE) is go test in a module, but fails if a test is skipped.
+strict = $(CACHE)/noskips $(GO) -C $(1) test -json -count=1 -vet=off
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent bench-incidents bench-alarms test test-long test-system test-console test-node test-etcd test-protoactor test-differential test-deploy compat modules testdrivers databases emulator test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
+.PHONY: help build dist demo rooms lintpy pytools agenttools bench-agent bench-incidents bench-alarms test test-long test-system test-console test-node test-etcd test-protoactor test-differential test-deploy compat modules testdrivers databases test32 race race-full race-build seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen sites soak faults mutants verify verify-full clean
 
 # A target with a comment after "##" is listed under the group that the comment starts with.
 GROUPS := Daily Demos Tests Faults Benchmarks Releases
@@ -82,95 +88,71 @@ test-long: ## Tests: run the tests of `make test SLOW=1` with all their rounds, 
 	@TEST_LONG=1 $(GO) test -count=1 -timeout 1h $(ATONCE) $(ALL)
 
 # System tests are the tests in files named *_system_test.go, which have the build tag "system".
-SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -name '*_system_test.go' -print))
+SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -name node_modules -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -name '*_system_test.go' -print))
 
 test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
-	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-system must run as root on Linux: it creates network namespaces and mounts"; exit 1; }
-	@$(call install,command -v unshare && command -v setpriv && command -v mount && command -v nginx && command -v promtool,util-linux mount nginx-light prometheus)
+	@$(NEED_ROOT)
+	@$(INSTALL) system helm
 	@$(MAKE) --no-print-directory testdrivers
 	@$(MAKE) --no-print-directory test-console
 	@$(MAKE) --no-print-directory -j 1 test-differential test-node test-etcd test-protoactor agenttools
+	$(call strict,.ci/tools) ./noskips
+	$(call strict,deploy/tools) -short ./...
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
-	$(GO) test -count=1 -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),1)' $(sort $(dir $(SYSTEM_FILES)))
+	$(call strict,.) -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),1)' $(sort $(dir $(SYSTEM_FILES)))
 	@rm -rf $(FAILED)/$@
 
-test-console: build jstools ## Tests: run the part of test-system that tests the web console in Chromium; needs Node.js 20 or later
-	@$(call install,command -v $${CHROMIUM:-chromium},chromium)
-	node --test --test-concurrency 3 --test-reporter spec test/console/*.test.js $(if $(TEST_LONG),test/agent/rooms.test.js)
+test-console: build jstools ## Tests: run the part of test-system that tests the web console and the rooms example in Chromium; needs Node.js 20 or later
+	@$(INSTALL) browser
+	node --test --test-concurrency 3 --test-reporter spec test/console/*.test.js test/agent/rooms.test.js
 
 test-node: build jstools ## Tests: run the part of test-system that tests the Node.js member against real servers
 	node --test --test-timeout 300000 --test-reporter spec $(NODE)/test/*.test.js
 
 # The tag nomsgpack spares gin its largest dependency.
 test-differential: # the part of test-system that compares applications with and without berth
-	$(GO) -C test/differential test -count=1 -vet=off -tags nomsgpack .
+	$(call strict,test/differential) -tags nomsgpack .
 
 # The cases mostly wait, so many run at the same time.
 test-etcd: ## Tests: run the part of test-system that tests the etcd store against a real etcd, which it builds
-	$(GO) -C $(ETCD) test -count=1 -tags system -parallel 8 -timeout 20m .
-
-KUBE_PACKAGES := kubernetes-helm kubernetes-server kubernetes-client etcd
-KUBE          := $(CURDIR)/$(CACHE)/kubernetes
+	$(call strict,$(ETCD)) -tags system -parallel 8 -timeout 20m .
 
 test-deploy: ## Tests: test the installations and the Helm chart: over ten minutes, root, Linux; see docs/testing.md
-	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-deploy must run as root on Linux: it creates namespaces and mounts"; exit 1; }
-	@$(call install,command -v ip && command -v setpriv && command -v openssl && command -v adduser && command -v dpkg && command -v sudo && command -v lintian && ls /lib/systemd/systemd,iproute2 util-linux openssl adduser dpkg sudo lintian systemd)
-	@export PATH="$$PATH:$(KUBE)/bin"; \
-	missing=$$(for program in helm kubectl kube-apiserver kube-controller-manager kube-scheduler etcd; do command -v $$program >/dev/null || echo $$program; done); \
-	if [ -n "$$missing" ]; then \
-		command -v micromamba >/dev/null || { echo "make $@: not on PATH:" $$missing; echo "conda-forge has them in the packages $(KUBE_PACKAGES). With micromamba on PATH, this target installs them."; exit 1; }; \
-		micromamba create --yes --quiet --prefix "$(KUBE)" --override-channels --channel conda-forge $(KUBE_PACKAGES) || exit 1; \
-	fi; \
-	set -x; $(GO) -C deploy/tools test -count=1 ./dist && $(GO) -C deploy/tools test -count=1 -timeout 1h -v ./deploytest -run '$(RUN)'
+	@$(NEED_ROOT)
+	@$(INSTALL) deploy helm
+	$(GO) -C deploy/tools test -count=1 ./dist
+	$(GO) -C deploy/tools test -count=1 -timeout 1h -v ./deploytest -run '$(RUN)'
 
 # The checks mostly wait, so many run at the same time.
 compat: ## Releases: check that the tree is compatible with every release: see test/compat/doc.go
+	@$(INSTALL) helm
 	$(GO) -C test/compat test -count=1 -timeout 30m -parallel 10 .
 
 modules: ## Releases: make the nested modules that users import require the last commit of berth
-	@set -e; version=$$($(GO) -C .ci/tools run ./headversion); for module in $$(cat test/compat/modules.txt); do \
-		$(GO) -C $$module mod edit -require github.com/berth/berth@$$version; $(GO) -C $$module mod tidy; \
-		echo "$$module requires berth $$version"; \
-	done
+	@$(SCRIPTS)/modules
 
 testdrivers: databases # the part of test-system that tests fencing and the tutorial's service in real databases
-	$(GO) -C $(DRIVERS) test -count=1 ./...
-	$(GO) -C $(CART) test -count=1 -tags system .
-	$(GO) -C examples/quickstart test -count=1 .
+	$(call strict,$(DRIVERS)) ./...
+	$(call strict,$(CART)) -tags system .
+	$(call strict,examples/quickstart) .
 
 # protoactor-go has data races of its own, which the suppressions list. The tests mostly wait. The adapter must also
 # build with a newer version, which has changed some types. That compiles berth again, so it needs TEST_LONG.
 NEWER_ACTOR := github.com/asynkron/protoactor-go@v0.0.0-20260118094027-288962e52f3f
 test-protoactor: ## Tests: run the part of test-system that tests the protoactor-go adapter, with the race detector; Linux
-	GORACE="suppressions=$(CURDIR)/$(ACTOR)/testdata/races.txt atexit_sleep_ms=10" $(GO) -C $(ACTOR) test -count=1 -race -vet=off -parallel 8 .
-	@test -n "$(TEST_LONG)" || exit 0; set -ex; dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; cp $(ACTOR)/go.mod $(ACTOR)/go.sum "$$dir"; \
-	$(GO) -C $(ACTOR) get -modfile="$$dir/go.mod" $(NEWER_ACTOR); $(GO) -C $(ACTOR) vet -modfile="$$dir/go.mod" -mod=mod ./...
+	GORACE="suppressions=$(CURDIR)/$(ACTOR)/testdata/races.txt $(GORACE)" $(call strict,$(ACTOR)) -race -parallel 8 .
+	$(if $(TEST_LONG),$(SCRIPTS)/vet-with $(ACTOR) $(NEWER_ACTOR))
 
 agenttools: jstools pytools # what the system tests of berth agent run
-	@$(call install,command -v nginx && command -v redis-server && command -v setsid && command -v $${CHROMIUM:-chromium},nginx-light redis-server util-linux chromium)
+	@$(INSTALL) system nginx databases browser
 
 databases:
-	@$(call install,command -v redis-server && ls /usr/lib/postgresql/*/bin/initdb /usr/sbin/mariadbd,redis-server postgresql mariadb-server-core)
+	@$(INSTALL) databases
 
-# test32 builds for 386. If the kernel cannot run 386 binaries, it emulates arm instead, because qemu
-# runs Go's 386 binaries incorrectly. Emulation is slow, so it skips the tests that fill tables.
-AGREED := ./placement ./snapshot ./fsm
 test32: ## Tests: test the replicated state's packages as 32-bit binaries
-	@if GOARCH=386 CGO_ENABLED=0 $(GO) test -count=1 -run '^$$' ./placement >/dev/null 2>&1; then \
-		set -x; GOARCH=386 CGO_ENABLED=0 $(GO) test -count=1 $(AGREED); \
-	else \
-		$(MAKE) --no-print-directory emulator && set -x && GOARCH=arm CGO_ENABLED=0 $(GO) test -count=1 -exec qemu-arm -skip 'Limits|Bounded|Full|RunOut|ReadWhile' $(AGREED); \
-	fi
-
-emulator: # for test32
-	@$(call install,command -v qemu-arm,qemu-user)
-
-# Under the race detector, the tests spend half their time waiting for the disk. They therefore use
-# /dev/shm if it has 2 GB free. It may be mounted noexec, so GOTMPDIR keeps the binaries elsewhere.
-MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2000000 { print $$6 }')
+	$(SCRIPTS)/test32 $(if $(TEST_LONG),,-short) ./placement ./snapshot ./fsm
 
 # The race run skips test/architecture and the pure core, which starts no goroutines (that suite checks that).
-# It runs only the one test in which readers and the writer share the index.
 ALONE := $(addprefix github.com/berth/berth/,test/architecture fsm placement raftnode/lease snapshot)
 RACED  = $(filter-out $(ALONE),$(ALL))
 
@@ -184,48 +166,20 @@ race race-build: RACED = $(filter $(CONCURRENT),$(filter-out $(ALONE),$(ALL)))
 CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient raftnode raftnode/internal/api raftnode/internal/httpapi raftnode/internal/rafttransport raftnode/internal/raftgroup \
 	raftnode/raftnodetest lookupclient/lookuptest lookupclient/contract jepsen-lite/runner jepsen-lite/sim)
 
-# Race tests run with -cpu 1. In go1.26, synctest runs all timers of a bubble in one race detector
-# context, which sometimes crashes with two processors (SIGSEGV, or "CHECK failed: tsan_rtl.cpp").
-# The detector checks happens-before order, so it finds the same races with one processor.
-#
-# By default the detector sleeps for a second at exit, and the tests start a thousand processes.
-race race-full: export GORACE := atexit_sleep_ms=10
-race: RACE := -race -short -timeout 20m
-race-full: RACE := -race -timeout 2h
+race: RACE := -short -timeout 20m
+race-full: RACE := -timeout 2h
 race-full: export TEST_LONG := 1
 race: ## Daily: run the short tests with the race detector; PARTS=n runs one in n of those that start clusters
 race-full: ## Tests: run all tests of `make test-long` with the race detector
 race race-full:
-	@scratch=$$(mktemp -d $(addsuffix /berth.XXXXXX,$(MEMORY))) || exit 1; trap 'rm -rf "$$scratch"' EXIT; trap 'exit 1' INT TERM; \
-	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; echo "go test $(RACE)"; \
-	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 -skip '$(call tests,$(CLUSTER_TESTS),(NR + $(TEST_SEED)) % $(PARTS) != 0)' $(RACED)
-	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "TestView_ReadWhileItIsEdited is missing from ./snapshot"; exit 1; }
-	$(GO) test -count=1 -race -run '^TestView_ReadWhileItIsEdited$$' ./snapshot
+	@echo "go test -race $(RACE)"
+	@$(SCRIPTS)/race $(ATONCE) $(RACE) -skip '$(call tests,$(CLUSTER_TESTS),(NR + $(TEST_SEED)) % $(PARTS) != 0)' $(RACED)
 
 race-build: # compile what race needs, and run nothing
 	@$(GO) list -race -test -export $(RACED) >/dev/null
 
-# Every module, and every build tag that hides tests. test/peers imports berth through its go.work, which go mod tidy ignores.
-MODULES = $(dir $(shell git ls-files '*go.mod'))
-TAGS    := system,determinism,nomsgpack
-# Programs that tests build. The pattern ./... skips them.
-TESTDATA := ./jepsen-lite/clockskew/testdata/measure test/compat/testdata/client
-# For builds whose result is discarded.
-UNOPTIMIZED := -gcflags='-N -l -dwarf=false'
-
 lint: $(CACHE)/staticcheck lintjs lintpy lintsh ## Daily: run gofmt, vet, staticcheck and go mod tidy on all modules, lint the JavaScript, Python and shell scripts, and build for macOS and Windows
-	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "gofmt would change: $$bad"; exit 1; }
-	@bad=$$(git grep -lE '^//go:build.*\bsystem\b' -- '*.go' ':!*_system_test.go'); test -z "$$bad" || { echo "make test-system runs only files named *_system_test.go, not: $$bad"; exit 1; }
-	@set -e; for module in $(MODULES); do ( \
-		echo "lint $$module"; cd $$module; \
-		$(GO) vet -tags $(TAGS) ./...; \
-		GOGC=400 GOMEMLIMIT=3GiB $(CURDIR)/$(CACHE)/staticcheck -tags $(TAGS) ./...; \
-		test -e go.work || $(GO) mod tidy -diff; \
-	); done
-	@set -e; for program in $(TESTDATA); do echo "lint $$program"; $(GO) vet $$program/*.go; $(CACHE)/staticcheck $$program/*.go; done
-	@! grep -nE '^(replace|exclude)\b' go.mod || { echo "go install refuses a go.mod with replace or exclude"; exit 1; }
-	GOOS=darwin $(GO) build $(UNOPTIMIZED) ./...
-	GOOS=windows $(GO) build $(UNOPTIMIZED) $$($(GO) list ./lookupclient/... | grep -v /lookuptest) # which runs servers
+	@$(SCRIPTS)/lint-go
 
 JS := .ci/js
 
@@ -239,50 +193,39 @@ jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) test test/agent/yjs 
 	@command -v npm >/dev/null || { echo "the JavaScript linters and tests need Node.js 20 or later, with npm"; exit 1; }
 	cd $* && npm ci --ignore-scripts --no-audit --no-fund
 
-PYTOOLS := $(CURDIR)/$(CACHE)/python
-
 lintpy: pytools # the part of lint that checks Python: ruff, and mypy in strict mode
-	cd $(COUNTER) && PATH="$$PATH:$(PYTOOLS)/bin" && ruff check --no-cache . && ruff format --no-cache --check .
+	cd $(COUNTER) && ruff check --no-cache . && ruff format --no-cache --check .
 	cd $(COUNTER) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy .
-	cd $(SERVICES) && PATH="$$PATH:$(PYTOOLS)/bin" && ruff check --no-cache . && ruff format --no-cache --check .
+	cd $(SERVICES) && ruff check --no-cache . && ruff format --no-cache --check .
 	cd $(SERVICES) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy */*.py
 	cmp lookupclient/fence/fence.lua $(COUNTER)/fence.lua
 
-# The Python services run on Debian's Python, which has Debian's packages. Debian 12 has no ruff.
 pytools:
-	@$(call install,/usr/bin/python3 -c 'import aiohttp; import redis; import mypy' && ls -d /usr/lib/python3/dist-packages/redis-stubs,python3-aiohttp python3-redis mypy python3-typeshed)
-	@$(call install,/usr/bin/python3 -c 'import fastapi; import uvicorn; import flask; import gunicorn',python3-fastapi python3-uvicorn python3-flask python3-gunicorn)
-	@PATH="$$PATH:$(PYTOOLS)/bin"; command -v ruff >/dev/null && exit; \
-	command -v micromamba >/dev/null || { echo "make $@: install ruff. With micromamba on PATH, this target installs it from conda-forge."; exit 1; }; \
-	micromamba create --yes --quiet --prefix "$(PYTOOLS)" --override-channels --channel conda-forge ruff=0.16
+	@$(INSTALL) python
 
 lintsh: shellcheck # the part of lint that checks shell scripts
-	shellcheck $$(git grep -lE '^#!(/bin/|/usr/bin/env )(ba)?sh' -- .ci/run deploy)
+	shellcheck $$(git grep -lE '^#!(/bin/|/usr/bin/env )(ba)?sh' -- .ci deploy)
 
 shellcheck:
-	@$(call install,command -v shellcheck,shellcheck)
+	@$(INSTALL) shellcheck
 
 $(CACHE)/staticcheck: .ci/tools/go.mod .ci/tools/go.sum
 	$(GO) -C .ci/tools build -o ../cache/staticcheck honnef.co/go/tools/cmd/staticcheck
+
+test-system test-differential test-etcd test-protoactor testdrivers: $(CACHE)/noskips
+
+$(CACHE)/noskips: .ci/tools/noskips/main.go
+	$(GO) -C .ci/tools build -o ../cache/noskips ./noskips
 
 gen: ## Daily: regenerate the protobuf code with the pinned tools, and the manual's reference pages
 	$(GO) -C .ci/tools run ./protogen
 	$(GO) run ./cmd/internal/refgen
 
 gencheck: ## Tests: check that the generated code and pages are up to date
-	@before=$$(git status --porcelain; git diff | cksum); $(MAKE) --no-print-directory gen || exit 1; \
-	after=$$(git status --porcelain; git diff | cksum); \
-	test "$$before" = "$$after" || { echo "make gen changed:"; git status --porcelain; exit 1; }
+	@$(SCRIPTS)/unchanged $(MAKE) --no-print-directory gen
 
 fuzz: ## Tests: run each fuzz target for FUZZTIME
-	@set -e; program=$(CURDIR)/$(CACHE)/fuzz.test; mkdir -p $(CACHE); trap 'rm -f "$$program"' EXIT; \
-	for package in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u); do \
-		$(GO) test -c -fuzz . -o "$$program" $$package; \
-		for target in $$(cd $$package && "$$program" -test.list '^Fuzz'); do \
-			echo "$$package $$target"; \
-			(cd $$package && "$$program" -test.run '^$$' -test.fuzz "^$$target$$" -test.fuzztime $(FUZZTIME) -test.fuzzminimizetime 50x -test.fuzzcachedir $(CURDIR)/$(CACHE)/fuzz); \
-		done; \
-	done
+	@$(SCRIPTS)/fuzz $(FUZZTIME)
 
 model: ## Faults: model-check the lease protocol within the bounds in docs/leases.md: 30 minutes, 6 GB
 	TEST_LONG=1 $(GO) test ./raftnode/lease -count=1 -v -timeout 4h -run TestModel_ -model
@@ -291,7 +234,7 @@ bench: ## Benchmarks: run all benchmarks
 	$(GO) test -run '^$$' -bench . -timeout 60m ./...
 
 bench-agent: ## Benchmarks: compare berth agent with Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about two minutes, Linux
-	@$(call install,command -v nginx,nginx-light)
+	@$(INSTALL) nginx
 	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./test/agent
 	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./test/agent
 
@@ -320,7 +263,7 @@ overlap: ## Faults: stop and kill members 1,000 times, and check that no identit
 	TEST_LONG=1 $(GO) test -count=1 ./lookupclient -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000
 
 peers: build ## Benchmarks: benchmark berth, etcd, ZooKeeper and Redis: about 25 minutes; root on Debian the first time; ARGS passes flags
-	@$(call install,command -v redis-server && command -v java && ls /usr/share/java/zookeeper.jar,redis-server libzookeeper-java default-jre-headless)
+	@$(INSTALL) peers
 	$(GO) -C test/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	$(GO) -C test/peers run . -built $(CURDIR)/bin $(ARGS)
 

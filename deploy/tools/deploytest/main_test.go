@@ -23,6 +23,9 @@ import (
 // scratchVariable tells the process in the namespaces where its parent has put the files.
 const scratchVariable = "DEPLOYTEST_SCRATCH"
 
+// renderingTests need only helm. With -short they run alone, without release files or namespaces.
+const renderingTests = "^TestChart_(InvalidValues|Render|VersionLabel|JobLabel|OldDefaults)$"
+
 // patience bounds every wait. It is long, so that a loaded machine does not fail a test.
 const patience = 5 * time.Minute
 
@@ -44,6 +47,12 @@ func TestMain(m *testing.M) {
 	var err error
 	if repository, err = filepath.Abs("../../.."); err != nil {
 		log.Fatal(err)
+	}
+	if testing.Short() {
+		if err := flag.Set("test.run", renderingTests); err != nil {
+			log.Fatal(err)
+		}
+		os.Exit(m.Run())
 	}
 	scratch = os.Getenv(scratchVariable)
 	if scratch != "" {
