@@ -120,7 +120,7 @@ func (x exchange) serve(r *run, w http.ResponseWriter, req *http.Request) {
 	if x.reading == readsFirst {
 		x.readRequest(r, req)
 	}
-	if x.reading == readsDuplex {
+	if x.isDuplex() {
 		_ = control.EnableFullDuplex()
 	}
 	x.writeHeader(w)
@@ -129,6 +129,10 @@ func (x exchange) serve(r *run, w http.ResponseWriter, req *http.Request) {
 		x.readRequest(r, req)
 	}
 	x.writeParts(r, w)
+	if x.reading == readsLast {
+		_ = control.Flush()
+		x.readRequest(r, req)
+	}
 	if x.trailer != "" {
 		w.Header().Set(x.trailer, "42")
 	}

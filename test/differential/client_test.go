@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"context"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"mime/multipart"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
@@ -27,6 +29,26 @@ func newTransport(h2 bool) *http.Transport {
 	return &http.Transport{Protocols: &protocols, DisableCompression: true, ExpectContinueTimeout: proctest.Timeout, MaxIdleConnsPerHost: 32}
 }
 
+// uploader is an HTTP/1.1 client that keeps sending after a complete response, until the request's
+// context ends. The transport of net/http would close the connection.
+type uploader struct{ run *run }
+
+func (u uploader) RoundTrip(req *http.Request) (*http.Response, error) {
+	conn, err := net.Dial("tcp", req.URL.Host)
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(req.Context(), func() { _ = conn.Close() })
+	go func() { _ = req.Write(conn) }() // the handler records what has arrived
+	for in := bufio.NewReader(conn); ; {
+		resp, err := http.ReadResponse(in, req)
+		if err != nil || resp.StatusCode >= http.StatusOK {
+			return resp, err
+		}
+		u.run.record(fmt.Sprint("status ", resp.StatusCode), resp.Header)
+	}
+}
+
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
@@ -43,9 +65,11 @@ func (x exchange) send(address string) observation {
 			return nil
 		},
 	})
-	transport := http1
+	var transport http.RoundTripper = http1
 	if x.http2 {
 		transport = http2
+	} else if x.reading == readsLast {
+		transport = uploader{r}
 	}
 	resp, err := transport.RoundTrip(x.request(r, address).WithContext(ctx))
 	if err == nil {
@@ -96,6 +120,8 @@ func (x exchange) interruptUpload(r *run) error {
 	case x.ending == leavesInUpload:
 		proctest.Eventually(func() bool { return r.started.Load() > 0 })
 		return errors.New("the client has left")
+	case x.endsBeforeUpload():
+		time.Sleep(100 * time.Millisecond) // longer than net/http lets an upload outlast its response
 	case x.reading == readsDuplex && x.chunked && x.size > 1:
 		r.record("full duplex", proctest.Eventually(func() bool { return r.received.Load() >= 0 }))
 	case x.slowClient:

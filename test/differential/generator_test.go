@@ -52,8 +52,16 @@ type reading string
 const (
 	readsFirst  reading = "first"
 	readsDuplex reading = "after its response has begun"
+	readsLast   reading = "after its response is complete"
 	readsNever  reading = "never"
 )
+
+func (x exchange) isDuplex() bool { return x.reading == readsDuplex || x.reading == readsLast }
+
+// endsBeforeUpload reports whether the response is complete before the handler reads the body.
+func (x exchange) endsBeforeUpload() bool {
+	return x.reading == readsLast || x.reading == readsDuplex && x.declareLength && x.responseSize() == 0
+}
 
 // ending is how an exchange ends.
 type ending string
@@ -131,6 +139,10 @@ func (g generator) exchange() exchange {
 	if x.site.name == "echo" && x.reading == readsDuplex && len(x.parts) == 0 {
 		x.header.Del("Accept-Encoding") // the bare application would send a truncated response
 	}
+	hidesExpect := x.site.name == "otel" && (x.flush || x.responseSize() > 100) // it replaces the body
+	if x.reading == readsNever && (hidesExpect || x.ending == handlerAborts) {
+		x.header.Del("Expect") // the bare application would wait for the body, and its client for status 100
+	}
 	return x
 }
 
@@ -148,17 +160,15 @@ func (g generator) addBody(x *exchange) {
 		x.reading = readsDuplex
 	case streams && x.chunked && x.size > 1 && g.oneIn(5):
 		x.ending = leavesInUpload
-	case g.oneIn(6):
+	case streams && !x.http2 && g.oneIn(4): // over HTTP/2, a response ends only with its handler
+		x.reading = readsLast
+		x.header.Del("Accept-Encoding") // so does a compressed one
+	case g.oneIn(4):
 		x.reading = readsNever
-		if x.site.name == "echo" && x.content == gzipText {
-			// Decompress closes and replaces the body. net/http then overlooks a long unread rest, and
-			// any HTTP/1.1 client may lose the response to a reset.
-			x.size = min(x.size, 40_000)
-		}
 		// net/http closes an HTTP/2 connection if trailers arrive for a stream that it has ended.
 		x.requestTrailer = x.requestTrailer && !x.http2
 	}
-	if x.reading != readsDuplex && x.size > 0 && g.oneIn(4) {
+	if !x.isDuplex() && x.size > 0 && g.oneIn(4) {
 		x.header.Set("Expect", "100-continue")
 	}
 }
@@ -166,7 +176,7 @@ func (g generator) addBody(x *exchange) {
 func (g generator) addResponse(x *exchange) {
 	x.responseHeader = g.header(responseHeaders)
 	x.status = pick(g, 200, 200, 200, 201, 204, 302, 304, 404, 421, 429, 500, 503)
-	if x.reading == readsDuplex {
+	if x.isDuplex() {
 		x.status = 200 // after any other, an HTTP/2 client stops sending
 	}
 	// TimeoutHandler, chi's Compress and echo take an informational status for the final one.
@@ -176,16 +186,15 @@ func (g generator) addResponse(x *exchange) {
 		x.responseHeader.Del("Content-Type") // there is no content
 		return
 	}
-	if x.reading == readsNever {
-		x.parts = []int{100} // the server may close the connection soon after it
-		return
-	}
 	for range g.IntN(4) {
 		x.parts = append(x.parts, g.size())
 	}
-	// A response that is complete before its request would end the upload.
-	x.declareLength = g.oneIn(3) && (x.reading != readsDuplex || x.responseSize() > 0)
-	if x.method == "HEAD" || x.site.buffered || x.ending != completes {
+	x.declareLength = x.reading == readsLast || g.oneIn(3)
+	if x.reading == readsDuplex && x.declareLength && x.responseSize() == 0 && !x.http2 {
+		x.reading = readsLast // the headers are the whole response
+		x.header.Del("Accept-Encoding")
+	}
+	if x.method == "HEAD" || x.site.buffered || x.ending != completes || x.reading == readsLast {
 		return
 	}
 	x.flush = len(x.parts) > 0 && g.oneIn(2)
@@ -194,6 +203,9 @@ func (g generator) addResponse(x *exchange) {
 	case x.responseSize() == 0 && x.site.name == "echo": // its Gzip would make a header of the trailer
 	case x.flush && x.responseSize() > 0 && g.oneIn(3):
 		x.ending = pick(g, handlerAborts, leavesInResponse)
+		if x.reading == readsNever {
+			x.ending = handlerAborts // net/http notices that a client has left only after the body
+		}
 	case x.flush && g.oneIn(3):
 		x.trailer = http.TrailerPrefix + "X-Sum"
 	case g.oneIn(4):
