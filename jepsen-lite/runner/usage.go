@@ -2,6 +2,7 @@ package runner
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -17,10 +18,31 @@ import (
 const (
 	goroutinesMetric  = "go_goroutines"
 	descriptorsMetric = "process_open_fds"
+	idleWorkerFrame   = "/worker.(*Pool).next("
 )
 
-// usage reads a server's resource usage from its metrics.
+// usage returns a server's resource usage. It leaves out idle workers, because their number depends
+// on the peak load that this server has had since its last start.
 func (k *cluster) usage(ctx context.Context, s *server) (*history.Usage, error) {
+	metrics, err := k.getPage(ctx, s, "/metrics")
+	if err != nil {
+		return nil, err
+	}
+	u, err := readUsage(bytes.NewReader(metrics))
+	if err != nil {
+		return nil, fmt.Errorf("parse the metrics of %s: %w", s.Name, err)
+	}
+	stacks, err := k.getPage(ctx, s, "/debug/pprof/goroutine?debug=2")
+	if err != nil {
+		return nil, err
+	}
+	u.Server = s.Name
+	u.Goroutines -= min(bytes.Count(stacks, []byte(idleWorkerFrame)), idleWorkersMax)
+	return u, nil
+}
+
+// getPage returns a page of a server's HTTP port.
+func (k *cluster) getPage(ctx context.Context, s *server, path string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, operateTimeout)
 	defer cancel()
 	scheme, security, err := k.certs.http()
@@ -29,21 +51,19 @@ func (k *cluster) usage(ctx context.Context, s *server) (*history.Usage, error) 
 	}
 	dial := k.dial(s.Name)
 	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: security, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx, "tcp", s.http) }}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+s.http+"/metrics", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+s.http+path, nil)
 	if err != nil {
 		return nil, err
 	}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
-		return nil, fmt.Errorf("get the metrics of %s: %w", s.Name, err)
+		return nil, fmt.Errorf("get %s of %s: %w", path, s.Name, err)
 	}
 	defer func() { _ = response.Body.Close() }()
-	u, err := readUsage(response.Body)
-	if err != nil {
-		return nil, fmt.Errorf("parse the metrics of %s (%s): %w", s.Name, response.Status, err)
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("get %s of %s: %s", path, s.Name, response.Status)
 	}
-	u.Server = s.Name
-	return u, nil
+	return io.ReadAll(response.Body)
 }
 
 // readUsage extracts the resource usage from metrics in the Prometheus text format.
@@ -74,9 +94,9 @@ const (
 	// baseline, which is the leader's usage before clients started. Members are connected at both
 	// times, and clients at neither. The slack allows for a snapshot or a call in progress, and for
 	// the idle connections that servers keep to each other after faults.
-	goroutineSlack, descriptorSlack = 20 + idleWorkers, 20
-	// idleWorkers is how many goroutines a server's two worker pools keep after load.
-	idleWorkers = 2 * 8
+	goroutineSlack, descriptorSlack = 20, 20
+	// idleWorkersMax is how many goroutines a server's two worker pools keep after load.
+	idleWorkersMax = 2 * 8
 	// usageTimeout is how long a server may take to release the resources of clients and faults. It
 	// takes seconds to notice that a peer has vanished.
 	usageTimeout = 20 * time.Second
