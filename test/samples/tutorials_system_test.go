@@ -1,0 +1,110 @@
+//go:build system && linux
+
+package samples
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/proctest"
+)
+
+func TestTutorial_Agent(t *testing.T) {
+	t.Parallel()
+	follow(t, "docs/agent-tutorial.md", t.TempDir())
+}
+
+func TestTutorial_Go(t *testing.T) {
+	t.Parallel()
+	modules, _ := filepath.Glob(proctest.RepoPath("examples/*/go.mod"))
+	for _, module := range modules { // the terminal cannot download anything
+		if out, err := exec.Command("go", "-C", filepath.Dir(module), "list", "-export", "./...").CombinedOutput(); err != nil {
+			t.Fatalf("compile %s: %v\n%s", module, err, out)
+		}
+	}
+	follow(t, "docs/tutorial.md", proctest.RepoPath("."))
+}
+
+// step is what the reader types, and the output that the page shows for it.
+type step struct{ commands, output string }
+
+var (
+	terminalBlock = regexp.MustCompile("(?s)```(sh|console)\n(.*?)```")
+	memberStart   = regexp.MustCompile(`(?:LISTEN=| -listen )(127\.0\.0\.1):(\d+) .*&`)
+	// variable matches ports, epochs, process IDs, owners and the column SERVED BY.
+	variable = regexp.MustCompile(`\d{4,}|pid \d+|(copy|shop)-\d|\bs\d (leader|follower).*`)
+)
+
+func stepsOf(page string) (steps []step) {
+	for _, block := range terminalBlock.FindAllStringSubmatch(page, -1) {
+		if block[1] == "sh" {
+			steps = append(steps, step{commands: block[2]})
+			continue
+		}
+		for line := range strings.Lines(block[2]) {
+			if command, ok := strings.CutPrefix(line, "$ "); ok {
+				steps = append(steps, step{commands: command})
+			} else {
+				steps[len(steps)-1].output += line
+			}
+		}
+	}
+	return steps
+}
+
+func shape(output string) string {
+	return strings.Join(strings.Fields(variable.ReplaceAllString(output, "#")), " ")
+}
+
+// follow types a page's commands into bash, and compares their standard output with the page's. The
+// terminal has its own network and process IDs, so it owns the page's ports.
+func follow(t *testing.T, name, dir string) {
+	l := proctest.New(t)
+	page, err := os.ReadFile(proctest.RepoPath(name))
+	l.Must(err)
+	steps := stepsOf(string(page))
+	if len(steps) < 10 {
+		t.Fatalf("got %d steps, want at least 10", len(steps))
+	}
+	terminal, keyboard := openTerminal(l, dir)
+	for i, s := range steps {
+		before, done := len(l.Read("screen.log")), fmt.Sprintf("step %d is done", i)
+		_, _ = io.WriteString(keyboard, s.commands) // if bash has exited, the wait fails
+		for _, m := range memberStart.FindAllStringSubmatch(s.commands, -1) {
+			_, _ = fmt.Fprintf(keyboard, "until berth member list | grep -q %[1]s:%[2]s && : </dev/tcp/%[1]s/%[2]s; do sleep 0.2; done\n", m[1], m[2])
+		}
+		_, _ = fmt.Fprintf(keyboard, "echo %s >&2\n", done)
+		for begin := time.Now(); !strings.Contains(terminal.Log(), done); time.Sleep(25 * time.Millisecond) {
+			if time.Since(begin) > 5*proctest.Timeout { // a step may build programs
+				t.Fatalf("this does not end:\n%s", s.commands)
+			}
+		}
+		l.Await(s.commands, func() error { // a background job may print later
+			if got := l.Read("screen.log")[before:]; s.output != "" && shape(got) != shape(s.output) {
+				return fmt.Errorf("got\n%swant\n%s", got, s.output)
+			}
+			return nil
+		})
+	}
+}
+
+func openTerminal(l *proctest.Lab, dir string) (*proctest.Process, io.Writer) {
+	goEnv, err := exec.Command("go", "env", "GOENV").Output()
+	l.Must(err)
+	p := l.Command("terminal", "unshare", "--mount-proc", "sh", "-ec", `ip link set lo up; exec bash >"$0"`, l.Path("screen.log"))
+	p.Cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID}
+	p.Cmd.Dir = dir
+	p.Cmd.Env = append(p.Cmd.Env, "TMPDIR="+l.Dir, "XDG_DATA_HOME="+l.Dir, "no_proxy=*", "GOENV="+strings.TrimSpace(string(goEnv)),
+		"PATH="+filepath.Dir(proctest.Binary(l.T))+":"+os.Getenv("PATH"))
+	keyboard, err := p.Cmd.StdinPipe()
+	l.Must(err)
+	return p.Start(), keyboard
+}
