@@ -68,8 +68,8 @@ func (f *fleet) joinAndLeave() {
 	if errs := l.failures(); len(errs) > 0 {
 		t.Errorf("%d of %d requests failed, the first with: %v", len(errs), l.made, errs[0])
 	}
-	if !m.State().Success() || len(f.running(m.address)) > 0 {
-		t.Errorf("the member ended with %v and %d running grains", m.State(), len(f.running(m.address)))
+	if !m.Cmd.ProcessState.Success() || len(f.running(m.address)) > 0 {
+		t.Errorf("the member ended with %v and %d running grains", m.Cmd.ProcessState, len(f.running(m.address)))
 	}
 	if slices.ContainsFunc(f.history(), func(e event) bool { return !e.leased }) {
 		t.Error("a grain had no lease, although none was lost")

@@ -30,13 +30,21 @@ func concurrently[T any](t *testing.T, cases map[string]T, test func(t *testing.
 	all.Wait()
 }
 
+// impossible lists the cases that cannot occur with a driver.
+var impossible = map[string][]string{
+	"redis":  {"rejected write"},        // it has no constraints
+	"sqlite": {"lost machine", "order"}, // it has no network
+}
+
 func runCases(t *testing.T, subjects []subject, cases map[string]func(*testing.T, *site)) {
 	t.Parallel()
 	for _, sub := range subjects {
 		t.Run(sub.name+"/"+sub.driver, func(t *testing.T) {
 			t.Parallel()
 			for name, test := range cases {
-				t.Run(name, func(t *testing.T) { test(t, newSite(t, sub)) })
+				if !slices.Contains(impossible[sub.driver], name) {
+					t.Run(name, func(t *testing.T) { test(t, newSite(t, sub)) })
+				}
 			}
 		})
 	}
@@ -193,8 +201,6 @@ func (h *host) add(t *testing.T, key any, item string) (placement.Epoch, error) 
 func testRejectedWrite(t *testing.T, site *site) {
 	s := site.start(t)
 	switch site.driver {
-	case "redis":
-		t.Skip("Redis has no constraints")
 	case "sqlite":
 		site.exec(t, "CREATE TRIGGER ban BEFORE UPDATE ON "+site.table+" WHEN NEW."+site.column+" LIKE '%banned%' BEGIN SELECT RAISE(ABORT, 'no'); END")
 	default:
@@ -221,9 +227,6 @@ func testRejectedWrite(t *testing.T, site *site) {
 // A machine vanishes at each packet of a write in turn. That packet arrives either immediately, which
 // makes a commit ambiguous, or as a delayed copy after the next owner's claim.
 func testLostMachine(t *testing.T, site *site) {
-	if site.driver == "sqlite" {
-		t.Skip("SQLite has no network")
-	}
 	type fault struct {
 		*machine
 		packet  int64

@@ -73,9 +73,6 @@ func testInvalidRows(t *testing.T, site *site) {
 
 // A write arrives after the next one of the same owner.
 func testOrder(t *testing.T, site *site) {
-	if site.driver == "sqlite" {
-		t.Skip("SQLite has no network")
-	}
 	m := site.machine(t)
 	s := site.open(t, m)
 	claim(t, s, 1, 7, "")
