@@ -15,11 +15,13 @@ ACTOR    := lookupclient/protoactor
 COUNTER  := examples/counter
 SERVICES := test/agent/services
 ROOMS    := examples/rooms
+# Compiling and linking are most of a first run, and are faster with fewer garbage collections.
+TOOLS    := -toolexec 'env GOGC=400'
 # Many tests wait for real time to pass, so run more of them concurrently than there are processors, the longest first.
 # make lint runs go vet.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
-ATONCE   := -p $(JOBS) -parallel $(JOBS) -vet=off
-LONGEST  := $(addprefix github.com/berth/berth/,cmd/berth lookupclient raftnode jepsen-lite/sim raftnode/internal/api jepsen-lite/runner raftnode/internal/storage fsm raftnode/lease lookupclient/lookuptest)
+ATONCE   := -p $(JOBS) -parallel $(JOBS) -vet=off $(TOOLS)
+LONGEST  := $(addprefix github.com/berth/berth/,cmd/berth lookupclient raftnode cmd/internal/agent jepsen-lite/sim raftnode/internal/api jepsen-lite/runner raftnode/internal/storage fsm snapshot raftnode/lease lookupclient/lookuptest)
 ALL      = $(LONGEST) $(filter-out $(LONGEST),$(shell $(GO) list ./...))
 
 # Randomized tests take their seed from the commit, so one commit always runs the same cases. See internal/testseed.
@@ -60,7 +62,7 @@ help:
 	@echo "docs/contributing.md says which to run before a commit."
 
 build: ## Daily: build bin/berth
-	$(GO) build -o bin/berth ./cmd/berth
+	$(GO) build $(TOOLS) -o bin/berth ./cmd/berth
 
 dist: ## Releases: build archives, Debian packages, an image and the Helm chart of the last commit in dist/; TARGETS=linux/amd64 builds fewer
 	$(GO) -C deploy/tools run ./dist -repository "$(CURDIR)" -out "$(CURDIR)/dist" -targets "$(TARGETS)"

@@ -87,7 +87,7 @@ func brokenLinks(t *testing.T, repo fs.FS) []string {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && slices.Contains(untrackedDirs, name) {
+		if d.IsDir() && (slices.Contains(untrackedDirs, name) || d.Name() == "node_modules") {
 			return fs.SkipDir
 		}
 		if ext := filepath.Ext(name); d.IsDir() || ext != ".go" && ext != ".proto" {
