@@ -210,7 +210,7 @@ const (
 // Process is a lifecycle event of a process.
 type Process struct {
 	Name string `json:"name"`
-	// Kind is server, member, reaper or client, or restored for the server of a restored cluster.
+	// Kind is server, member, agent, reaper or client, or restored for the server of a restored cluster.
 	Kind string `json:"kind"`
 	What string `json:"what"`
 	PID  int    `json:"pid,omitempty"`

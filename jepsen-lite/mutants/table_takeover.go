@@ -9,8 +9,8 @@ func takeoverMutants() []Mutant {
 	list := []Mutant{
 		{
 			Name: "declared-with-children", About: "an agent frees its keys while children of the service run (T1)",
-			Package: agent, Test: "TestTakeover_AfterLastProcess",
-			patches: []patch{{agent + "/run.go", "	if err := r.service.Wait();", "	r.takeover.stopped(false)\n	if err := r.service.Wait();"}},
+			Scenario: "agents", // with hooks, Member.Close also waits for the processes
+			patches:  []patch{{agent + "/run.go", "	if err := r.service.Wait();", "	r.takeover.stopped(false)\n	if err := r.service.Wait();"}},
 		},
 		{
 			Name: "written-before-locked", About: "a member writes its record before it locks it (T2)",
@@ -75,7 +75,9 @@ func takeoverMutants() []Mutant {
 		if list[i].Checkers == nil {
 			list[i].Checkers = twoOwners
 		}
-		list[i].Gap = "the scenarios with reapers only kill, pause and partition Go members"
+		if list[i].Scenario == "" {
+			list[i].Gap = "only Go members have run directories in the scenarios, and they are only killed, paused and partitioned"
+		}
 	}
 	return list
 }

@@ -63,6 +63,9 @@ const leaseMargin = 1500 * ms
 // plan returns the steps of the run.
 func (c *Config) plan() []nemesis.Step {
 	s := &c.Scenario
+	if s.hasAgents() {
+		return c.planAgentFaults()
+	}
 	if !s.Available {
 		return nemesis.Plan(s.Faults, s.Together, c.Seed, c.Duration)
 	}

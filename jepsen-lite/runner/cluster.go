@@ -50,6 +50,7 @@ type cluster struct {
 	}
 	members, lockers, clientProcs []*worker    // fixed after the set-up
 	reapers                       []*worker    // of the members, or none
+	agents                        []*worker    // with their gateway, or none
 	floods                        atomic.Int64 // calls of Overload so far
 	// membershipMu is held while a server is replaced or corrupted. Two such faults at the same
 	// time could leave no majority.
@@ -133,7 +134,7 @@ func newCluster(r *run) (*cluster, error) {
 		a.kind = "client"
 		k.clientProcs = append(k.clientProcs, a)
 	}
-	return k, k.addReapers(r.tmp)
+	return k, errors.Join(k.addReapers(r.tmp), k.addAgents(first))
 }
 
 // clientInterval is the mean delay between operations in a client process. It gives each identity a
@@ -311,7 +312,7 @@ func (k *cluster) launchAll() error {
 			return err
 		}
 	}
-	for _, w := range slices.Concat(k.reapers, k.nonServers()) {
+	for _, w := range slices.Concat(k.reapers, k.nonServers(), k.agents) {
 		if err := k.launch(w); err != nil {
 			return err
 		}
@@ -333,7 +334,7 @@ func (k *cluster) find(name string) *worker {
 			return s.worker
 		}
 	}
-	for _, w := range k.nonServers() {
+	for _, w := range slices.Concat(k.nonServers(), k.agents) {
 		if w.Name == name {
 			return w
 		}
@@ -362,7 +363,7 @@ func (k *cluster) allProcesses() []*worker {
 	for _, s := range slices.Concat(k.mu.servers, k.mu.removed) {
 		list = append(list, s.worker)
 	}
-	return slices.Concat(list, k.nonServers(), k.reapers, k.mu.restored)
+	return slices.Concat(list, k.nonServers(), k.reapers, k.agents, k.mu.restored)
 }
 
 // recordCrashes searches the logs for crashes and records them in the history.
@@ -402,7 +403,7 @@ func (k *cluster) shutdown() error {
 	k.mu.Lock()
 	all, restored := slices.Concat(k.mu.servers, k.mu.removed), slices.Clone(k.mu.restored)
 	k.mu.Unlock()
-	err := errors.Join(stopAll(k.nonServers()), stopAll(k.reapers), stopAll(restored), k.checkHistoriesComplete())
+	err := errors.Join(stopAll(k.nonServers()), stopAll(k.reapers), stopAll(k.agents), stopAll(restored), k.checkHistoriesComplete())
 	var servers []*worker
 	for _, s := range all {
 		servers = append(servers, s.worker)

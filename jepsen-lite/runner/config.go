@@ -31,7 +31,7 @@ type Config struct {
 	Seed uint64
 	// Duration is the length of the fault phase. By default it lasts until each of the scenario's
 	// faults has been injected, and at least 15s. An incident lasts that long, but at least 12s and at
-	// most 5m. With [Scenario.Available], the last round of faults is completed.
+	// most 5m. With [Scenario.Available] or agents, the last round of faults is completed.
 	Duration time.Duration
 	// Tier is 2 (processes on the loopback interface) or 3 (a network namespace for each process).
 	// The default is the lowest tier that supports the scenario.
@@ -43,7 +43,7 @@ type Config struct {
 	Root string
 	// Binary is the path of the berth binary, and is required. A scenario with clock faults builds
 	// its own from Source instead. Command holds the arguments between the binary and the test
-	// subcommands "member", "locker", "asker" and "disk".
+	// subcommands "member", "locker", "asker", "service" and "disk".
 	Binary  string
 	Command []string
 	// Source is the directory of berth's source, or empty if it is unavailable. Only scenarios with
@@ -52,6 +52,7 @@ type Config struct {
 	// Members, Lockers and Askers are the numbers of member, lock holder and client processes; the
 	// defaults are 3, 2 and 1. Clients is the number of clients inside the test process; the
 	// default is 8. With [Scenario.Available], the defaults are no lock holder and 2 clients.
+	// With agents, they are 2 members and 2 clients.
 	Members, Lockers, Clients, Askers int
 	// Rest is the mean delay between a client's operations. The default is 15ms, or 150ms with
 	// [Scenario.Available].
@@ -79,6 +80,10 @@ func (c *Config) withDefaults() {
 		if *n == 0 {
 			*n = v
 		}
+	}
+	if c.Scenario.hasAgents() {
+		number(&c.Members, 2)
+		number(&c.Clients, 2)
 	}
 	if c.Scenario.Available {
 		number(&c.Clients, 2)
@@ -113,7 +118,7 @@ func (c Config) Validate() error {
 	}
 	fault(c.Scenario.Name == "" || c.Scenario.Servers < 1 || c.Scenario.Servers > 9, "scenario %q has %d servers: must be between 1 and 9", c.Scenario.Name, c.Scenario.Servers)
 	fault(c.Duration < DurationMin || c.Duration > DurationMax, "invalid --duration %v: must be between %v and %v", c.Duration, DurationMin, DurationMax)
-	if least := nemesis.Certain(c.Scenario.Faults); len(c.Scenario.Faults) > 0 && !c.Scenario.Available {
+	if least := nemesis.Certain(c.Scenario.Faults); len(c.Scenario.Faults) > 0 && !c.Scenario.inRounds() {
 		fault(c.Duration < least, "invalid --duration %v: %s needs %v to be sure of at least one fault", c.Duration, c.Scenario.Name, least)
 	}
 	fault(c.Tier != 2 && c.Tier != 3, "invalid --tier %d: must be 2 or 3", c.Tier)

@@ -22,6 +22,10 @@ const timersFlag = "--timers"
 func (c *Config) detectWorkload(ctx context.Context) error {
 	help, err := exec.CommandContext(ctx, c.Binary, slices.Concat(c.Command, []string{"member", "--help"})...).Output()
 	c.runDirs = bytes.Contains(help, []byte(runDirFlag))
+	if c.Scenario.hasAgents() { // they host the counters
+		c.light = true
+		return c.requireService(ctx)
+	}
 	if c.Scenario.Available {
 		c.light = bytes.Contains(help, []byte(lightFlag))
 		return nil

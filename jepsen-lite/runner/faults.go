@@ -14,7 +14,7 @@ import (
 
 // timeForEveryFault returns the shortest duration whose plan has each fault that the run must inject.
 func (c *Config) timeForEveryFault() (d time.Duration) {
-	if !c.everyFault || c.Scenario.Available { // a plan in rounds has them for any duration
+	if !c.everyFault || c.Scenario.inRounds() { // a plan in rounds has them for any duration
 		return 0
 	}
 	long := nemesis.Plan(c.Scenario.Faults, c.Scenario.Together, c.Seed, DurationMax) // a shorter plan is a prefix of it
@@ -42,7 +42,7 @@ func (r *run) injectFaults(ctx context.Context) error {
 	if r.stage != nil {
 		return r.runIncident(ctx)
 	}
-	sequential := r.config.Scenario.orderly() || r.config.Scenario.Available
+	sequential := r.config.Scenario.orderly() || r.config.Scenario.inRounds()
 	err := runSteps(ctx, r.report.Steps, r.config.Duration, sequential, func(number uint64, s nemesis.Step) error {
 		if err := r.step(ctx, number, s); err != nil || !sequential {
 			return err
@@ -64,6 +64,9 @@ func (r *run) injectFaults(ctx context.Context) error {
 
 // awaitRecovery waits until the cluster can tolerate the next fault. when begins the error.
 func (r *run) awaitRecovery(ctx context.Context, when string) error {
+	if r.config.Scenario.hasAgents() {
+		return r.awaitAgents(ctx, when)
+	}
 	if r.config.Scenario.Available {
 		return r.awaitRedundancy(ctx)
 	}
@@ -131,7 +134,7 @@ func runSteps(ctx context.Context, steps []nemesis.Step, duration time.Duration,
 func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
 	name := r.faultName(ctx, s)
 	began := time.Now()
-	b, err := nemesis.Begin(ctx, r.cluster, s)
+	b, err := r.beginFault(ctx, s)
 	if b == nil {
 		return err
 	}

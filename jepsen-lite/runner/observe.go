@@ -187,6 +187,6 @@ func (k *cluster) ready(ctx context.Context) bool {
 			live = int(status.GetMembersLive())
 			return err
 		})
-		return err == nil && live >= len(k.members)
+		return err == nil && live >= len(k.members)+len(k.config.Scenario.agents)
 	}) && !crashed
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/incident"
+	"github.com/berth/berth/jepsen-lite/internal/agentload"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 	"github.com/berth/berth/jepsen-lite/rundir"
 	"github.com/berth/berth/jepsen-lite/workload"
@@ -89,6 +90,8 @@ type run struct {
 	started  bool               // the set-up has succeeded, and ROOT/latest points to the run
 	healed   atomic.Bool        // the faults have ended
 	injected sync.Map           // the names of the faults that were injected
+
+	agentClients agentload.Clients // idle unless the scenario has agents
 }
 
 // Run runs a scenario. The report names the run directory, which holds the history even if Run
@@ -219,7 +222,7 @@ func (r *run) execute(ctx context.Context) (err error) {
 		return err
 	}
 	servers := c.Scenario.Servers + c.Scenario.spares()
-	names := hostNames(servers, c.Members, c.Lockers, c.Askers)
+	names := append(hostNames(servers, c.Members, c.Lockers, c.Askers), c.Scenario.agents...)
 	if r.hosts, err = openHosts(c, names, servers); err != nil {
 		return err
 	}
@@ -314,7 +317,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	callCtx, stopClients := context.WithCancel(ctx)
 	clientsDone := make(chan error, 1)
 	go func() { clientsDone <- r.clients.Run(callCtx) }()
-	err = r.runPhases(ctx)
+	err = r.runPhasesWithAgents(ctx)
 	stopClients()
 	err = errors.Join(err, <-clientsDone)
 	r.report.Asked, r.report.Done = r.clients.Counts()

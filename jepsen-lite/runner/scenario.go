@@ -58,12 +58,15 @@ type Scenario struct {
 	// needs a site, uses the default leases, and injects all its faults, one at a time. Its load is light,
 	// so that the machine stays responsive: it has no locks, counters or activations on demand.
 	Available bool
+
+	agents []string // the names of its agents, if any
+	hooks  bool     // their service has hooks
 }
 
-// Tier returns the lowest tier that supports the scenario: 3 if it has a site or network faults,
+// Tier returns the lowest tier that supports the scenario: 3 if it has a site, agents or network faults,
 // otherwise 2.
 func (s *Scenario) Tier() int {
-	if s.inSite() {
+	if s.inSite() || s.hasAgents() {
 		return 3
 	}
 	for _, f := range s.Faults {
@@ -84,6 +87,9 @@ func (s *Scenario) needsShaping() bool {
 func (s *Scenario) orderly() bool {
 	return !s.Together && s.Incident == "" && !slices.ContainsFunc(s.Faults, func(f nemesis.Fault) bool { return !f.Orderly() })
 }
+
+// inRounds reports whether a run injects whole rounds of the faults, and recovers after each fault.
+func (s *Scenario) inRounds() bool { return s.Available || s.hasAgents() }
 
 // summoned returns the kind that members activate on demand, or "" if there is none.
 func (s *Scenario) summoned() string {
@@ -299,6 +305,8 @@ func Scenarios() []Scenario {
 			fault(nemesis.CutPeers, nemesis.Leader, 2*time.Second, pastLeases), fault(nemesis.Cut, nemesis.Leader, 2*time.Second, pastLeases),
 			fault(nemesis.Pause, nemesis.Leader, 2*time.Second, pastLeases),
 		}},
+		agentScenario(false),
+		agentScenario(true),
 		{Name: "everything", About: "all network and process faults, two at a time", Servers: 5, Together: true, Sampled: true,
 			Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates)},
 		{Name: "storm", About: "all network, process, membership and disk faults, two at a time, with a snapshot every few hundred entries",

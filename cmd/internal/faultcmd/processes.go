@@ -10,6 +10,7 @@ import (
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
+	"github.com/berth/berth/jepsen-lite/runner"
 	"github.com/berth/berth/jepsen-lite/workload"
 )
 
@@ -30,6 +31,9 @@ func processCommands(a *cli.App) []*cobra.Command {
 	})
 	disk := cli.NewCommand("disk", "Serve a file system that simulates power loss", cobra.NoArgs, func(context.Context, []string) error {
 		return lossyfs.Serve(os.Stdin, a.Out)
+	})
+	service := cli.NewCommand("service CONFIG", "Run the service behind an agent of a fault test", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
+		return cli.DuringShutdown(runner.RunService(ctx, args[0]))
 	})
 	var unguarded string // clients accept --resource but do not use it
 	for _, x := range []struct {
@@ -71,7 +75,7 @@ func processCommands(a *cli.App) []*cobra.Command {
 	f.StringSliceVar(&k.Members, "members", nil, "members to move identities to")
 	f.DurationVar(&k.Every, "every", time.Second, "mean time between two operations of a client")
 	f.Uint64Var(&k.Seed, "seed", 0, "seed for the workload")
-	all := []*cobra.Command{member, locker, clientProc, disk}
+	all := []*cobra.Command{member, locker, clientProc, disk, service}
 	for _, c := range all {
 		c.Hidden = true
 	}

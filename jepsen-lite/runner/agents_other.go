@@ -1,0 +1,7 @@
+//go:build !linux
+
+package runner
+
+import "errors"
+
+func dropKillCapability() error { return errors.ErrUnsupported }
