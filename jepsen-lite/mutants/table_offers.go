@@ -15,7 +15,7 @@ func offerMutants() []Mutant {
 		{
 			Name: "offer-overtakes-place", About: "an offer starts while a Place is in flight (O1)", Checkers: wrongResult,
 			Package: offers, Test: "TestPlace_InFlight", Gap: overtaken,
-			patches: []patch{{tracker, "mayOffer && b.commands[id] == 0 && ", "mayOffer && "}},
+			patches: []patch{{tracker, "mayOffer && tr.commands[id] == 0 && ", "mayOffer && "}},
 		},
 		{
 			Name: "offer-after-unknown", About: "an offer starts after a Place whose outcome is unknown (O1)", Checkers: wrongResult,

@@ -56,32 +56,32 @@ func NewTracker() *Tracker {
 }
 
 // Add queues a set.
-func (b *Tracker) Add(s *Set) {
+func (tr *Tracker) Add(s *Set) {
 	s.report = &report{kind: apiv1.AlarmReport_SET, key: s.Key, atMs: s.AtMs, set: s}
-	b.sets[s.Key] = append(b.sets[s.Key], s)
-	b.outbox.add(s.report)
+	tr.sets[s.Key] = append(tr.sets[s.Key], s)
+	tr.outbox.add(s.report)
 }
 
 // Remove discards a set, if the tracker has it. The leader may still apply it.
-func (b *Tracker) Remove(s *Set) {
-	i := slices.Index(b.sets[s.Key], s)
+func (tr *Tracker) Remove(s *Set) {
+	i := slices.Index(tr.sets[s.Key], s)
 	if i < 0 {
 		return
 	}
-	b.outbox.cancel(s.report)
-	b.sets[s.Key] = slices.Delete(b.sets[s.Key], i, i+1)
-	if len(b.sets[s.Key]) == 0 {
-		delete(b.sets, s.Key)
+	tr.outbox.cancel(s.report)
+	tr.sets[s.Key] = slices.Delete(tr.sets[s.Key], i, i+1)
+	if len(tr.sets[s.Key]) == 0 {
+		delete(tr.sets, s.Key)
 	}
 }
 
 // Begin records the start of a callback, which End or Fail must follow. It returns false if one is
 // running already. bound is nil if the activation has yet to start.
-func (b *Tracker) Begin(key reports.Key, version uint64, bound *Bound) bool {
-	if b.calls[key] != nil {
+func (tr *Tracker) Begin(key reports.Key, version uint64, bound *Bound) bool {
+	if tr.calls[key] != nil {
 		return false
 	}
-	b.calls[key] = &call{version: version}
+	tr.calls[key] = &call{version: version}
 	if bound != nil {
 		bound.atMs.Store(0) // W2
 	}
@@ -89,50 +89,50 @@ func (b *Tracker) Begin(key reports.Key, version uint64, bound *Bound) bool {
 }
 
 // End queues the result of a callback that has succeeded. nextMs is zero if no deadline remains.
-func (b *Tracker) End(key reports.Key, nextMs int64) {
-	c := b.calls[key]
+func (tr *Tracker) End(key reports.Key, nextMs int64) {
+	c := tr.calls[key]
 	nextMs = earliest(nextMs, c.nextMs) // W1
 	// Outcomes arrive in any order, so the version may already include a set that still waits.
-	for _, s := range b.sets[key] {
+	for _, s := range tr.sets[key] {
 		nextMs = earliest(nextMs, s.AtMs)
 	}
-	b.addResult(&report{kind: apiv1.AlarmReport_END, key: key, atMs: nextMs, version: c.version})
+	tr.addResult(&report{kind: apiv1.AlarmReport_END, key: key, atMs: nextMs, version: c.version})
 }
 
 // Fail queues the result of a callback that has failed, or could not start.
-func (b *Tracker) Fail(key reports.Key, failure string) {
+func (tr *Tracker) Fail(key reports.Key, failure string) {
 	failure = placement.FitText(failure, placement.ReasonBytesMax)
-	b.addResult(&report{kind: apiv1.AlarmReport_FAIL, key: key, failure: failure})
+	tr.addResult(&report{kind: apiv1.AlarmReport_FAIL, key: key, failure: failure})
 }
 
-func (b *Tracker) addResult(r *report) {
-	delete(b.calls, r.key)
-	b.results[r.key]++
-	b.outbox.add(r)
+func (tr *Tracker) addResult(r *report) {
+	delete(tr.calls, r.key)
+	tr.results[r.key]++
+	tr.outbox.add(r)
 }
 
 // HasOpenResult reports whether the result of a callback waits for its outcome.
-func (b *Tracker) HasOpenResult(key reports.Key) bool { return b.results[key] > 0 }
+func (tr *Tracker) HasOpenResult(key reports.Key) bool { return tr.results[key] > 0 }
 
 // HandleOutcome handles the leader's response to a report.
-func (b *Tracker) HandleOutcome(o *apiv1.AlarmOutcome) {
-	r := b.outbox.acknowledge(o.GetNonce())
+func (tr *Tracker) HandleOutcome(o *apiv1.AlarmOutcome) {
+	r := tr.outbox.acknowledge(o.GetNonce())
 	switch {
 	case r == nil:
 	case r.set != nil:
-		b.finishSet(r.set, o)
-	case b.results[r.key] > 1:
-		b.results[r.key]--
+		tr.finishSet(r.set, o)
+	case tr.results[r.key] > 1:
+		tr.results[r.key]--
 	default:
-		delete(b.results, r.key)
+		delete(tr.results, r.key)
 	}
 }
 
-func (b *Tracker) finishSet(s *Set, o *apiv1.AlarmOutcome) {
-	b.Remove(s)
+func (tr *Tracker) finishSet(s *Set, o *apiv1.AlarmOutcome) {
+	tr.Remove(s)
 	if o.Reason == "" {
 		s.Bound.atMs.Store(earliest(s.Bound.atMs.Load(), s.AtMs))
-		if c := b.calls[s.Key]; c != nil {
+		if c := tr.calls[s.Key]; c != nil {
 			c.version = max(c.version, o.Version)
 			c.nextMs = earliest(c.nextMs, s.AtMs)
 		}
@@ -141,12 +141,12 @@ func (b *Tracker) finishSet(s *Set, o *apiv1.AlarmOutcome) {
 }
 
 // NextReports returns the reports for the next message to the leader, or nil.
-func (b *Tracker) NextReports(clock func() time.Duration) []*apiv1.AlarmReport {
-	return b.outbox.take(clock)
+func (tr *Tracker) NextReports(clock func() time.Duration) []*apiv1.AlarmReport {
+	return tr.outbox.take(clock)
 }
 
 // RequeueIfSentBy queues the reports again that were sent at or before a time, and have no outcome.
-func (b *Tracker) RequeueIfSentBy(at time.Duration) { b.outbox.requeueIfSentBy(at) }
+func (tr *Tracker) RequeueIfSentBy(at time.Duration) { tr.outbox.requeueIfSentBy(at) }
 
 // earliest returns the earlier of two times, where zero means never.
 func earliest(a, b int64) int64 {

@@ -100,14 +100,14 @@ func New(server Server, c Config) *Bootstrapper {
 
 // Bind gives the Bootstrapper its Raft port and the address that it advertises. It is separate from [New]
 // because the port needs the Bootstrapper as its host. The port must not be started yet.
-func (a *Bootstrapper) Bind(p *port.Port, address string) { a.port, a.address = p, address }
+func (b *Bootstrapper) Bind(p *port.Port, address string) { b.port, b.address = p, address }
 
 // cluster returns the ID of the server's cluster, or "" if it has none yet.
-func (a *Bootstrapper) cluster() string { return a.server.Identity().Cluster }
+func (b *Bootstrapper) cluster() string { return b.server.Identity().Cluster }
 
 // warn logs a warning about an address, at most once per warnInterval.
-func (a *Bootstrapper) warn(address, message string, args ...any) {
-	if a.warnings.Allow(address + " " + message) {
-		a.config.Logger.Warn(message, append([]any{"address", address}, args...)...)
+func (b *Bootstrapper) warn(address, message string, args ...any) {
+	if b.warnings.Allow(address + " " + message) {
+		b.config.Logger.Warn(message, append([]any{"address", address}, args...)...)
 	}
 }

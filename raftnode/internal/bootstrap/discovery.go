@@ -30,18 +30,18 @@ const (
 
 // Discover exchanges hellos with every possible peer until ctx is canceled. It continues after the
 // cluster has formed: if all servers move, it is the only way for them to learn the new addresses.
-func (a *Bootstrapper) Discover(ctx context.Context) {
+func (b *Bootstrapper) Discover(ctx context.Context) {
 	var foreign foreignClusterTimer
 	for {
 		var tasks sync.WaitGroup
-		for _, address := range a.candidateAddresses() {
-			tasks.Go(func() { a.probeAll(ctx, address) })
+		for _, address := range b.candidateAddresses() {
+			tasks.Go(func() { b.probeAll(ctx, address) })
 		}
 		tasks.Wait()
-		a.probedAll.Store(true)
-		a.checkForeignCluster(&foreign)
+		b.probedAll.Store(true)
+		b.checkForeignCluster(&foreign)
 		interval := helloIntervalForming
-		if a.server.Group() != nil {
+		if b.server.Group() != nil {
 			interval = helloInterval
 		}
 		if !ctxtime.Wait(ctx, interval) {
@@ -55,10 +55,10 @@ func (a *Bootstrapper) Discover(ctx context.Context) {
 //
 // A joining server uses only --join and the addresses that peers report for themselves. Its list of
 // bootstrap servers includes removed ones, and its state may be very old until it finds itself in it.
-func (a *Bootstrapper) candidateAddresses() []string {
-	all := append([]string(nil), a.config.Join...)
-	id, removed := a.server.Identity(), map[string]bool{}
-	if g := a.server.Group(); g != nil {
+func (b *Bootstrapper) candidateAddresses() []string {
+	all := append([]string(nil), b.config.Join...)
+	id, removed := b.server.Identity(), map[string]bool{}
+	if g := b.server.Group(); g != nil {
 		for s := range g.View().Servers() {
 			removed[s.Name] = membership.WasRemoved(g, s)
 			if !removed[s.Name] && !id.Joining {
@@ -68,123 +68,123 @@ func (a *Bootstrapper) candidateAddresses() []string {
 	}
 	// Saved addresses replace those of the bootstrap servers, because they omit removed servers. The state
 	// does not show all removals until there is a leader.
-	if a.config.SavedAddresses == nil && !id.Joining {
+	if b.config.SavedAddresses == nil && !id.Joining {
 		for _, f := range id.BootstrapServers {
 			if !removed[f.Server] {
 				all = append(all, f.Address)
 			}
 		}
 	}
-	for name, address := range a.peers.addresses() {
+	for name, address := range b.peers.addresses() {
 		if !removed[name] {
 			all = append(all, address)
 		}
 	}
 	// To form a cluster, all servers must see each other, but --join may name only one of them.
 	if id.Cluster == "" {
-		all = append(all, a.peers.indirectAddresses()...)
+		all = append(all, b.peers.indirectAddresses()...)
 	}
 	slices.Sort(all)
-	return slices.DeleteFunc(slices.Compact(all), func(address string) bool { return address == "" || address == a.address })
+	return slices.DeleteFunc(slices.Compact(all), func(address string) bool { return address == "" || address == b.address })
 }
 
 // probeAll exchanges hellos with the server at address. A host name in --join is resolved again,
 // and stands for all of its IP addresses.
-func (a *Bootstrapper) probeAll(ctx context.Context, address string) {
+func (b *Bootstrapper) probeAll(ctx context.Context, address string) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout) // slow DNS must not prolong the round
 	defer cancel()
 	endpoints := []string{address}
-	if slices.Contains(a.config.Join, address) {
-		if pinned, several := a.config.Lookup.Expand(ctx, address); several {
+	if slices.Contains(b.config.Join, address) {
+		if pinned, several := b.config.Lookup.Expand(ctx, address); several {
 			endpoints = pinned
 		}
-		a.peers.setJoinEndpoints(address, endpoints)
+		b.peers.setJoinEndpoints(address, endpoints)
 	}
 	var tasks sync.WaitGroup
 	for _, endpoint := range endpoints {
-		tasks.Go(func() { a.probe(ctx, endpoint) })
+		tasks.Go(func() { b.probe(ctx, endpoint) })
 	}
 	tasks.Wait()
 }
 
 // probe exchanges hellos with the server at address, which may be pinned to an IP address.
-func (a *Bootstrapper) probe(ctx context.Context, address string) {
+func (b *Bootstrapper) probe(ctx context.Context, address string) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	reply, err := a.port.Hello(ctx, address, a.encodeHello(false))
+	reply, err := b.port.Hello(ctx, address, b.encodeHello(false))
 	name, _ := dnsname.Split(address)
-	inJoin := slices.Contains(a.config.Join, name)
-	a.peers.recordProbe(address, inJoin, err)
+	inJoin := slices.Contains(b.config.Join, name)
+	b.peers.recordProbe(address, inJoin, err)
 	if err != nil {
 		var dns *net.DNSError
 		switch {
 		case errors.As(err, &dns) && !inJoin:
-			a.warn(address, "cannot resolve the host that a peer advertised; if the peer is still running, change its --advertise", "error", err)
+			b.warn(address, "cannot resolve the host that a peer advertised; if the peer is still running, change its --advertise", "error", err)
 		case dns != nil, errors.Is(err, port.ErrNotBerth), errors.Is(err, port.ErrSilent):
-			a.warn(address, "cannot reach peer", "error", err)
+			b.warn(address, "cannot reach peer", "error", err)
 		}
 		if mtls.Failed(err) {
-			a.warn(address, "TLS handshake with peer failed", "error", err)
+			b.warn(address, "TLS handshake with peer failed", "error", err)
 		}
 		return
 	}
-	if a.isClone(reply) {
-		_, _ = a.port.Hello(ctx, address, a.encodeHello(true)) // the clone may not know this address
+	if b.isClone(reply) {
+		_, _ = b.port.Hello(ctx, address, b.encodeHello(true)) // the clone may not know this address
 	}
-	a.observe(reply, inJoin)
-	if own := a.cluster(); inJoin && own != "" && reply.Cluster != "" && reply.Cluster != own {
-		a.warn(address, "a --join address belongs to another cluster; to join that cluster, start with an empty --data-dir", "cluster", reply.Cluster)
+	b.observe(reply, inJoin)
+	if own := b.cluster(); inJoin && own != "" && reply.Cluster != "" && reply.Cluster != own {
+		b.warn(address, "a --join address belongs to another cluster; to join that cluster, start with an empty --data-dir", "cluster", reply.Cluster)
 	}
 }
 
 // observe handles a handshake from another server, and stops this server if the handshake shows
 // that it must not run. inJoin indicates that the sender was reached at a --join address.
-func (a *Bootstrapper) observe(g *port.Greeting, inJoin bool) {
-	if a.isSelf(g) { // a clone, or this server under another address
+func (b *Bootstrapper) observe(g *port.Greeting, inJoin bool) {
+	if b.isSelf(g) { // a clone, or this server under another address
 		var clone hello
-		if a.isClone(g) && json.Unmarshal(g.Hello, &clone) == nil && clone.Uptime > 0 && clone.Uptime+helloTimeout >= time.Since(a.config.Started) {
-			a.server.Stop(a.copiedDataDirError(g.Address))
+		if b.isClone(g) && json.Unmarshal(g.Hello, &clone) == nil && clone.Uptime > 0 && clone.Uptime+helloTimeout >= time.Since(b.config.Started) {
+			b.server.Stop(b.copiedDataDirError(g.Address))
 		}
 		return
 	}
-	o := observation{handshake: *g, at: time.Now(), inJoin: inJoin || slices.Contains(a.config.Join, g.Address)}
+	o := observation{handshake: *g, at: time.Now(), inJoin: inJoin || slices.Contains(b.config.Join, g.Address)}
 	if fsm.ValidateServerName(g.Server) != nil || len(g.Incarnation) > fsm.ServerTextBytesMax || len(g.Address) > fsm.ServerTextBytesMax {
 		return // not a valid server
 	}
 	if len(g.Hello) > 0 && json.Unmarshal(g.Hello, &o.hello) != nil {
 		return
 	}
-	if id := a.server.Identity(); id.Cluster != "" && o.hello.Cluster == id.Cluster {
-		if slices.Contains(o.hello.Removed, a.config.Name) {
+	if id := b.server.Identity(); id.Cluster != "" && o.hello.Cluster == id.Cluster {
+		if slices.Contains(o.hello.Removed, b.config.Name) {
 			// The leader no longer replicates to a removed server, so the log would not tell it.
-			a.server.Stop(a.removedError(g.Server))
+			b.server.Stop(b.removedError(g.Server))
 			return
 		}
-		if incarnation, ok := o.hello.Servers[a.config.Name]; ok && incarnation != id.Incarnation {
+		if incarnation, ok := o.hello.Servers[b.config.Name]; ok && incarnation != id.Incarnation {
 			// This server joined through a peer that did not know the other incarnation yet.
-			a.server.Stop(a.otherDiskError(g.Server))
+			b.server.Stop(b.otherDiskError(g.Server))
 			return
 		}
 	}
-	if o.hello.Cluster != a.cluster() && a.probes.persistentFrom(g.Server) {
+	if o.hello.Cluster != b.cluster() && b.probes.persistentFrom(g.Server) {
 		// The sender must be a leader. Otherwise it may be a leftover of an old cluster.
-		if o.hello.IsLeader && a.server.IsLeader() && a.formedAlone.Load() && a.mayBeAccidentalCluster() {
-			a.server.Stop(a.secondClusterError(g.Server, o.hello.Cluster))
+		if o.hello.IsLeader && b.server.IsLeader() && b.formedAlone.Load() && b.mayBeAccidentalCluster() {
+			b.server.Stop(b.secondClusterError(g.Server, o.hello.Cluster))
 			return
 		}
-		a.warn(g.Address, "another cluster keeps looking for a server with this name, which it knows with another disk", "server", g.Server, "cluster", o.hello.Cluster)
+		b.warn(g.Address, "another cluster keeps looking for a server with this name, which it knows with another disk", "server", g.Server, "cluster", o.hello.Cluster)
 	}
-	a.peers.record(o, a.cluster(), a.IsKnown)
+	b.peers.record(o, b.cluster(), b.IsKnown)
 }
 
 // isSelf reports whether a handshake carries this server's name and incarnation.
-func (a *Bootstrapper) isSelf(g *port.Greeting) bool {
-	return g.Server == a.config.Name && g.Incarnation == a.server.Identity().Incarnation
+func (b *Bootstrapper) isSelf(g *port.Greeting) bool {
+	return g.Server == b.config.Name && g.Incarnation == b.server.Identity().Incarnation
 }
 
 // isClone reports whether a handshake comes from another process with this server's name and
 // incarnation. One of the two then runs on a copy of the other's data directory.
-func (a *Bootstrapper) isClone(g *port.Greeting) bool { return a.isSelf(g) && g.Address != a.address }
+func (b *Bootstrapper) isClone(g *port.Greeting) bool { return b.isSelf(g) && g.Address != b.address }
 
 // foreignClusterTimer is the state that checkForeignCluster keeps between rounds of hellos.
 type foreignClusterTimer struct {
@@ -198,9 +198,9 @@ type foreignClusterTimer struct {
 // clusters. It waits for foreignClusterTimeout, because the server's real peers may still be
 // starting. It counts only rounds in which the other cluster responded, so time spent partitioned
 // or paused does not count.
-func (a *Bootstrapper) checkForeignCluster(t *foreignClusterTimer) {
-	heardOwn := a.peers.heardSince(t.lastRound)
-	o, found := a.foreignPeer()
+func (b *Bootstrapper) checkForeignCluster(t *foreignClusterTimer) {
+	heardOwn := b.peers.heardSince(t.lastRound)
+	o, found := b.foreignPeer()
 	now := time.Now()
 	t.lastRound = now
 	switch {
@@ -209,7 +209,7 @@ func (a *Bootstrapper) checkForeignCluster(t *foreignClusterTimer) {
 	case t.since.IsZero():
 		t.since = now
 	case now.Sub(t.since) >= foreignClusterTimeout:
-		a.server.Stop(a.foreignClusterError(o.handshake.Server, o.handshake.Address, o.hello.Cluster))
+		b.server.Stop(b.foreignClusterError(o.handshake.Server, o.handshake.Address, o.hello.Cluster))
 	}
 }
 
@@ -217,19 +217,19 @@ func (a *Bootstrapper) checkForeignCluster(t *foreignClusterTimer) {
 // least two of its servers, at half or more of the --join addresses (one of which is usually this
 // server's own). Fewer matches may be addresses that were reassigned. So may all of them, if this
 // server leads a cluster that is not accidental.
-func (a *Bootstrapper) foreignPeer() (_ observation, found bool) {
-	own := a.cluster()
-	if own == "" || a.server.IsLeader() && !a.mayBeAccidentalCluster() {
+func (b *Bootstrapper) foreignPeer() (_ observation, found bool) {
+	own := b.cluster()
+	if own == "" || b.server.IsLeader() && !b.mayBeAccidentalCluster() {
 		return observation{}, false
 	}
 	servers := map[string]int{} // by cluster
-	for _, o := range a.peers.recent() {
+	for _, o := range b.peers.recent() {
 		c := o.hello.Cluster
 		if !o.inJoin || c == "" || c == own {
 			continue
 		}
 		servers[c]++
-		if servers[c] >= 2 && 2*servers[c] >= a.peers.joinCount(a.config.Join) {
+		if servers[c] >= 2 && 2*servers[c] >= b.peers.joinCount(b.config.Join) {
 			return o, true
 		}
 	}
@@ -239,7 +239,7 @@ func (a *Bootstrapper) foreignPeer() (_ observation, found bool) {
 // mayBeAccidentalCluster reports whether no other server ever joined the cluster and it was not
 // restored. A server that is mistakenly started without its disk, or without --join, forms such a
 // cluster. The cluster may still be in use, because clients know the address.
-func (a *Bootstrapper) mayBeAccidentalCluster() bool {
-	v := a.server.Group().View()
+func (b *Bootstrapper) mayBeAccidentalCluster() bool {
+	v := b.server.Group().View()
 	return v.ServerCount() <= 1 && v.Cluster.Generation == 0
 }

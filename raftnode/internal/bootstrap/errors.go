@@ -35,9 +35,9 @@ func newError(err error, hintFormat string, args ...any) error {
 
 // secondClusterError is for a server that lost its disk and formed a single-server cluster while
 // its original cluster was down.
-func (a *Bootstrapper) secondClusterError(leader, cluster string) error {
-	name := a.config.Name
-	return newError(fmt.Errorf("%w: %s leads cluster %s and is looking for %s, which has formed its own cluster %s", ErrOtherDisk, leader, cluster, name, a.cluster()),
+func (b *Bootstrapper) secondClusterError(leader, cluster string) error {
+	name := b.config.Name
+	return newError(fmt.Errorf("%w: %s leads cluster %s and is looking for %s, which has formed its own cluster %s", ErrOtherDisk, leader, cluster, name, b.cluster()),
 		"run: berth server remove %s --server ADDRESS, with an address of %s; "+
 			"then start this server with an empty --data-dir under a new name, "+
 			"for example --name %s-2, with --join and the Raft addresses of the others; or, to keep both clusters, start it again unchanged",
@@ -45,23 +45,23 @@ func (a *Bootstrapper) secondClusterError(leader, cluster string) error {
 }
 
 // foreignClusterError is for a server whose data directory and --join belong to different clusters.
-func (a *Bootstrapper) foreignClusterError(server, address, cluster string) error {
-	return newError(fmt.Errorf("%w: %s belongs to cluster %s, but server %s at %s belongs to cluster %s", ErrForeignCluster, a.config.DataDir, a.cluster(), server, address, cluster),
+func (b *Bootstrapper) foreignClusterError(server, address, cluster string) error {
+	return newError(fmt.Errorf("%w: %s belongs to cluster %s, but server %s at %s belongs to cluster %s", ErrForeignCluster, b.config.DataDir, b.cluster(), server, address, cluster),
 		"check --data-dir and --join: they refer to different clusters; "+
 			"to join the running cluster, start with an empty --data-dir, and keep %s: "+
 			"it may hold the last copy of its cluster's state, which berth snapshot save --data-dir can read",
-		a.config.DataDir)
+		b.config.DataDir)
 }
 
 // otherDiskError is for a server whose disk was wiped. The server has lost its votes and the
 // entries that it acknowledged. If it took part under the same name, it could vote twice in a term
 // or lose committed entries.
-func (a *Bootstrapper) otherDiskError(source string) error {
-	name, join := a.config.Name, ""
-	if len(a.config.Join) == 0 { // without --join it would form its own cluster
+func (b *Bootstrapper) otherDiskError(source string) error {
+	name, join := b.config.Name, ""
+	if len(b.config.Join) == 0 { // without --join it would form its own cluster
 		join = " with --join and the Raft addresses of the others,"
 	}
-	return newError(fmt.Errorf("%w: according to %s, %s has or had a data directory other than %s", ErrOtherDisk, source, name, a.config.DataDir),
+	return newError(fmt.Errorf("%w: according to %s, %s has or had a data directory other than %s", ErrOtherDisk, source, name, b.config.DataDir),
 		"if that directory still exists, start with it; if its disk is lost, "+
 			"start this server with an empty --data-dir under a new name, for example --name %s-2,%s and then run: berth server remove %s", name, join, name)
 }
@@ -70,13 +70,13 @@ func (a *Bootstrapper) otherDiskError(source string) error {
 // would acknowledge entries that the other lacks. The process that started last stops, because it
 // runs on a copy or on the directory that a move left behind. If they started within a second of
 // each other, both stop.
-func (a *Bootstrapper) copiedDataDirError(address string) error {
-	return newError(fmt.Errorf("%w: %s is already running at %s, with a copy of %s", ErrDataDir, a.config.Name, address, a.config.DataDir),
+func (b *Bootstrapper) copiedDataDirError(address string) error {
+	return newError(fmt.Errorf("%w: %s is already running at %s, with a copy of %s", ErrDataDir, b.config.Name, address, b.config.DataDir),
 		"start this server with an empty --data-dir under a new --name; "+
 			"to move a server, stop it, then copy its directory, and start only the copy")
 }
 
 // removedError is for a server that was removed from its cluster.
-func (a *Bootstrapper) removedError(source string) error {
+func (b *Bootstrapper) removedError(source string) error {
 	return newError(fmt.Errorf("%w, according to %s", ErrRemoved, source), "to rejoin, start with an empty --data-dir under a new --name")
 }

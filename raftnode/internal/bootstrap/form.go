@@ -35,15 +35,15 @@ var errTooManyServers = fmt.Errorf("%w: too many servers", ErrForming)
 // FindCluster blocks until the server's identity names a cluster. If the data directory does not
 // name one yet, FindCluster forms or joins one, based on what [Bootstrapper.Discover] finds. The Raft port
 // must already accept connections. A server that once started alone also waits while it has rivals.
-func (a *Bootstrapper) FindCluster(ctx context.Context) error {
-	if a.cluster() != "" {
-		return a.awaitNoRivals(ctx)
+func (b *Bootstrapper) FindCluster(ctx context.Context) error {
+	if b.cluster() != "" {
+		return b.awaitNoRivals(ctx)
 	}
 	reachable := time.Now()
 	var logged, tooManySince time.Time
-	for a.cluster() == "" {
-		delayOver := time.Since(reachable) >= formDelayElections*a.config.ElectionTimeout
-		done, err := a.formOrJoin(delayOver)
+	for b.cluster() == "" {
+		delayOver := time.Since(reachable) >= formDelayElections*b.config.ElectionTimeout
+		done, err := b.formOrJoin(delayOver)
 		switch {
 		case !errors.Is(err, errTooManyServers):
 			tooManySince = time.Time{}
@@ -57,7 +57,7 @@ func (a *Bootstrapper) FindCluster(ctx context.Context) error {
 			return err
 		}
 		if logged.IsZero() || time.Since(logged) > waitLogInterval {
-			a.logWaiting()
+			b.logWaiting()
 			logged = time.Now()
 		}
 		if !ctxtime.Wait(ctx, helloIntervalForming) {
@@ -68,33 +68,33 @@ func (a *Bootstrapper) FindCluster(ctx context.Context) error {
 }
 
 // logWaiting logs what the server is waiting for.
-func (a *Bootstrapper) logWaiting() {
-	seen := serverNames(a.formingServers())
-	args := []any{"join", a.config.Join}
+func (b *Bootstrapper) logWaiting() {
+	seen := serverNames(b.formingServers())
+	args := []any{"join", b.config.Join}
 	var failures []string
-	for _, f := range a.peers.probeFailures() {
+	for _, f := range b.peers.probeFailures() {
 		failures = append(failures, f.address+": "+f.err.Error())
 	}
 	if len(failures) > 0 {
 		args = append(args, "silent", failures)
 	}
 	switch {
-	case a.config.Expect == 1:
-		a.config.Logger.Info("will form a single-server cluster unless an existing cluster contacts this server")
-	case a.config.Expect > 0:
-		a.config.Logger.Info("waiting for the other servers to form a cluster", append(args, "expected", a.config.Expect, "seen", seen)...)
+	case b.config.Expect == 1:
+		b.config.Logger.Info("will form a single-server cluster unless an existing cluster contacts this server")
+	case b.config.Expect > 0:
+		b.config.Logger.Info("waiting for the other servers to form a cluster", append(args, "expected", b.config.Expect, "seen", seen)...)
 	default:
-		a.config.Logger.Info("waiting for a cluster to join", args...)
+		b.config.Logger.Info("waiting for a cluster to join", args...)
 	}
 }
 
 // formOrJoin forms or joins a cluster if the recent observations allow it. delayOver indicates that
 // the server has been reachable for formDelayElections.
-func (a *Bootstrapper) formOrJoin(delayOver bool) (done bool, err error) {
-	peers := a.withoutOtherClusters(a.peers.recent())
+func (b *Bootstrapper) formOrJoin(delayOver bool) (done bool, err error) {
+	peers := b.withoutOtherClusters(b.peers.recent())
 	for _, o := range peers {
-		if o.handshake.Server == a.config.Name {
-			return false, newError(fmt.Errorf("%w: the server at %s is also named %s", ErrForming, o.handshake.Address, a.config.Name),
+		if o.handshake.Server == b.config.Name {
+			return false, newError(fmt.Errorf("%w: the server at %s is also named %s", ErrForming, o.handshake.Address, b.config.Name),
 				"give each server its own --name and an empty --data-dir")
 		}
 	}
@@ -104,32 +104,32 @@ func (a *Bootstrapper) formOrJoin(delayOver bool) (done bool, err error) {
 			continue
 		}
 		// A cluster that has this name either has this data directory too, or join returns an error.
-		if o.hello.hasServer(a.config.Name) || a.toldToJoin(o) {
-			return a.join(o, peers)
+		if o.hello.hasServer(b.config.Name) || b.toldToJoin(o) {
+			return b.join(o, peers)
 		}
-		if o.hello.hasSlot(a.config.Slot) {
-			a.warn(o.handshake.Address, "not joining a cluster that has this slot, because it is not in --join; if it is this server's cluster, add the address to --join",
+		if o.hello.hasSlot(b.config.Slot) {
+			b.warn(o.handshake.Address, "not joining a cluster that has this slot, because it is not in --join; if it is this server's cluster, add the address to --join",
 				"server", o.handshake.Server, "cluster", o.hello.Cluster)
 		}
 		// A peer that has just joined does not know its cluster's servers yet, and Raft's
 		// configuration has no incarnations. This server may be one of them, so wait.
-		if len(o.hello.Servers) == 0 && (len(o.hello.RaftServers) == 0 || slices.Contains(o.hello.RaftServers, a.config.Name)) {
+		if len(o.hello.Servers) == 0 && (len(o.hello.RaftServers) == 0 || slices.Contains(o.hello.RaftServers, b.config.Name)) {
 			undecided = true
 		}
 	}
 	switch {
-	case a.config.Expect == 1:
-		return a.formAlone(delayOver && !undecided)
-	case a.config.Expect == 0, undecided:
+	case b.config.Expect == 1:
+		return b.formAlone(delayOver && !undecided)
+	case b.config.Expect == 0, undecided:
 		return false, nil
 	}
-	return a.formWithPeers(peers, delayOver)
+	return b.formWithPeers(peers, delayOver)
 }
 
 // join makes the server part of the cluster that via belongs to, unless one of peers shows that it
 // must not join.
-func (a *Bootstrapper) join(via observation, peers []observation) (done bool, err error) {
-	id := a.server.Identity()
+func (b *Bootstrapper) join(via observation, peers []observation) (done bool, err error) {
+	id := b.server.Identity()
 	cluster := via.hello.Cluster
 	for _, o := range peers {
 		if o.hello.Cluster != "" && o.hello.Cluster != cluster {
@@ -139,45 +139,45 @@ func (a *Bootstrapper) join(via observation, peers []observation) (done bool, er
 			return false, newError(fmt.Errorf("%w: %s belongs to cluster %s, but %s belongs to cluster %s", ErrForming, via.handshake.Server, cluster, o.handshake.Server, o.hello.Cluster),
 				"--join must name servers of one cluster")
 		}
-		if slices.Contains(o.hello.Removed, a.config.Name) {
-			return false, a.removedError(o.handshake.Server)
+		if slices.Contains(o.hello.Removed, b.config.Name) {
+			return false, b.removedError(o.handshake.Server)
 		}
-		if incarnation, ok := o.hello.Servers[a.config.Name]; ok && incarnation != id.Incarnation {
-			return false, a.otherDiskError(o.handshake.Server)
+		if incarnation, ok := o.hello.Servers[b.config.Name]; ok && incarnation != id.Incarnation {
+			return false, b.otherDiskError(o.handshake.Server)
 		}
 	}
 	id.BootstrapServers, id.Joining = via.hello.BootstrapServers, true
 	for _, f := range id.BootstrapServers {
-		if f.Server != a.config.Name {
+		if f.Server != b.config.Name {
 			continue
 		}
 		if f.Incarnation != id.Incarnation {
-			return false, a.otherDiskError(via.handshake.Server)
+			return false, b.otherDiskError(via.handshake.Server)
 		}
 		// This server is a bootstrap server: the others formed the cluster from its hello before it saw that
 		// it could do so itself.
 		id.Joining = false
 	}
 	id.Cluster = cluster
-	a.config.Logger.Info("joining cluster", "cluster", cluster, "by", via.handshake.Server)
-	return true, a.server.SaveIdentity(id)
+	b.config.Logger.Info("joining cluster", "cluster", cluster, "by", via.handshake.Server)
+	return true, b.server.SaveIdentity(id)
 }
 
 // formWithPeers forms a new cluster if exactly the expected number of servers see each other. It
 // returns errTooManyServers if there are more.
-func (a *Bootstrapper) formWithPeers(peers []observation, delayOver bool) (done bool, err error) {
-	bootstrapServers := a.formingServers()
-	if len(bootstrapServers) > a.config.Expect {
-		return false, newError(fmt.Errorf("%w: found %d with empty disks (%s), expected %d", errTooManyServers, len(bootstrapServers), strings.Join(serverNames(bootstrapServers), ", "), a.config.Expect),
+func (b *Bootstrapper) formWithPeers(peers []observation, delayOver bool) (done bool, err error) {
+	bootstrapServers := b.formingServers()
+	if len(bootstrapServers) > b.config.Expect {
+		return false, newError(fmt.Errorf("%w: found %d with empty disks (%s), expected %d", errTooManyServers, len(bootstrapServers), strings.Join(serverNames(bootstrapServers), ", "), b.config.Expect),
 			"set --expect to the number of servers that form the cluster, the same on all; servers that start later join automatically")
 	}
-	if len(bootstrapServers) < a.config.Expect {
+	if len(bootstrapServers) < b.config.Expect {
 		return false, nil
 	}
 	// Wait while an existing cluster is, or may be, looking for this server. Its next hello shows
 	// whether this server is one of its bootstrap servers or has lost its disk. All bootstrap servers may have lost
 	// their disks together, while servers that joined later keep running.
-	if a.probes.active() || !delayOver {
+	if b.probes.active() || !delayOver {
 		return false, nil
 	}
 	for _, o := range peers {
@@ -185,31 +185,31 @@ func (a *Bootstrapper) formWithPeers(peers []observation, delayOver bool) (done 
 			return false, nil
 		}
 	}
-	return true, a.form(bootstrapServers)
+	return true, b.form(bootstrapServers)
 }
 
 // formAlone forms a single-server cluster, regardless of servers that wait to join it. mayForm is
 // false while an existing cluster may still claim this server. Without that wait, a server that has
 // lost its disk would start a second cluster at an address that clients know.
-func (a *Bootstrapper) formAlone(mayForm bool) (done bool, err error) {
-	if by := a.probes.lastSender(); by != "" && a.config.Slot == "" {
-		return false, a.otherDiskError(by)
+func (b *Bootstrapper) formAlone(mayForm bool) (done bool, err error) {
+	if by := b.probes.lastSender(); by != "" && b.config.Slot == "" {
+		return false, b.otherDiskError(by)
 	}
 	// A cluster that looks for this slot may be this server's, which its next hello shows. If it is
 	// another, it stops looking once its own server is back.
-	if !mayForm || a.probes.active() {
+	if !mayForm || b.probes.active() {
 		return false, nil
 	}
-	a.formedAlone.Store(true)
-	return true, a.form([]storage.BootstrapServer{a.asBootstrapServer()})
+	b.formedAlone.Store(true)
+	return true, b.form([]storage.BootstrapServer{b.asBootstrapServer()})
 }
 
 // form records a new cluster with these bootstrap servers in the server's identity.
-func (a *Bootstrapper) form(bootstrapServers []storage.BootstrapServer) error {
-	id := a.server.Identity()
+func (b *Bootstrapper) form(bootstrapServers []storage.BootstrapServer) error {
+	id := b.server.Identity()
 	id.Cluster, id.BootstrapServers = ClusterID(bootstrapServers), bootstrapServers
-	a.config.Logger.Info("forming cluster", "cluster", id.Cluster, "servers", len(bootstrapServers))
-	return a.server.SaveIdentity(id)
+	b.config.Logger.Info("forming cluster", "cluster", id.Cluster, "servers", len(bootstrapServers))
+	return b.server.SaveIdentity(id)
 }
 
 // ClusterID derives a cluster's ID from the names and incarnations of its bootstrap servers. All bootstrap servers

@@ -13,18 +13,18 @@ import (
 var _ port.Host = (*Bootstrapper)(nil)
 
 // Self returns this server's side of a handshake.
-func (a *Bootstrapper) Self() port.Greeting {
-	id := a.server.Identity()
-	return port.Greeting{Cluster: id.Cluster, Server: a.config.Name, Incarnation: id.Incarnation, Address: a.address}
+func (b *Bootstrapper) Self() port.Greeting {
+	id := b.server.Identity()
+	return port.Greeting{Cluster: id.Cluster, Server: b.config.Name, Incarnation: id.Incarnation, Address: b.address}
 }
 
 // Greet returns the reply to the handshake of an incoming connection. It accepts a hello from any
 // server, but other connections only from servers of this cluster.
-func (a *Bootstrapper) Greet(kind port.Kind, from *port.Greeting) port.Greeting {
-	name, reply := a.config.Name, a.Self()
+func (b *Bootstrapper) Greet(kind port.Kind, from *port.Greeting) port.Greeting {
+	name, reply := b.config.Name, b.Self()
 	if kind == port.KindHello {
-		a.observe(from, false)
-		reply.Hello = a.encodeHello(a.isClone(from))
+		b.observe(from, false)
+		reply.Hello = b.encodeHello(b.isClone(from))
 		return reply
 	}
 	reject := func(r port.Reason, format string, args ...any) port.Greeting {
@@ -32,8 +32,8 @@ func (a *Bootstrapper) Greet(kind port.Kind, from *port.Greeting) port.Greeting 
 		return reply
 	}
 	// Only Raft connections count as probes: gRPC keeps redialing a removed server for a while.
-	if kind == port.KindRaft && from.Cluster != reply.Cluster && (from.To == name || membership.InSlot(from.To, a.config.Slot)) {
-		a.probes.record(from.Server)
+	if kind == port.KindRaft && from.Cluster != reply.Cluster && (from.To == name || membership.InSlot(from.To, b.config.Slot)) {
+		b.probes.record(from.Server)
 	}
 	switch {
 	case reply.Cluster == "":
@@ -43,7 +43,7 @@ func (a *Bootstrapper) Greet(kind port.Kind, from *port.Greeting) port.Greeting 
 	case from.To != name:
 		return reject(port.ReasonOtherServer, "this server is %s", name)
 	}
-	incarnation, known, removed := a.lookupServer(from.Server)
+	incarnation, known, removed := b.lookupServer(from.Server)
 	switch {
 	case removed:
 		return reject(port.ReasonRemoved, "%s was removed from the cluster", from.Server)
@@ -52,18 +52,18 @@ func (a *Bootstrapper) Greet(kind port.Kind, from *port.Greeting) port.Greeting 
 	}
 	// Accept an unknown server. It may be new, or this server may be new and not have the log with
 	// the registrations yet.
-	a.observe(from, false)
+	b.observe(from, false)
 	return reply
 }
 
 // lookupServer finds a server in the replicated state or, failing that, among the bootstrap servers.
-func (a *Bootstrapper) lookupServer(name string) (incarnation string, known, removed bool) {
-	if g := a.server.Group(); g != nil {
+func (b *Bootstrapper) lookupServer(name string) (incarnation string, known, removed bool) {
+	if g := b.server.Group(); g != nil {
 		if s, ok := g.View().Server(name); ok {
 			return s.Incarnation, true, s.Removed
 		}
 	}
-	for _, f := range a.server.Identity().BootstrapServers {
+	for _, f := range b.server.Identity().BootstrapServers {
 		if f.Server == name {
 			return f.Incarnation, true, false
 		}
@@ -72,23 +72,23 @@ func (a *Bootstrapper) lookupServer(name string) (incarnation string, known, rem
 }
 
 // IsKnown reports whether a server is a bootstrap server or is in the replicated state, even as removed.
-func (a *Bootstrapper) IsKnown(name string) bool {
-	_, known, _ := a.lookupServer(name)
+func (b *Bootstrapper) IsKnown(name string) bool {
+	_, known, _ := b.lookupServer(name)
 	return known
 }
 
 // Resolve returns a server's Raft address. It prefers the address at which the server was last
 // seen, then the one that it registered, then the one that it had as a bootstrap server.
-func (a *Bootstrapper) Resolve(server string) (string, error) {
-	if address := a.peers.address(server); address != "" {
+func (b *Bootstrapper) Resolve(server string) (string, error) {
+	if address := b.peers.address(server); address != "" {
 		return address, nil
 	}
-	if g := a.server.Group(); g != nil {
+	if g := b.server.Group(); g != nil {
 		if s, ok := g.View().Server(server); ok && s.RaftAddress != "" {
 			return s.RaftAddress, nil
 		}
 	}
-	for _, f := range a.server.Identity().BootstrapServers {
+	for _, f := range b.server.Identity().BootstrapServers {
 		if f.Server == server {
 			return f.Address, nil
 		}
@@ -98,23 +98,23 @@ func (a *Bootstrapper) Resolve(server string) (string, error) {
 
 // Refused handles the rejection of an outgoing connection. It stops the server if the peer reports
 // that it no longer belongs to the cluster.
-func (a *Bootstrapper) Refused(err *port.RefusedError) {
+func (b *Bootstrapper) Refused(err *port.RefusedError) {
 	switch err.Reason {
 	case port.ReasonRemoved:
-		a.server.Stop(a.removedError(err.By))
+		b.server.Stop(b.removedError(err.By))
 	case port.ReasonOtherDisk:
-		a.server.Stop(a.otherDiskError(err.By))
+		b.server.Stop(b.otherDiskError(err.By))
 	}
 }
 
 // Garbage counts and logs a connection that did not come from a server.
-func (a *Bootstrapper) Garbage(from net.Addr, err error) {
-	a.config.OnGarbage()
+func (b *Bootstrapper) Garbage(from net.Addr, err error) {
+	b.config.OnGarbage()
 	if errors.Is(err, port.ErrNotBerth) {
-		a.config.Logger.Warn("rejected a connection to the Raft port: not a berth server", "from", from, "error", err)
+		b.config.Logger.Warn("rejected a connection to the Raft port: not a berth server", "from", from, "error", err)
 	}
 	if mtls.Failed(err) {
 		host, _, _ := net.SplitHostPort(from.String())
-		a.warn(host, "TLS handshake failed on the Raft port", "error", err)
+		b.warn(host, "TLS handshake failed on the Raft port", "error", err)
 	}
 }

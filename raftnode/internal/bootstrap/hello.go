@@ -57,11 +57,11 @@ func (h *hello) hasSlot(slot string) bool {
 func (h *hello) isForming() bool { return h.Cluster == "" && !h.JoinOnly }
 
 // encodeHello returns this server's hello. toClone indicates that the receiver is a clone.
-func (a *Bootstrapper) encodeHello(toClone bool) []byte {
-	h := hello{Forming: a.formingServers(), JoinOnly: a.config.Expect <= 1}
-	if id := a.server.Identity(); id.Cluster != "" {
-		h = hello{Cluster: id.Cluster, IsLeader: a.server.IsLeader(), BootstrapServers: id.BootstrapServers, Servers: map[string]string{}}
-		if g := a.server.Group(); g != nil {
+func (b *Bootstrapper) encodeHello(toClone bool) []byte {
+	h := hello{Forming: b.formingServers(), JoinOnly: b.config.Expect <= 1}
+	if id := b.server.Identity(); id.Cluster != "" {
+		h = hello{Cluster: id.Cluster, IsLeader: b.server.IsLeader(), BootstrapServers: id.BootstrapServers, Servers: map[string]string{}}
+		if g := b.server.Group(); g != nil {
 			for s := range g.View().Servers() {
 				h.Servers[s.Name] = s.Incarnation
 				if s.Removed {
@@ -76,20 +76,20 @@ func (a *Bootstrapper) encodeHello(toClone bool) []byte {
 		}
 	}
 	if toClone {
-		h.Uptime = time.Since(a.config.Started)
+		h.Uptime = time.Since(b.config.Started)
 	}
-	b, err := json.Marshal(h)
+	data, err := json.Marshal(h)
 	if err != nil {
 		return nil
 	}
-	return b
+	return data
 }
 
 // formingServers returns this server and the peers that are currently forming a cluster, sorted by
 // name.
-func (a *Bootstrapper) formingServers() []storage.BootstrapServer {
-	list := []storage.BootstrapServer{a.asBootstrapServer()}
-	for _, o := range a.peers.recent() {
+func (b *Bootstrapper) formingServers() []storage.BootstrapServer {
+	list := []storage.BootstrapServer{b.asBootstrapServer()}
+	for _, o := range b.peers.recent() {
 		if o.hello.isForming() {
 			list = append(list, storage.BootstrapServer{Server: o.handshake.Server, Incarnation: o.handshake.Incarnation, Address: o.handshake.Address})
 		}
@@ -101,6 +101,6 @@ func (a *Bootstrapper) formingServers() []storage.BootstrapServer {
 }
 
 // asBootstrapServer describes this server as a bootstrap server.
-func (a *Bootstrapper) asBootstrapServer() storage.BootstrapServer {
-	return storage.BootstrapServer{Server: a.config.Name, Incarnation: a.server.Identity().Incarnation, Address: a.address}
+func (b *Bootstrapper) asBootstrapServer() storage.BootstrapServer {
+	return storage.BootstrapServer{Server: b.config.Name, Incarnation: b.server.Identity().Incarnation, Address: b.address}
 }

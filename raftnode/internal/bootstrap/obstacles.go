@@ -15,11 +15,11 @@ const obstacleAddressesMax = 2 * BootstrapServersMax
 
 // Obstacles describes what may keep a server from having a cluster or a leader, each with the next
 // step. The server is the subject of each sentence.
-func (a *Bootstrapper) Obstacles() (list []string) {
-	if a.cluster() == "" {
-		list = append(list, a.describeWait())
+func (b *Bootstrapper) Obstacles() (list []string) {
+	if b.cluster() == "" {
+		list = append(list, b.describeWait())
 	}
-	failures := a.peers.probeFailures()
+	failures := b.peers.probeFailures()
 	for _, f := range failures[:min(len(failures), obstacleAddressesMax)] {
 		list = append(list, f.describe())
 	}
@@ -27,18 +27,18 @@ func (a *Bootstrapper) Obstacles() (list []string) {
 }
 
 // describeWait returns what a server without a cluster is waiting for.
-func (a *Bootstrapper) describeWait() string {
-	seen := serverNames(a.formingServers())
+func (b *Bootstrapper) describeWait() string {
+	seen := serverNames(b.formingServers())
 	switch {
-	case a.config.Cluster != "":
-		return fmt.Sprintf("has found no server of cluster %s; check --join and --join-cluster", a.config.Cluster)
-	case a.config.Expect == 0:
+	case b.config.Cluster != "":
+		return fmt.Sprintf("has found no server of cluster %s; check --join and --join-cluster", b.config.Cluster)
+	case b.config.Expect == 0:
 		return "has no --expect, so it waits for a cluster to join; to form a new one, give every server --expect with their number"
-	case len(seen) < a.config.Expect:
+	case len(seen) < b.config.Expect:
 		return fmt.Sprintf("sees %d of the %d servers that must form the cluster (%s); start the others, with the same --join and --expect",
-			len(seen), a.config.Expect, strings.Join(seen, ", "))
-	case a.probes.active():
-		return fmt.Sprintf("forms no cluster, because %s of another cluster is looking for it; add that server to --join, or remove this one from that cluster", a.probes.lastSender())
+			len(seen), b.config.Expect, strings.Join(seen, ", "))
+	case b.probes.active():
+		return fmt.Sprintf("forms no cluster, because %s of another cluster is looking for it; add that server to --join, or remove this one from that cluster", b.probes.lastSender())
 	}
 	return fmt.Sprintf("waits until the servers (%s) all see each other; if this lasts, check their --join and --advertise", strings.Join(seen, ", "))
 }

@@ -47,28 +47,28 @@ func IsRegistered(g *raftgroup.Group, record snapshot.Server) bool {
 // KeepRegistered keeps the server's record in the replicated state up to date, which also adds a
 // new server to the cluster. It returns nil when ctx is canceled, or an error if the server must
 // stop.
-func (a *Bootstrapper) KeepRegistered(ctx context.Context, g *raftgroup.Group, r Registration) error {
+func (b *Bootstrapper) KeepRegistered(ctx context.Context, g *raftgroup.Group, r Registration) error {
 	saved := map[string]string{}
 	for {
 		interval := registerCheckInterval
 		if !IsRegistered(g, r.Record) {
 			interval = registerRetryInterval
-			if s, ok := g.View().Server(a.config.Name); ok && s.RaftAddress != a.address {
-				a.probe(ctx, s.RaftAddress) // either this server moved, or a clone runs there
+			if s, ok := g.View().Server(b.config.Name); ok && s.RaftAddress != b.address {
+				b.probe(ctx, s.RaftAddress) // either this server moved, or a clone runs there
 			}
-			if err := a.register(ctx, g, r); isTooOld(err) {
+			if err := b.register(ctx, g, r); isTooOld(err) {
 				return fmt.Errorf("%w: the cluster rejected this server, which supports feature level %d", fsm.ErrFeatureLevel, r.Record.FeatureLevel)
 			} else if err != nil && ctx.Err() == nil {
-				a.config.Logger.Debug("registration failed; retrying", "error", err)
+				b.config.Logger.Debug("registration failed; retrying", "error", err)
 				if status.Code(err) == codes.ResourceExhausted { // retries will not help
-					a.warn(a.address, "the cluster rejected this server's registration", "error", err)
+					b.warn(b.address, "the cluster rejected this server's registration", "error", err)
 				}
 			}
 		}
-		if err := a.finishJoin(g); err != nil {
+		if err := b.finishJoin(g); err != nil {
 			return err
 		}
-		saved = a.saveAddresses(g, saved)
+		saved = b.saveAddresses(g, saved)
 		if !ctxtime.Wait(ctx, interval) {
 			return nil
 		}
@@ -77,7 +77,7 @@ func (a *Bootstrapper) KeepRegistered(ctx context.Context, g *raftgroup.Group, r
 
 // register sends the server's record to the leader. A new server does not know the leader, so it
 // tries every peer, and the peer forwards the request.
-func (a *Bootstrapper) register(ctx context.Context, g *raftgroup.Group, r Registration) error {
+func (b *Bootstrapper) register(ctx context.Context, g *raftgroup.Group, r Registration) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 	s := r.Record
@@ -85,13 +85,13 @@ func (a *Bootstrapper) register(ctx context.Context, g *raftgroup.Group, r Regis
 		Name: s.Name, Incarnation: s.Incarnation, RaftAddress: s.RaftAddress, GrpcAddress: s.GRPCAddress, HttpAddress: s.HTTPAddress,
 		FeatureLevel: s.FeatureLevel, Version: s.Version,
 	}
-	if a.server.IsLeader() {
+	if b.server.IsLeader() {
 		_, err := r.Local.Register(ctx, req)
 		return err
 	}
 	leader, _ := g.Leader()
 	lastErr := error(raftgroup.ErrNotLeader)
-	for _, name := range a.knownServers(leader) {
+	for _, name := range b.knownServers(leader) {
 		conn, err := r.Conn(name)
 		if err != nil {
 			return err
@@ -112,13 +112,13 @@ func isTooOld(err error) bool {
 
 // knownServers returns the leader, if it is known, followed by the other recently seen servers of
 // this cluster.
-func (a *Bootstrapper) knownServers(leader string) []string {
+func (b *Bootstrapper) knownServers(leader string) []string {
 	var names []string
-	if leader != "" && leader != a.config.Name {
+	if leader != "" && leader != b.config.Name {
 		names = append(names, leader)
 	}
-	for _, o := range a.peers.recent() {
-		if o.hello.Cluster == a.cluster() && o.handshake.Server != leader {
+	for _, o := range b.peers.recent() {
+		if o.hello.Cluster == b.cluster() && o.handshake.Server != leader {
 			names = append(names, o.handshake.Server)
 		}
 	}
@@ -128,24 +128,24 @@ func (a *Bootstrapper) knownServers(leader string) []string {
 // finishJoin clears the Joining flag once the replicated state maps the server's name to this
 // incarnation. Until then the server does not vote. It returns an error if the name belongs to
 // another incarnation.
-func (a *Bootstrapper) finishJoin(g *raftgroup.Group) error {
-	id := a.server.Identity()
+func (b *Bootstrapper) finishJoin(g *raftgroup.Group) error {
+	id := b.server.Identity()
 	s, ok := g.View().Server(id.Server)
 	switch {
 	case !ok && id.Joining && slices.Contains(g.Servers(), raftgroup.Server{Name: id.Server, Voter: true}):
 		// The leader never promotes a joining server, so an earlier incarnation was the voter.
-		return a.otherDiskError("the cluster's log")
+		return b.otherDiskError("the cluster's log")
 	case !ok || s.Incarnation == id.Incarnation && !id.Joining:
 		return nil
 	case s.Removed: // if it was removed before it registered, the record has no incarnation
-		return a.removedError("the cluster's state")
+		return b.removedError("the cluster's state")
 	case s.Incarnation != id.Incarnation:
-		return a.otherDiskError("the cluster's state")
+		return b.otherDiskError("the cluster's state")
 	}
 	id.Joining = false
-	err := a.server.SaveIdentity(id)
+	err := b.server.SaveIdentity(id)
 	if storage.IsShortage(err) { // the next round retries
-		a.warn(a.address, "cannot record that this server has joined; it does not vote until then", "error", err)
+		b.warn(b.address, "cannot record that this server has joined; it does not vote until then", "error", err)
 		return nil
 	}
 	return err
@@ -157,18 +157,18 @@ func (a *Bootstrapper) finishJoin(g *raftgroup.Group) error {
 // The replicated state has the addresses too, but a restarted server applies its log only after it
 // has found a leader. If its peers have moved since the cluster formed and --join is unchanged, it
 // would never find one.
-func (a *Bootstrapper) saveAddresses(g *raftgroup.Group, saved map[string]string) map[string]string {
+func (b *Bootstrapper) saveAddresses(g *raftgroup.Group, saved map[string]string) map[string]string {
 	current := map[string]string{}
 	for s := range g.View().Servers() {
-		if address, err := a.Resolve(s.Name); err == nil && !membership.WasRemoved(g, s) && s.Name != a.config.Name {
+		if address, err := b.Resolve(s.Name); err == nil && !membership.WasRemoved(g, s) && s.Name != b.config.Name {
 			current[s.Name] = address
 		}
 	}
-	if maps.Equal(current, saved) || a.server.Identity().Joining { // a joining server's state may be very old
+	if maps.Equal(current, saved) || b.server.Identity().Joining { // a joining server's state may be very old
 		return saved
 	}
-	if err := a.server.SaveAddresses(current); err != nil {
-		a.config.Logger.Warn("cannot save the addresses of the other servers", "error", err)
+	if err := b.server.SaveAddresses(current); err != nil {
+		b.config.Logger.Warn("cannot save the addresses of the other servers", "error", err)
 	}
 	return current
 }

@@ -16,24 +16,24 @@ import (
 
 // startedAlone reports whether this server formed its cluster alone, has never had a peer, and is now
 // configured as one of several. A restored server is alone on purpose, and has no bootstrap address.
-func (a *Bootstrapper) startedAlone() bool {
-	id := a.server.Identity()
-	if a.config.Expect == 1 || a.config.Cluster == id.Cluster || len(id.BootstrapServers) != 1 {
+func (b *Bootstrapper) startedAlone() bool {
+	id := b.server.Identity()
+	if b.config.Expect == 1 || b.config.Cluster == id.Cluster || len(id.BootstrapServers) != 1 {
 		return false
 	}
 	first := id.BootstrapServers[0]
-	hadPeers := a.config.SavedAddresses != nil || a.peers.heardSince(time.Time{})
+	hadPeers := b.config.SavedAddresses != nil || b.peers.heardSince(time.Time{})
 	return first.Incarnation == id.Incarnation && first.Address != "" && !hadPeers
 }
 
 // Rivals describes the server's rivals and the next step, or returns "" if it has none.
-func (a *Bootstrapper) Rivals() string {
-	if !a.startedAlone() {
+func (b *Bootstrapper) Rivals() string {
+	if !b.startedAlone() {
 		return ""
 	}
 	var rivals []string
-	for _, o := range a.peers.seenWithin(observationTTL + helloTimeout) { // spans a round of a running server
-		if o.inJoin && o.hello.Cluster != "" && o.hello.Cluster != a.cluster() {
+	for _, o := range b.peers.seenWithin(observationTTL + helloTimeout) { // spans a round of a running server
+		if o.inJoin && o.hello.Cluster != "" && o.hello.Cluster != b.cluster() {
 			rivals = append(rivals, o.handshake.Server)
 		}
 	}
@@ -46,11 +46,11 @@ func (a *Bootstrapper) Rivals() string {
 }
 
 // awaitNoRivals returns when the server may serve the cluster in its data directory.
-func (a *Bootstrapper) awaitNoRivals(ctx context.Context) error {
-	for begin := time.Now(); a.startedAlone(); {
-		searched := a.probedAll.Load() && time.Since(begin) >= formDelayElections*a.config.ElectionTimeout
-		if rivals := a.Rivals(); rivals != "" {
-			a.warn(a.address, "not serving beside another cluster", "cause", "this server "+rivals)
+func (b *Bootstrapper) awaitNoRivals(ctx context.Context) error {
+	for begin := time.Now(); b.startedAlone(); {
+		searched := b.probedAll.Load() && time.Since(begin) >= formDelayElections*b.config.ElectionTimeout
+		if rivals := b.Rivals(); rivals != "" {
+			b.warn(b.address, "not serving beside another cluster", "cause", "this server "+rivals)
 		} else if searched {
 			break
 		}

@@ -25,16 +25,16 @@ func (c *commit) add(o *offer, confirmed bool) {
 
 // CommitPending commits those of the offers that are still open as pending placements. It returns
 // when they have ended.
-func (b *Tracker) CommitPending(orders []Order) { b.commitOpen(orders, false) }
+func (tr *Tracker) CommitPending(orders []Order) { tr.commitOpen(orders, false) }
 
 // commitOpen implements CommitPending. If spareExpected is set, the offers that [Tracker.Expect] has
 // marked get more time.
-func (b *Tracker) commitOpen(orders []Order, spareExpected bool) {
+func (tr *Tracker) commitOpen(orders []Order, spareExpected bool) {
 	var c commit
 	var spared []Order
-	b.mu.Lock()
+	tr.mu.Lock()
 	for _, order := range orders {
-		switch o := b.findLocked(order); {
+		switch o := tr.findLocked(order); {
 		case o == nil || o.committed != nil:
 		case o.expected && spareExpected:
 			spared = append(spared, order)
@@ -42,31 +42,31 @@ func (b *Tracker) commitOpen(orders []Order, spareExpected bool) {
 			c.add(o, false)
 		}
 	}
-	b.mu.Unlock()
+	tr.mu.Unlock()
 	if len(spared) > 0 {
-		time.AfterFunc(expectedTimeout, func() { b.CommitPending(spared) })
+		time.AfterFunc(expectedTimeout, func() { tr.CommitPending(spared) })
 	}
 	if len(c.offers) > 0 {
-		b.commit(&c, nil)
+		tr.commit(&c, nil)
 	}
 }
 
 // Close rejects the open offers. Call it when the tenure has ended.
-func (b *Tracker) Close() {
+func (tr *Tracker) Close() {
 	var orders []Order
-	b.mu.Lock()
-	for _, o := range b.offers {
+	tr.mu.Lock()
+	for _, o := range tr.offers {
 		orders = append(orders, o.order())
 	}
-	b.mu.Unlock()
-	b.CommitPending(orders)
+	tr.mu.Unlock()
+	tr.CommitPending(orders)
 }
 
 // commit proposes the offers of c and then other commands, and ends the offers. It returns the
 // outcomes in that order. No caller's context can interrupt it, because an offer's outcome must be known.
-func (b *Tracker) commit(c *commit, others []fsm.Command) []raftgroup.Outcome {
-	ctx := b.tenure.Context()
-	outcomes := b.propose(ctx, len(c.offers)+len(others), func(i int) fsm.Command {
+func (tr *Tracker) commit(c *commit, others []fsm.Command) []raftgroup.Outcome {
+	ctx := tr.tenure.Context()
+	outcomes := tr.propose(ctx, len(c.offers)+len(others), func(i int) fsm.Command {
 		if i < len(c.offers) {
 			return c.offers[i].command()
 		}
@@ -82,17 +82,17 @@ func (b *Tracker) commit(c *commit, others []fsm.Command) []raftgroup.Outcome {
 	for i, o := range c.offers {
 		// If the outcome is unknown, the tenure has ended, and the next leader decides.
 		if out := &outcomes[i]; out.Result.Entry.Epoch != o.terms.Epoch && asUnknown(out.Err) == nil {
-			b.orders.Withdraw(o.order(), !o.terms.Confirmed) // a confirmation has its own outcome
+			tr.orders.Withdraw(o.order(), !o.terms.Confirmed) // a confirmation has its own outcome
 		}
 	}
-	parts := b.end(c, outcomes)
+	parts := tr.end(c, outcomes)
 	close(c.done)
 	for _, p := range parts {
 		if len(p.results) > 0 {
 			p.call.deliver(p.results)
 		}
 		if len(p.ready) > 0 {
-			go b.proposeReady(p.call, p.ready)
+			go tr.proposeReady(p.call, p.ready)
 		}
 	}
 	return outcomes
@@ -106,7 +106,7 @@ type part struct {
 }
 
 // end removes the offers of c, and returns what follows for the calls that still wait.
-func (b *Tracker) end(c *commit, outcomes []raftgroup.Outcome) (parts []*part) {
+func (tr *Tracker) end(c *commit, outcomes []raftgroup.Outcome) (parts []*part) {
 	byCall := map[*call]*part{}
 	partOf := func(call *call) *part {
 		p := byCall[call]
@@ -116,13 +116,13 @@ func (b *Tracker) end(c *commit, outcomes []raftgroup.Outcome) (parts []*part) {
 		}
 		return p
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	for i, o := range c.offers {
-		delete(b.offers, o.id)
+		delete(tr.offers, o.id)
 		if err := outcomes[i].Err; asUnknown(err) != nil { // O1: it may have been applied
-			b.commands[o.id]++
-			b.finishCommandLocked(o.id, err)
+			tr.commands[o.id]++
+			tr.finishCommandLocked(o.id, err)
 		}
 		if o.endWait() {
 			p := partOf(o.call)
@@ -136,7 +136,7 @@ func (b *Tracker) end(c *commit, outcomes []raftgroup.Outcome) (parts []*part) {
 				p := partOf(w.call)
 				p.ready = append(p.ready, w.index)
 			} else {
-				b.finishCommandLocked(o.id, nil)
+				tr.finishCommandLocked(o.id, nil)
 			}
 		}
 	}
@@ -145,14 +145,14 @@ func (b *Tracker) end(c *commit, outcomes []raftgroup.Outcome) (parts []*part) {
 
 // propose proposes n commands and returns an outcome for each. If all are rejected together, each
 // outcome has that error.
-func (b *Tracker) propose(ctx context.Context, n int, command func(int) fsm.Command) (outcomes []raftgroup.Outcome) {
+func (tr *Tracker) propose(ctx context.Context, n int, command func(int) fsm.Command) (outcomes []raftgroup.Outcome) {
 	var err error
 	encoded := make([][]byte, n)
 	for i := 0; i < n && err == nil; i++ {
 		encoded[i], err = fsm.Encode(command(i))
 	}
 	if err == nil {
-		outcomes, err = b.tenure.ProposeAll(ctx, encoded)
+		outcomes, err = tr.tenure.ProposeAll(ctx, encoded)
 	}
 	if err != nil {
 		outcomes = make([]raftgroup.Outcome, n)

@@ -66,38 +66,38 @@ func (it item) endWait() bool {
 // The outcomes are those of [raftgroup.Group.ProposeAll], except that a new placement may already be
 // settled, and may take [Timeout] longer. If ctx ends, the open offers are committed as pending, and
 // their outcomes are unknown.
-func (b *Tracker) Place(ctx context.Context, commands []fsm.Command, deliver func([]Result)) {
+func (tr *Tracker) Place(ctx context.Context, commands []fsm.Command, deliver func([]Result)) {
 	c := &call{ctx: ctx, commands: commands, deliver: deliver}
 	// The spans of a traced call follow its own proposal, and an offer has none.
-	orders, ready := b.register(c, ctx.Err() == nil && !trace.SpanFromContext(ctx).IsRecording())
+	orders, ready := tr.register(c, ctx.Err() == nil && !trace.SpanFromContext(ctx).IsRecording())
 	if len(orders) > 0 {
-		if unsent := b.orders.Send(orders); len(unsent) > 0 {
-			go b.CommitPending(unsent)
+		if unsent := tr.orders.Send(orders); len(unsent) > 0 {
+			go tr.CommitPending(unsent)
 		}
 	}
 	if len(ready) < len(commands) {
-		b.limitWait(c, orders)
+		tr.limitWait(c, orders)
 	}
 	if len(ready) > 0 {
-		b.proposeReady(c, ready)
+		tr.proposeReady(c, ready)
 	}
 }
 
 // limitWait starts the timer of c's offers, and watches its context.
-func (b *Tracker) limitWait(c *call, orders []Order) {
+func (tr *Tracker) limitWait(c *call, orders []Order) {
 	timeout := Timeout
 	if deadline, ok := c.ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline)/2) // the rest is for learning that they are pending
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	if c.left == 0 {
 		return
 	}
-	late := time.AfterFunc(timeout, func() { b.commitOpen(orders, true) })
+	late := time.AfterFunc(timeout, func() { tr.commitOpen(orders, true) })
 	unwatch := context.AfterFunc(c.ctx, func() {
-		b.interrupt(c)
-		b.CommitPending(orders)
+		tr.interrupt(c)
+		tr.CommitPending(orders)
 	})
 	c.stop = func() {
 		late.Stop()
@@ -107,30 +107,30 @@ func (b *Tracker) limitWait(c *call, orders []Order) {
 
 // interrupt gives an unknown outcome to each command of c that is waiting. One that waits for another
 // call's offer was never proposed, but that offer may be an earlier attempt of the same request.
-func (b *Tracker) interrupt(c *call) {
+func (tr *Tracker) interrupt(c *call) {
 	unknown := raftgroup.Outcome{Err: &raftgroup.UnknownError{Err: context.Cause(c.ctx)}}
 	var results []Result
-	b.mu.Lock()
+	tr.mu.Lock()
 	for i := range c.waiting {
 		if (item{c, i}).endWait() {
 			results = append(results, Result{i, unknown})
 		}
 	}
-	b.mu.Unlock()
+	tr.mu.Unlock()
 	if len(results) > 0 {
 		c.deliver(results)
 	}
 }
 
 // proposeReady proposes the commands of c at the given indexes, which are counted and have no offers.
-func (b *Tracker) proposeReady(c *call, ready []int) {
-	outcomes := b.propose(c.ctx, len(ready), func(n int) fsm.Command { return c.commands[ready[n]] })
+func (tr *Tracker) proposeReady(c *call, ready []int) {
+	outcomes := tr.propose(c.ctx, len(ready), func(n int) fsm.Command { return c.commands[ready[n]] })
 	results := make([]Result, len(ready))
-	b.mu.Lock()
+	tr.mu.Lock()
 	for n, i := range ready {
 		results[n] = Result{i, outcomes[n]}
-		b.finishCommandLocked(c.commands[i].Body.(*fsm.Place).Identity, outcomes[n].Err)
+		tr.finishCommandLocked(c.commands[i].Body.(*fsm.Place).Identity, outcomes[n].Err)
 	}
-	b.mu.Unlock()
+	tr.mu.Unlock()
 	c.deliver(results)
 }

@@ -32,14 +32,14 @@ func Subject(body fsm.Body) (id placement.Identity, ok bool) {
 //
 // If the [Subject] of a command has an offer, that is committed first, so the command finds a
 // placement. The subject gets no new offer until the command has its outcome (O1, O4).
-func (b *Tracker) Propose(ctx context.Context, commands ...fsm.Command) []raftgroup.Outcome {
-	awaitCommits(ctx, b.excludeOffers(commands))
-	outcomes := b.propose(ctx, len(commands), func(i int) fsm.Command { return commands[i] })
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (tr *Tracker) Propose(ctx context.Context, commands ...fsm.Command) []raftgroup.Outcome {
+	awaitCommits(ctx, tr.excludeOffers(commands))
+	outcomes := tr.propose(ctx, len(commands), func(i int) fsm.Command { return commands[i] })
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	for i := range commands {
 		if id, ok := Subject(commands[i].Body); ok {
-			b.finishCommandLocked(id, outcomes[i].Err)
+			tr.finishCommandLocked(id, outcomes[i].Err)
 		}
 	}
 	return outcomes
@@ -47,18 +47,18 @@ func (b *Tracker) Propose(ctx context.Context, commands ...fsm.Command) []raftgr
 
 // excludeOffers counts the commands, and starts to commit the open offers of their subjects as pending.
 // It returns the commits that the commands must wait for.
-func (b *Tracker) excludeOffers(commands []fsm.Command) (awaited []chan struct{}) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.resolveLocked()
+func (tr *Tracker) excludeOffers(commands []fsm.Command) (awaited []chan struct{}) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.resolveLocked()
 	var c commit
 	for i := range commands {
 		id, ok := Subject(commands[i].Body)
 		if !ok {
 			continue
 		}
-		b.commands[id]++
-		if o := b.offers[id]; o != nil {
+		tr.commands[id]++
+		if o := tr.offers[id]; o != nil {
 			if o.committed == nil {
 				c.add(o, false)
 			}
@@ -66,7 +66,7 @@ func (b *Tracker) excludeOffers(commands []fsm.Command) (awaited []chan struct{}
 		}
 	}
 	if len(c.offers) > 0 {
-		go b.commit(&c, nil) // it cannot be interrupted, but the caller's wait can
+		go tr.commit(&c, nil) // it cannot be interrupted, but the caller's wait can
 	}
 	return awaited
 }

@@ -13,14 +13,14 @@ import (
 //
 // The confirmation of an open offer commits it as settled. Any other report on an offer is proposed
 // after the offer has been committed, if necessary as pending.
-func (b *Tracker) Report(ctx context.Context, owner placement.Incarnation, reports []fsm.Body) []raftgroup.Outcome {
+func (tr *Tracker) Report(ctx context.Context, owner placement.Incarnation, reports []fsm.Body) []raftgroup.Outcome {
 	var c commit
 	var offered, unrelated, later []int // indexes of reports; offered has one for each offer of c
 	var awaited []chan struct{}
-	b.mu.Lock()
+	tr.mu.Lock()
 	for i, r := range reports {
 		order, confirms := orderOf(owner, r)
-		switch o := b.findLocked(order); {
+		switch o := tr.findLocked(order); {
 		case o == nil:
 			unrelated = append(unrelated, i)
 		case o.committed != nil:
@@ -32,7 +32,7 @@ func (b *Tracker) Report(ctx context.Context, owner placement.Incarnation, repor
 			}
 		}
 	}
-	b.mu.Unlock()
+	tr.mu.Unlock()
 
 	outcomes := make([]raftgroup.Outcome, len(reports))
 	if len(offered) == 0 {
@@ -42,7 +42,7 @@ func (b *Tracker) Report(ctx context.Context, owner placement.Incarnation, repor
 		for n, i := range unrelated {
 			others[n].Body = reports[i]
 		}
-		first := b.commit(&c, others)
+		first := tr.commit(&c, others)
 		for n, i := range append(offered, unrelated...) {
 			outcomes[i] = first[n]
 		}
@@ -54,7 +54,7 @@ func (b *Tracker) Report(ctx context.Context, owner placement.Incarnation, repor
 	}
 	awaitCommits(ctx, awaited)
 	if len(later) > 0 {
-		second := b.propose(ctx, len(later), func(n int) fsm.Command { return fsm.Command{Body: reports[later[n]]} })
+		second := tr.propose(ctx, len(later), func(n int) fsm.Command { return fsm.Command{Body: reports[later[n]]} })
 		for n, i := range later {
 			outcomes[i] = second[n]
 		}
@@ -64,12 +64,12 @@ func (b *Tracker) Report(ctx context.Context, owner placement.Incarnation, repor
 
 // Expect announces reports that have arrived and wait for their turn. Their offers get more time,
 // because committing them as pending would double the work of a log that is already behind.
-func (b *Tracker) Expect(owner placement.Incarnation, reports []fsm.Body) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (tr *Tracker) Expect(owner placement.Incarnation, reports []fsm.Body) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	for _, r := range reports {
 		order, _ := orderOf(owner, r)
-		if o := b.findLocked(order); o != nil {
+		if o := tr.findLocked(order); o != nil {
 			o.expected = true
 		}
 	}

@@ -100,14 +100,14 @@ func NewTracker(t Tenure, orders Orders, placementsMax int) *Tracker {
 
 // Has reports whether order belongs to an offer that is open or being committed. If it does not, a
 // view that is loaded afterwards includes the offer's commit, if there is one.
-func (b *Tracker) Has(order Order) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.findLocked(order) != nil
+func (tr *Tracker) Has(order Order) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.findLocked(order) != nil
 }
 
-func (b *Tracker) findLocked(order Order) *offer {
-	if o := b.offers[order.Identity]; o != nil && o.terms.Epoch == order.Epoch && o.terms.Owner == order.Owner {
+func (tr *Tracker) findLocked(order Order) *offer {
+	if o := tr.offers[order.Identity]; o != nil && o.terms.Epoch == order.Epoch && o.terms.Owner == order.Owner {
 		return o
 	}
 	return nil
@@ -115,33 +115,33 @@ func (b *Tracker) findLocked(order Order) *offer {
 
 // register makes an offer for each command of c that may have one, and returns their orders. It
 // counts the other commands, and returns those that need not wait for an offer.
-func (b *Tracker) register(c *call, mayOffer bool) (orders []Order, ready []int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.resolveLocked()
+func (tr *Tracker) register(c *call, mayOffer bool) (orders []Order, ready []int) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.resolveLocked()
 	// Invariant: the view is loaded under the lock, so it includes every command that no longer counts.
-	v, first, end := b.tenure.UnusedEpochs()
-	b.nextEpoch = max(b.nextEpoch, first) // O2
-	if v != b.view {
-		b.view, b.offerer = v, fsm.NewOfferer(v)
+	v, first, end := tr.tenure.UnusedEpochs()
+	tr.nextEpoch = max(tr.nextEpoch, first) // O2
+	if v != tr.view {
+		tr.view, tr.offerer = v, fsm.NewOfferer(v)
 	}
-	mayOffer = mayOffer && (b.placementsMax == 0 || v.RecordCount()+offersMax <= b.placementsMax)
+	mayOffer = mayOffer && (tr.placementsMax == 0 || v.RecordCount()+offersMax <= tr.placementsMax)
 	var block []offer
 	for i := range c.commands {
 		it, id := item{c, i}, c.commands[i].Body.(*fsm.Place).Identity
-		if o := b.offers[id]; o != nil { // O1
-			b.commands[id]++
+		if o := tr.offers[id]; o != nil { // O1
+			tr.commands[id]++
 			o.waiters = append(o.waiters, it)
 			it.wait()
 			continue
 		}
 		var terms fsm.Offer
-		ok := mayOffer && b.commands[id] == 0 && b.nextEpoch < end && len(b.offers) < offersMax // O1, O2
+		ok := mayOffer && tr.commands[id] == 0 && tr.nextEpoch < end && len(tr.offers) < offersMax // O1, O2
 		if ok {
-			terms, ok = b.offerer.Offer(&c.commands[i], b.nextEpoch)
+			terms, ok = tr.offerer.Offer(&c.commands[i], tr.nextEpoch)
 		}
 		if !ok {
-			b.commands[id]++
+			tr.commands[id]++
 			ready = append(ready, i)
 			continue
 		}
@@ -150,8 +150,8 @@ func (b *Tracker) register(c *call, mayOffer bool) (orders []Order, ready []int)
 		}
 		block = append(block, offer{item: it, id: id, terms: terms})
 		o := &block[len(block)-1]
-		b.offers[id], orders = o, append(orders, o.order())
-		b.nextEpoch++
+		tr.offers[id], orders = o, append(orders, o.order())
+		tr.nextEpoch++
 		it.wait()
 	}
 	return orders, ready
@@ -159,22 +159,22 @@ func (b *Tracker) register(c *call, mayOffer bool) (orders []Order, ready []int)
 
 // finishCommandLocked stops counting a command, as soon as it can no longer be applied (O1, O4). err
 // is the error of its outcome.
-func (b *Tracker) finishCommandLocked(id placement.Identity, err error) {
+func (tr *Tracker) finishCommandLocked(id placement.Identity, err error) {
 	if unknown := asUnknown(err); unknown != nil {
-		b.unresolved = append(b.unresolved, unresolvedCommand{id, unknown})
-	} else if n := b.commands[id]; n > 1 {
-		b.commands[id] = n - 1
+		tr.unresolved = append(tr.unresolved, unresolvedCommand{id, unknown})
+	} else if n := tr.commands[id]; n > 1 {
+		tr.commands[id] = n - 1
 	} else {
-		delete(b.commands, id)
+		delete(tr.commands, id)
 	}
 }
 
 // resolveLocked stops counting the commands that were applied or rejected after their callers had left.
-func (b *Tracker) resolveLocked() {
-	b.unresolved = slices.DeleteFunc(b.unresolved, func(p unresolvedCommand) bool {
+func (tr *Tracker) resolveLocked() {
+	tr.unresolved = slices.DeleteFunc(tr.unresolved, func(p unresolvedCommand) bool {
 		resolved := p.unknown.Resolved != nil && p.unknown.Resolved()
 		if resolved {
-			b.finishCommandLocked(p.id, nil)
+			tr.finishCommandLocked(p.id, nil)
 		}
 		return resolved
 	})

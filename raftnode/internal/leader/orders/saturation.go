@@ -52,9 +52,9 @@ func (b Backlog) Add(n int) {
 
 // Backlogs returns the members' queues by kind, and lets the estimates of their speed decay. timeout
 // returns the confirmation timeout of a kind.
-func (b *Tracker) Backlogs(now lease.Instant, timeout func(kind string) time.Duration) map[string]map[placement.Incarnation]Backlog {
+func (tr *Tracker) Backlogs(now lease.Instant, timeout func(kind string) time.Duration) map[string]map[placement.Incarnation]Backlog {
 	byKind := map[string]map[placement.Incarnation]Backlog{}
-	for inc, m := range b.byOwner {
+	for inc, m := range tr.byOwner {
 		for _, q := range m.queues {
 			for kind, backlog := range q.backlogs(now) {
 				if byKind[kind] == nil {

@@ -68,38 +68,38 @@ func NewTracker() *Tracker {
 }
 
 // member returns the orders of an incarnation, and creates the record if necessary.
-func (b *Tracker) member(owner placement.Incarnation) *memberOrders {
-	m := b.byOwner[owner]
+func (tr *Tracker) member(owner placement.Incarnation) *memberOrders {
+	m := tr.byOwner[owner]
 	if m == nil {
 		m = &memberOrders{byKind: map[string]*activationQueue{}}
-		b.byOwner[owner] = m
+		tr.byOwner[owner] = m
 	}
 	return m
 }
 
 // Get returns the order of an identity, or nil.
-func (b *Tracker) Get(id placement.Identity) *Pending { return b.byID[id] }
+func (tr *Tracker) Get(id placement.Identity) *Pending { return tr.byID[id] }
 
 // Len returns the number of orders.
-func (b *Tracker) Len() int { return len(b.byID) }
+func (tr *Tracker) Len() int { return len(tr.byID) }
 
 // All returns the orders in any sequence. The caller may remove orders meanwhile.
-func (b *Tracker) All() iter.Seq2[placement.Identity, *Pending] { return maps.All(b.byID) }
+func (tr *Tracker) All() iter.Seq2[placement.Identity, *Pending] { return maps.All(tr.byID) }
 
 // Activations returns the orders to activate. Those of each queue are in the order of placement.
-func (b *Tracker) Activations() iter.Seq[*Pending] {
+func (tr *Tracker) Activations() iter.Seq[*Pending] {
 	var lists []*list.List
-	for _, m := range b.byOwner {
+	for _, m := range tr.byOwner {
 		lists = append(lists, m.activationLists()...)
 	}
 	return ordersIn(lists...)
 }
 
 // Add records an order for an identity that has none.
-func (b *Tracker) Add(owner placement.Incarnation, order Order, now lease.Instant) *Pending {
-	m := b.member(owner)
+func (tr *Tracker) Add(owner placement.Incarnation, order Order, now lease.Instant) *Pending {
+	m := tr.member(owner)
 	o := &Pending{Order: order, Owner: owner, added: now, member: m}
-	b.byID[order.Identity] = o
+	tr.byID[order.Identity] = o
 	if order.Action == Stop {
 		o.place = m.stops.PushBack(o)
 	} else {
@@ -113,12 +113,12 @@ const slotsPerRetry = 4
 
 // AddRetry is like [Tracker.Add], for an activation that has timed out on another member. It returns
 // false, and records nothing, if such activations already have their share of the owner's slots.
-func (b *Tracker) AddRetry(owner placement.Incarnation, order Order, now lease.Instant) bool {
-	q := b.member(owner).queue(order.Identity.Kind)
+func (tr *Tracker) AddRetry(owner placement.Incarnation, order Order, now lease.Instant) bool {
+	q := tr.member(owner).queue(order.Identity.Kind)
 	if q.retries*slotsPerRetry >= q.limit {
 		return false
 	}
-	b.Add(owner, order, now).retry = true
+	tr.Add(owner, order, now).retry = true
 	q.retries++
 	return true
 }
@@ -148,12 +148,12 @@ func (m *memberOrders) enqueue(o *Pending, now lease.Instant) {
 }
 
 // Remove drops the order of an identity, if it has one.
-func (b *Tracker) Remove(id placement.Identity, now lease.Instant) {
-	o := b.byID[id]
+func (tr *Tracker) Remove(id placement.Identity, now lease.Instant) {
+	o := tr.byID[id]
 	if o == nil {
 		return
 	}
-	delete(b.byID, id)
+	delete(tr.byID, id)
 	q := o.queue
 	if q == nil {
 		o.member.stops.Remove(o.place)
@@ -170,16 +170,16 @@ func (b *Tracker) Remove(id placement.Identity, now lease.Instant) {
 }
 
 // RemoveOwner drops all orders of an incarnation.
-func (b *Tracker) RemoveOwner(owner placement.Incarnation) {
-	for o := range b.Of(owner) {
-		delete(b.byID, o.Identity)
+func (tr *Tracker) RemoveOwner(owner placement.Incarnation) {
+	for o := range tr.Of(owner) {
+		delete(tr.byID, o.Identity)
 	}
-	delete(b.byOwner, owner)
+	delete(tr.byOwner, owner)
 }
 
 // Of returns the orders of an incarnation. Those of each queue are in the order of placement.
-func (b *Tracker) Of(owner placement.Incarnation) iter.Seq[*Pending] {
-	if m := b.byOwner[owner]; m != nil {
+func (tr *Tracker) Of(owner placement.Incarnation) iter.Seq[*Pending] {
+	if m := tr.byOwner[owner]; m != nil {
 		return ordersIn(append(m.activationLists(), &m.stops)...)
 	}
 	return ordersIn()
@@ -196,8 +196,8 @@ func (m *memberOrders) activationLists() (lists []*list.List) {
 }
 
 // Stopping returns how many placements an incarnation was asked to stop and has not released.
-func (b *Tracker) Stopping(owner placement.Incarnation) int {
-	if m := b.byOwner[owner]; m != nil {
+func (tr *Tracker) Stopping(owner placement.Incarnation) int {
+	if m := tr.byOwner[owner]; m != nil {
 		return m.stops.Len()
 	}
 	return 0
@@ -262,8 +262,8 @@ func (q *activationQueue) decay() {
 // KeepOffered reports whether a change of id to the given epoch leaves the order of an offer in
 // place. That holds for the offer's own commit, which makes the order an ordinary one, and for the
 // changes before the offer, which the driver may handle late.
-func (b *Tracker) KeepOffered(id placement.Identity, epoch placement.Epoch) bool {
-	o := b.byID[id]
+func (tr *Tracker) KeepOffered(id placement.Identity, epoch placement.Epoch) bool {
+	o := tr.byID[id]
 	if o == nil || !o.Offered || epoch > o.Epoch {
 		return false
 	}
@@ -273,8 +273,8 @@ func (b *Tracker) KeepOffered(id placement.Identity, epoch placement.Epoch) bool
 
 // DescribeQueues records the concurrency of each of an incarnation's kinds, and whether it reports
 // when it starts an activation. Only the first limits have an effect.
-func (b *Tracker) DescribeQueues(inc placement.Incarnation, limits map[string]uint32, reportsStarts bool, now lease.Instant) {
-	m := b.member(inc)
+func (tr *Tracker) DescribeQueues(inc placement.Incarnation, limits map[string]uint32, reportsStarts bool, now lease.Instant) {
+	m := tr.member(inc)
 	m.reportsStarts = reportsStarts
 	if len(m.limits) > 0 || len(limits) == 0 {
 		return
@@ -289,15 +289,15 @@ func (b *Tracker) DescribeQueues(inc placement.Incarnation, limits map[string]ui
 }
 
 // Started records that an incarnation has started an activation.
-func (b *Tracker) Started(inc placement.Incarnation, id placement.Identity, epoch placement.Epoch, now lease.Instant) {
-	if o := b.byID[id]; o != nil && o.Owner == inc && o.Epoch == epoch && o.started == 0 {
+func (tr *Tracker) Started(inc placement.Incarnation, id placement.Identity, epoch placement.Epoch, now lease.Instant) {
+	if o := tr.byID[id]; o != nil && o.Owner == inc && o.Epoch == epoch && o.started == 0 {
 		o.started = now
 	}
 }
 
 // OldestActivation returns the age of the oldest order to activate, or zero if there is none.
-func (b *Tracker) OldestActivation(now lease.Instant) (age time.Duration) {
-	for _, m := range b.byOwner {
+func (tr *Tracker) OldestActivation(now lease.Instant) (age time.Duration) {
+	for _, m := range tr.byOwner {
 		for _, l := range m.activationLists() {
 			age = max(age, now.Sub(l.Front().Value.(*Pending).added))
 		}
