@@ -19,7 +19,7 @@ func (e ownEncoding) MarshalJSON() ([]byte, error) { return json.Marshal([]any{e
 
 type tree struct {
 	Children []*tree
-	At       struct{ time.Time }
+	At       *struct{ time.Time }
 	Cache    stamped `json:"-"`
 	cache    stamped
 }
