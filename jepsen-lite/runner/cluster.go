@@ -199,7 +199,10 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 	if !s.keepsLog {
 		entries = 300
 	}
-	args = append(args, "--pprof", "--snapshot-entries", fmt.Sprint(entries))
+	if k.config.pprof {
+		args = append(args, "--pprof")
+	}
+	args = append(args, "--snapshot-entries", fmt.Sprint(entries))
 	s.worker = &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: args, Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.env(name)}}}
 	if s.proxy != nil {
 		return s, s.proxy.start()

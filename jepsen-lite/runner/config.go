@@ -73,6 +73,8 @@ type Config struct {
 	runDirs bool
 	// everyFault indicates that the run must inject each of the scenario's faults.
 	everyFault bool
+	// pprof indicates that the binary has serve --pprof, which 0.1.0 lacks.
+	pprof bool
 }
 
 func (c *Config) withDefaults() {

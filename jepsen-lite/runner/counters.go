@@ -21,6 +21,8 @@ const timersFlag = "--timers"
 // counters. An older binary runs its usual workload.
 func (c *Config) detectWorkload(ctx context.Context) error {
 	help, err := exec.CommandContext(ctx, c.Binary, slices.Concat(c.Command, []string{"member", "--help"})...).Output()
+	serveHelp, _ := exec.CommandContext(ctx, c.Binary, "serve", "--help").Output()
+	c.pprof = bytes.Contains(serveHelp, []byte("--pprof"))
 	c.runDirs = bytes.Contains(help, []byte(runDirFlag))
 	if c.Scenario.hasAgents() { // they host the counters
 		c.light = true

@@ -32,11 +32,14 @@ func (k *cluster) usage(ctx context.Context, s *server) (*history.Usage, error) 
 	if err != nil {
 		return nil, fmt.Errorf("parse the metrics of %s: %w", s.Name, err)
 	}
+	u.Server = s.Name
+	if !k.config.pprof {
+		return u, nil
+	}
 	stacks, err := k.getPage(ctx, s, "/debug/pprof/goroutine?debug=2")
 	if err != nil {
 		return nil, err
 	}
-	u.Server = s.Name
 	u.Goroutines -= min(bytes.Count(stacks, []byte(idleWorkerFrame)), idleWorkersMax)
 	return u, nil
 }
