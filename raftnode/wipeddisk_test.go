@@ -23,7 +23,7 @@ func TestWipedDisk_IsRejected(t *testing.T) {
 		wantRefusal(t, wiped, raftnode.ErrOtherDisk, "berth server remove "+wiped.Name)
 		wiped.Stop()
 
-		// Follow the hint: start under a new name, then remove the old one.
+		// The other order works too: start under a new name, then remove the old one.
 		fresh := c.Add("s2-new")
 		fresh.Start()
 		time.Sleep(5 * time.Second)

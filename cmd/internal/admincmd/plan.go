@@ -78,7 +78,7 @@ func (p *planCmd) run(ctx context.Context) error {
 			return cli.Usagef("invalid --near %.80q: %v", p.near, err)
 		}
 	}
-	v, err := p.loadView(ctx)
+	v, origin, err := p.loadView(ctx)
 	if err != nil {
 		return err
 	}
@@ -97,6 +97,9 @@ func (p *planCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if origin != "" { // not earlier, because an error must be the only document on standard error
+		source.NoteStale(p.App, origin, v.Index)
+	}
 	if p.Printer.Format == output.JSONL {
 		return p.printMoves(predicted)
 	}
@@ -104,28 +107,27 @@ func (p *planCmd) run(ctx context.Context) error {
 	return p.Printer.Print(plan, func(r *output.Rows) { planTable(r, plan) })
 }
 
-// loadView returns the current state, from --snapshot or from the cluster.
-func (p *planCmd) loadView(ctx context.Context) (v *snapshot.View, err error) {
+// loadView returns the current state, from --snapshot or from the cluster. origin is set if it may be old.
+func (p *planCmd) loadView(ctx context.Context) (v *snapshot.View, origin string, err error) {
 	level, err := p.from.Level()
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	if p.file != "" {
 		file, err := source.ReadFile(p.App, p.file)
 		if err != nil {
-			return nil, err
+			return nil, "", err
 		}
-		source.NoteStale(p.App, file.Origin(), file.View.Index)
-		return file.View, nil
+		return file.View, file.Origin(), nil
 	}
 	err = p.WithClient(func(c *lookupclient.Client) error {
 		v, err = fetchState(ctx, p.App, c, level)
 		return err
 	})
-	if err == nil && p.from.IsStale() {
-		source.NoteStale(p.App, source.OneServer, v.Index)
+	if p.from.IsStale() {
+		origin = source.OneServer
 	}
-	return v, err
+	return v, origin, err
 }
 
 // parseMemberFlags parses --remove, --weight and --add.

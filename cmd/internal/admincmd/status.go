@@ -58,7 +58,7 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 	for {
 		resp, err := cli.ClusterStatus(ctx, c, cmd.Timeout)
 		if err == nil {
-			cmd.poll(ctx, cmd.givenAddresses()).amend(resp)
+			cmd.poll(ctx, cmd.givenAddresses()).amend(resp, cmd.ExpectedCluster() != "")
 		}
 		good := err == nil && resp.Healthy && len(resp.Problems) == 0 && (!cmd.strict || !slices.ContainsFunc(resp.Warnings, isFault))
 		if !good && time.Since(begin) < wait {

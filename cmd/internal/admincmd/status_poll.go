@@ -101,7 +101,8 @@ func (p serverPoll) separateClusters() string {
 	for _, id := range slices.Sorted(maps.Keys(servers)) {
 		clusters = append(clusters, fmt.Sprintf("%s (%s)", id, strings.Join(servers[id], ", ")))
 	}
-	return fmt.Sprintf("the addresses belong to %d separate clusters: %s; correct --server, or keep one cluster, "+
+	return fmt.Sprintf("the addresses belong to %d separate clusters: %s; correct --server, or keep the cluster that has your data "+
+		"(to see which, stop each server and run berth snapshot save FILE --data-dir DIR), "+
 		"and restart the servers of the others together, each with --join and a new, empty --data-dir", len(clusters), strings.Join(clusters, ", "))
 }
 
@@ -116,14 +117,29 @@ func (p serverPoll) problems() (list []string) {
 	return list
 }
 
-// amend adds to the leader's status what the leader cannot know. An address that does not respond is
-// only a warning, because lists of addresses outlive their servers.
-func (p serverPoll) amend(resp *apiv1.StatusResponse) {
-	resp.Problems = append(resp.Problems, p.problems()...)
+// amend adds to the leader's status what the leader cannot know. An address outside the cluster is
+// only a warning, because lists of addresses outlive their servers. Another cluster is a problem, unless
+// the caller has pinned this one with --cluster.
+func (p serverPoll) amend(resp *apiv1.StatusResponse, pinned bool) {
+	warn := func(message string) {
+		resp.Warnings = append(resp.Warnings, &apiv1.Warning{Code: apiv1.Warning_ADDRESS_UNREACHABLE, Message: message})
+	}
+	if separate := p.separateClusters(); separate != "" && !pinned {
+		resp.Problems = append(resp.Problems, separate)
+	}
 	for _, s := range p {
-		if s.err != nil {
-			resp.Warnings = append(resp.Warnings, &apiv1.Warning{Code: apiv1.Warning_ADDRESS_UNREACHABLE, Message: s.describeFailure()})
+		switch {
+		case s.err != nil:
+			warn(s.describeFailure())
 			continue
+		case s.status.Cluster == "":
+			for _, cause := range s.status.Problems {
+				warn(cause)
+			}
+		case s.status.Cluster != resp.Cluster && pinned:
+			warn(fmt.Sprintf("%s belongs to cluster %s; correct --server", s.address, s.status.Cluster))
+		default:
+			resp.Problems = append(resp.Problems, s.status.Problems...)
 		}
 		unreachable := func(x *apiv1.ServerInfo) bool { return x.Name == s.status.Name && !x.Reachable }
 		if s.status.Cluster == resp.Cluster && slices.ContainsFunc(resp.Servers, unreachable) {

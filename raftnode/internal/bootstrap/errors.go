@@ -63,7 +63,7 @@ func (b *Bootstrapper) otherDiskError(source string) error {
 	}
 	return newError(fmt.Errorf("%w: according to %s, %s has or had a data directory other than %s", ErrOtherDisk, source, name, b.config.DataDir),
 		"if that directory still exists, start with it; if its disk is lost, "+
-			"start this server with an empty --data-dir under a new name, for example --name %s-2,%s and then run: berth server remove %s", name, join, name)
+			"run berth server remove %s, and start this server%s with an empty --data-dir under a new name, for example --name %s-2", name, join, name)
 }
 
 // copiedDataDirError is for a server that has found a clone of itself. Both would vote, and each

@@ -41,7 +41,7 @@ func (b *Bootstrapper) Rivals() string {
 		return ""
 	}
 	return fmt.Sprintf("once started alone and formed its own cluster, but --join leads to another at %s; "+
-		"keep one cluster, and restart the servers of the others together, each with a new, empty --data-dir; or pass --expect 1 to serve alone",
+		"keep the cluster that has your data, and restart the servers of the others together, each with a new, empty --data-dir; or pass --expect 1 to serve alone",
 		strings.Join(rivals, ", "))
 }
 

@@ -1,0 +1,26 @@
+package admincmd
+
+import (
+	"testing"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// An address outside a healthy cluster fails the status only if a caller could use it by mistake.
+func TestAmend_AddressOutsideTheCluster(t *testing.T) {
+	for name, test := range map[string]struct {
+		other              *apiv1.ServerStatusResponse
+		pinned             bool
+		problems, warnings int
+	}{
+		"a server that has yet to join": {&apiv1.ServerStatusResponse{Problems: []string{"s4 cannot reach s1"}}, false, 0, 1},
+		"another cluster":               {&apiv1.ServerStatusResponse{Cluster: "B"}, false, 1, 0},
+		"the same, with --cluster":      {&apiv1.ServerStatusResponse{Cluster: "B"}, true, 0, 1},
+	} {
+		got := &apiv1.StatusResponse{Cluster: "A"}
+		serverPoll{{status: &apiv1.ServerStatusResponse{Cluster: "A"}}, {status: test.other}}.amend(got, test.pinned)
+		if len(got.Problems) != test.problems || len(got.Warnings) != test.warnings {
+			t.Errorf("%s: got %v, want %d problems and %d warnings", name, got, test.problems, test.warnings)
+		}
+	}
+}
