@@ -104,6 +104,7 @@ test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redi
 	$(call strict,deploy/tools) -short ./...
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(call strict,.) -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),1)' $(sort $(dir $(SYSTEM_FILES)))
+	$(call strict,.) -race -tags system -run '^TestAgent_(Routing|GracefulStop|Restart|TLS)$$' ./test/agent
 	@rm -rf $(FAILED)/$@
 
 test-console: build jstools ## Tests: run the part of test-system that tests the web console and the rooms example in Chromium; needs Node.js 20 or later
