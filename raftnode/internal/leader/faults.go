@@ -8,7 +8,6 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader/isolation"
-	"github.com/berth/berth/raftnode/internal/leader/orders"
 	"github.com/berth/berth/raftnode/lease"
 )
 
@@ -20,45 +19,27 @@ type faultState struct {
 	health   *isolation.Health
 	failures isolation.FailureCounter
 	backoffs isolation.Backoffs
-	held     []heldOrder
-	retries  []waitingRetry
-}
-
-// heldOrder is the order for a suspect that is set apart from others.
-type heldOrder struct {
-	orders.Order
-	until  lease.Instant
-	divert bool // its failure has yet to be proposed
 }
 
 // failureSetApart sends a suspect on to its next candidate.
 var failureSetApart = placement.Failure{Code: placement.FailureRefused, Text: "its previous owners died, so it is tried on another member"}
 
-// isolationStep sends the held orders that are due, logs failures, and proposes what follows from the
+// isolationStep sends the waiting orders that are ready, logs failures, and proposes what follows from the
 // evidence. A later step repeats a change of health that fails.
 func (d *Driver) isolationStep(ctx context.Context, now lease.Instant) {
 	var commands []fsm.Body
 	var changes []isolation.HealthChange
 	d.mu.Lock()
 	v, f, idle := d.group.View(), &d.mu.faults, d.isolating.idle()
-	f.held = slices.DeleteFunc(f.held, func(h heldOrder) bool {
-		e, _ := v.Lookup(h.Identity)
-		if e.Epoch == h.Epoch && e.Phase == placement.Pending && now >= h.until && d.mu.orders.Get(h.Identity) == nil {
-			d.sendOrderLocked(h.Order, e.Owner, now)
-		}
-		return e.Epoch != h.Epoch || now >= h.until
-	})
+	for _, o := range d.mu.orders.Waiting() {
+		d.sendIfReadyLocked(o, now)
+	}
 	f.health.ObserveStreams(v, func(inc placement.Incarnation) bool { return d.mu.sessions[inc] != nil }, now)
 	if idle {
 		changes, commands = f.health.Step(v, now), f.deaths.Step(v, now)
 		// First, so that they do not replace a block for a death.
 		commands = append(f.backoffs.Step(v, now, placement.BatchCommandsMax-len(commands)), commands...)
-		for i := range f.held {
-			if h := &f.held[i]; h.divert && len(commands) < placement.BatchCommandsMax {
-				h.divert, commands = false, append(commands, &fsm.Fail{Identity: h.Identity, Epoch: h.Epoch, Failure: failureSetApart})
-			}
-		}
-		commands = append(commands, d.retryStepLocked(v, now, placement.BatchCommandsMax-len(commands))...)
+		commands = append(commands, d.passOnWaitingLocked(now, placement.BatchCommandsMax-len(commands))...)
 	}
 	summaries := f.failures.Step(now)
 	d.mu.Unlock()

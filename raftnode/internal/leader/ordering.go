@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"slices"
 	"time"
 
 	"github.com/berth/berth/fsm"
@@ -27,24 +28,60 @@ func reportedByOwner(c *fsm.Change) bool {
 func (d *Driver) orderLocked(id placement.Identity, e placement.Entry, now lease.Instant) {
 	order := orders.For(id, e)
 	if order.Action == orders.Activate {
-		if until, divert := d.mu.faults.deaths.Separate(d.group.View(), id, e, now); until > now {
-			d.mu.faults.held = append(d.mu.faults.held, heldOrder{order, until, divert})
+		v := d.group.View()
+		switch until, divert := d.mu.faults.deaths.Separate(v, id, e, now); {
+		case until > now && divert:
+			d.mu.orders.AddWaiting(e.Owner, order, orders.Diverted, until)
 			return
-		}
-		if e.Attempt > 0 && d.timedOutLocked(id) {
-			d.retryLocked(order, e.Owner, now)
+		case until > now:
+			d.mu.orders.AddWaiting(e.Owner, order, orders.Separated, until)
+			return
+		case e.Attempt > 0 && d.timedOutLocked(id):
+			until = now.Add(d.config.confirmTimeout(v, id.Kind))
+			d.sendIfReadyLocked(d.mu.orders.AddWaiting(e.Owner, order, orders.Retry, until), now)
 			return
 		}
 	}
-	d.sendOrderLocked(order, e.Owner, now)
+	d.sendLocked(d.mu.orders.Add(e.Owner, order, now))
 }
 
-// sendOrderLocked records an order, and sends it if the owner is attached.
-func (d *Driver) sendOrderLocked(order orders.Order, owner placement.Incarnation, now lease.Instant) {
-	d.mu.orders.Add(owner, order, now)
-	if s := d.mu.sessions[owner]; s != nil {
-		s.Send(order)
+// timedOutLocked reports whether the current placement of id has timed out on a member.
+func (d *Driver) timedOutLocked(id placement.Identity) bool {
+	return slices.ContainsFunc(d.mu.failures[id], func(f Failure) bool { return f.Code == placement.FailureTimeout })
+}
+
+// sendLocked sends an order if its owner is attached.
+func (d *Driver) sendLocked(o *orders.Pending) {
+	if s := d.mu.sessions[o.Owner]; s != nil {
+		s.Send(o.Order)
 	}
+}
+
+// sendIfReadyLocked sends a waiting order, unless it has to wait longer.
+func (d *Driver) sendIfReadyLocked(o *orders.Pending, now lease.Instant) {
+	if d.mu.orders.EndWait(o, now) {
+		d.sendLocked(o)
+	}
+}
+
+// passOnWaitingLocked returns at most limit commands, which pass waiting orders to their next candidates.
+func (d *Driver) passOnWaitingLocked(now lease.Instant, limit int) (commands []fsm.Body) {
+	for _, o := range d.mu.orders.Waiting() {
+		switch {
+		case len(commands) >= limit:
+			return commands
+		case o.Wait == orders.Diverted:
+			o.Wait = orders.Separated
+			commands = append(commands, &fsm.Fail{Identity: o.Identity, Epoch: o.Epoch, Failure: failureSetApart})
+		case o.Wait == orders.Retry && now >= o.Until:
+			if !o.Failed {
+				d.failureLocked(o.Identity, o.Owner, failureNotAttempted)
+			}
+			o.Failed = true
+			commands = append(commands, Refusal(o.Identity, o.Epoch))
+		}
+	}
+	return commands
 }
 
 // cancelActivationLocked orders a candidate that was skipped to stop, so that it does not finish a

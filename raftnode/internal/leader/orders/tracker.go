@@ -17,21 +17,24 @@ import (
 type Tracker struct {
 	byID    map[placement.Identity]*Pending
 	byOwner map[placement.Incarnation]*memberOrders
+	waiting list.List // of *Pending that have a Wait, oldest first
 }
 
 // Pending is a placement that its owner has to activate or stop.
 type Pending struct {
 	Order
 	Owner   placement.Incarnation
-	Failed  bool // the leader is proposing its failure
-	Offered bool // it belongs to an offer whose commit the driver has not seen
+	Failed  bool          // the leader is proposing its failure
+	Offered bool          // it belongs to an offer whose commit the driver has not seen
+	Wait    Wait          // why it has not been sent, or zero
+	Until   lease.Instant // when the wait ends
 
 	added   lease.Instant // when the driver learned of the order
 	started lease.Instant // when the member reported that it had started it, or zero
 	behind  bool          // the member already had as many orders as it runs concurrently
 	retry   bool          // its placement has timed out on another member
 	member  *memberOrders
-	queue   *activationQueue // nil for a stop order
+	queue   *activationQueue // nil for a stop order, and for one that waits
 	place   *list.Element
 }
 
@@ -64,7 +67,7 @@ const samplesMax = 4 * placement.ActivatingMax
 
 // NewTracker returns an empty tracker.
 func NewTracker() *Tracker {
-	return &Tracker{map[placement.Identity]*Pending{}, map[placement.Incarnation]*memberOrders{}}
+	return &Tracker{byID: map[placement.Identity]*Pending{}, byOwner: map[placement.Incarnation]*memberOrders{}}
 }
 
 // member returns the orders of an incarnation, and creates the record if necessary.
@@ -108,21 +111,6 @@ func (tr *Tracker) Add(owner placement.Incarnation, order Order, now lease.Insta
 	return o
 }
 
-// slotsPerRetry limits the retries in a queue to a quarter of its slots.
-const slotsPerRetry = 4
-
-// AddRetry is like [Tracker.Add], for an activation that has timed out on another member. It returns
-// false, and records nothing, if such activations already have their share of the owner's slots.
-func (tr *Tracker) AddRetry(owner placement.Incarnation, order Order, now lease.Instant) bool {
-	q := tr.member(owner).queue(order.Identity.Kind)
-	if q.retries*slotsPerRetry >= q.limit {
-		return false
-	}
-	tr.Add(owner, order, now).retry = true
-	q.retries++
-	return true
-}
-
 // queue returns the queue of a kind, and creates it if necessary.
 func (m *memberOrders) queue(kind string) *activationQueue {
 	if len(m.limits) == 0 {
@@ -154,6 +142,10 @@ func (tr *Tracker) Remove(id placement.Identity, now lease.Instant) {
 		return
 	}
 	delete(tr.byID, id)
+	if o.Wait != 0 {
+		tr.waiting.Remove(o.place)
+		return
+	}
 	q := o.queue
 	if q == nil {
 		o.member.stops.Remove(o.place)
@@ -174,10 +166,15 @@ func (tr *Tracker) RemoveOwner(owner placement.Incarnation) {
 	for o := range tr.Of(owner) {
 		delete(tr.byID, o.Identity)
 	}
+	for _, o := range tr.Waiting() {
+		if o.Owner == owner {
+			tr.Remove(o.Identity, 0)
+		}
+	}
 	delete(tr.byOwner, owner)
 }
 
-// Of returns the orders of an incarnation. Those of each queue are in the order of placement.
+// Of returns the sent orders of an incarnation. Those of each queue are in the order of placement.
 func (tr *Tracker) Of(owner placement.Incarnation) iter.Seq[*Pending] {
 	if m := tr.byOwner[owner]; m != nil {
 		return ordersIn(append(m.activationLists(), &m.stops)...)
