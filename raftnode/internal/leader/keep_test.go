@@ -208,3 +208,19 @@ func TestKeeper_NotifiesOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestKeeper_NoBackoffAfterLeave(t *testing.T) {
+	s, d := begunKeeping(t, 1)
+	for leaves := range 8 {
+		inc := s.join("a")
+		s.keepFor(d, 2*clockTick, nil)
+		e, _ := s.view.Lookup(id(0))
+		if e.Owner != inc {
+			t.Fatalf("after %d leaves: got the owner %d, want %d", leaves, e.Owner, inc)
+		}
+		s.do(&fsm.Confirm{Identity: id(0), Incarnation: inc, Epoch: e.Epoch})
+		s.keepFor(d, time.Second, nil)
+		s.do(&fsm.Leave{Incarnation: inc})
+		s.apply(fsm.AppendEntry(nil, fsm.Batch{Term: 1, Barrier: s.index}, nil))
+	}
+}

@@ -31,7 +31,8 @@ type world struct {
 	elapsed, skew time.Duration
 	session       *orders.Session
 	placed        int
-	refuses       bool // the member activates nothing
+	refuses       bool   // the member activates nothing
+	lastDeleted   string // nor does it know the keys up to this one
 }
 
 func newWorld(t testing.TB) *world {
@@ -117,7 +118,7 @@ func (w *world) run(d time.Duration, handle func(fsm.AlarmOwner)) (n int) {
 func (w *world) activate(id placement.Identity) {
 	w.placed++
 	e := w.do(&fsm.Place{Identity: id}).Entry
-	if w.refuses {
+	if w.refuses || id.Key <= w.lastDeleted {
 		w.release(fsm.AlarmOwner{Identity: id, Incarnation: e.Owner, Epoch: e.Epoch})
 		return
 	}
@@ -187,7 +188,7 @@ func TestBackoff(t *testing.T) {
 	} {
 		w := newWorld(t)
 		id := w.add("cart", 1, startMs)
-		w.want(why+": orders in 15 minutes", w.run(15*time.Minute, func(o fsm.AlarmOwner) { handle(w, o) }), 14)
+		w.want(why+": orders in 80 seconds", w.run(80*time.Second, func(o fsm.AlarmOwner) { handle(w, o) }), 14)
 		w.wantDelay(id, "14 "+why)
 		w.want("orders after the repair", w.run(backoffMax, w.end), 1)
 		w.want("retained attempts", len(w.lanes["cart"].attempts), 0)
@@ -198,11 +199,23 @@ func TestBackoff_FailedPlacements(t *testing.T) {
 	w := newWorld(t)
 	w.refuses = true
 	id := w.add("cart", 1, startMs)
-	w.run(15*time.Minute, nil)
+	w.run(90*time.Second, nil)
 	w.want("placements", w.placed, 14)
 	w.do(&fsm.ClearAlarm{Identity: id})
 	w.run(tick, nil)
 	w.want("retained attempts", len(w.lanes["cart"].attempts), 0)
+}
+
+func TestDeletedIdentitiesDelayNoOthers(t *testing.T) {
+	w := newWorld(t)
+	w.lastDeleted = w.add("cart", 1200, startMs).Key
+	w.add("cart", 20, startMs+1000)
+	w.want("orders", w.run(3*time.Second, w.end), 20)
+	w.placed = 0
+	w.run(10*time.Second, nil)
+	w.want("placements of deleted carts in 10 s", w.placed, 400)
+	w.lastDeleted = "" // it was a bad release
+	w.want("orders after the rollback", w.run(15*time.Second, w.end), 1200)
 }
 
 func TestHangingKindDelaysNoOther(t *testing.T) {
@@ -275,7 +288,7 @@ func TestDateAYearAhead(t *testing.T) {
 	const deadline = startMs + 70_000
 	w.add("cart", 1, deadline)
 	w.skew = 365 * 24 * time.Hour
-	w.want("early orders", w.run(time.Minute, func(o fsm.AlarmOwner) { w.postpone(o, deadline) }), 10)
+	w.want("early orders", w.run(time.Minute, func(o fsm.AlarmOwner) { w.postpone(o, deadline) }), 12)
 	w.skew = 0
 	w.want("early orders with the right date", w.run(10*time.Second-tick, nil), 0)
 	w.want("orders on time", w.run(tick, w.end), 1)

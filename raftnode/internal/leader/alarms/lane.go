@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// backoffMin and backoffMax bound the wait after a failed attempt. It doubles with each.
-	backoffMin, backoffMax = 100 * time.Millisecond, 5 * time.Minute
+	// backoffMin and backoffMax bound the wait after a failed call. It doubles with each.
+	backoffMin, backoffMax = 100 * time.Millisecond, starter.DelayMax
 	// repeatAfter is how long an order is open before it is sent again.
 	repeatAfter = 30 * time.Second
 	// pruneMax is how many attempts of a kind one step checks for being obsolete.
@@ -132,7 +132,9 @@ func (l *lane) advance(m moment, id placement.Identity) {
 			h.readmitted++
 		}
 	case a.placed:
-		l.fail(m, id, cmp.Or(a.lastFailure, failureNotCalled))
+		// The starter delays the next placement.
+		l.attempts[id.Key] = attempt{failures: a.failures + 1, lastFailure: cmp.Or(a.lastFailure, failureNotCalled)}
+		l.failures++
 	default:
 		l.wake(m, id)
 	}
@@ -171,6 +173,8 @@ func (l *lane) observe(m moment, c *fsm.Change) {
 	case c.Failed != nil:
 		a.lastFailure = c.Failed.String()
 		l.attempts[c.Identity.Key] = a
+	case c.Cause == fsm.CauseRelease && c.Before.Phase == placement.Pending:
+		l.starter.Unknown(c.Identity)
 	case callable(c.Entry):
 		l.starter.Settled(c.Identity)
 		l.advance(m, c.Identity)

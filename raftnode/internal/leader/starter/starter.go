@@ -55,21 +55,32 @@ func New(c Config) *Starter {
 	return &Starter{config: c, attempts: map[placement.Identity]attempt{}, windows: map[laneKey]*window{}, random: rand.New(rand.NewPCG(1, 1))}
 }
 
-// laneKey names a window. Identities whose last start failed have their own, so that those that
-// always fail do not hold up the others.
+// outcome is how an identity's last start ended.
+type outcome uint8
+
+const (
+	succeeded outcome = iota // or it has had none
+	failed                   // it did not settle, or has timed out
+	unknown                  // the member does not know the identity
+)
+
+// laneKey names a window. Each outcome has its own, so that identities that always fail, or have been
+// deleted, do not hold up the others.
 type laneKey struct {
-	kind   string
-	failed bool
+	kind string
+	last outcome
 }
 
 // attempt is the last time that the starter placed an identity, and the delay until the next.
 type attempt struct {
 	at      lease.Instant
 	delay   time.Duration
-	failed  bool // the last placement that has ended did not settle, or the current one has timed out
-	alone   bool // its window had the minimum size when it was placed
-	active  bool // it is waiting in a window, or starting
-	settled bool // see Starter.Settled
+	last    outcome
+	owner   placement.Incarnation // of the placement, if it has settled
+	alone   bool                  // its window had the minimum size when it was placed
+	active  bool                  // it is waiting in a window, or starting
+	settled bool                  // see Starter.Settled
+	unknown bool                  // see Starter.Unknown
 }
 
 // Observe passes the outcome of the starter's placements to their windows. A start counts as failed
@@ -79,20 +90,30 @@ func (s *Starter) Observe(v *snapshot.View, now lease.Instant) {
 		e, _ := v.Lookup(id)
 		a, timeout := s.attempts[id], s.config.ConfirmTimeout(v, id.Kind)
 		if a.settled {
-			s.window(id.Kind, a.failed).finish(a, true, now, timeout)
+			s.window(id.Kind, a.last).finish(a, true, now, timeout)
 			delete(s.attempts, id)
 			return true
 		}
 		pending, settled := e.Phase == placement.Pending, e.Phase == placement.Settled
-		firstTimeout := !a.failed && now.Sub(a.at) >= timeout
+		firstTimeout := a.last != failed && now.Sub(a.at) >= timeout
 		if pending && !firstTimeout {
 			return false
 		}
-		s.window(id.Kind, a.failed).finish(a, settled, now, timeout)
-		a.failed, a.active = !settled, pending
+		// "No such identity" is a response, and no sign of a queue. Only repeated ones are slowed down.
+		newlyUnknown := a.unknown && a.last != unknown
+		s.window(id.Kind, a.last).finish(a, settled || newlyUnknown, now, timeout)
+		switch {
+		case settled:
+			a.last, a.owner = succeeded, e.Owner
+		case a.unknown && !pending:
+			a.last = unknown
+		default:
+			a.last = failed
+		}
+		a.active = pending
 		s.attempts[id] = a
 		if pending {
-			s.window(id.Kind, a.failed).starting++
+			s.window(id.Kind, a.last).starting++
 		}
 		return !pending
 	})
@@ -110,9 +131,17 @@ func (s *Starter) Settled(id placement.Identity) {
 	s.attempts[id] = a
 }
 
+// Unknown records that an identity's start has ended because the member does not know the identity.
+func (s *Starter) Unknown(id placement.Identity) {
+	if a, ok := s.attempts[id]; ok {
+		a.unknown = true
+		s.attempts[id] = a
+	}
+}
+
 // window returns one of a kind's windows, and creates it if necessary.
-func (s *Starter) window(kind string, failed bool) *window {
-	lane := laneKey{kind, failed}
+func (s *Starter) window(kind string, last outcome) *window {
+	lane := laneKey{kind, last}
 	if s.windows[lane] == nil {
 		s.windows[lane] = &window{size: WindowStart}
 	}
@@ -122,13 +151,16 @@ func (s *Starter) window(kind string, failed bool) *window {
 // Enqueue adds an identity without an owner to its window, unless it is there or has to wait.
 func (s *Starter) Enqueue(v *snapshot.View, id placement.Identity, now lease.Instant) {
 	a := s.attempts[id]
+	if a.owner != 0 && hasLeft(v, a.owner) {
+		a.delay = 0 // it did not end by itself; package isolation finds identities that kill their owners
+	}
 	switch blocked := isBlocked(v, id); {
 	case a.active:
-	case blocked && a.failed:
+	case blocked && a.last != succeeded:
 		a.delay = 0 // the block is its backoff
 		s.attempts[id] = a
 	case !blocked && now >= a.at.Add(a.delay):
-		w := s.window(id.Kind, a.failed)
+		w := s.window(id.Kind, a.last)
 		if limit := s.config.WaitingMax; limit > 0 && len(w.waiting) >= limit {
 			return
 		}
@@ -159,6 +191,7 @@ func (s *Starter) BeginAtMost(v *snapshot.View, now lease.Instant, limit int) (p
 			a.active = e.Phase == placement.Absent && s.config.Wanted(v, id) && !isBlocked(v, id)
 			if a.active {
 				a.at = now
+				a.owner, a.unknown = 0, false
 				a.delay = min(max(2*a.delay, DelayMin), DelayMax)
 				a.alone = w.size == windowMin
 				w.starting++
@@ -170,6 +203,12 @@ func (s *Starter) BeginAtMost(v *snapshot.View, now lease.Instant, limit int) (p
 	}
 	s.starting = append(s.starting, place...)
 	return place
+}
+
+// hasLeft reports whether an incarnation is draining or has ended.
+func hasLeft(v *snapshot.View, inc placement.Incarnation) bool {
+	m := v.Incarnation(inc)
+	return m == nil || !m.State.Alive() || m.State == placement.MemberDraining
 }
 
 func isBlocked(v *snapshot.View, id placement.Identity) bool {
@@ -199,6 +238,6 @@ func (s *Starter) Prune(v *snapshot.View, now lease.Instant) {
 			return false
 		}
 		e, _ := v.Lookup(id)
-		return e.Phase == placement.Settled || !s.config.Wanted(v, id) || !a.failed
+		return e.Phase == placement.Settled || !s.config.Wanted(v, id) || a.last == succeeded
 	})
 }
