@@ -239,7 +239,17 @@ func (p *placeOp) observe(v *snapshot.View) observation {
 	if ended && p.Driver.Unknown.Since(p.id, p.epoch) {
 		step = stepUnknown
 	}
+	if step == stepRespond && p.isFromBackup(v, e) {
+		step = stepWait
+	}
 	return observation{v, e, owner, step}
+}
+
+// isFromBackup reports whether a restore has brought back e. Nothing runs for such a placement, and
+// it ends when its owner expires. A cluster also starts a generation when it has exhausted one, but
+// then the owner is connected.
+func (p *placeOp) isFromBackup(v *snapshot.View, e placement.Entry) bool {
+	return e.Epoch.Generation() < v.Cluster.Generation && !p.Driver.Attached(e.Owner)
 }
 
 // settle takes steps until the identity is settled.
@@ -281,6 +291,9 @@ func (p *placeOp) awaitChange(ctx context.Context, o *observation) error {
 	}
 	if err := context.Cause(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		return p.failed(err)
+	}
+	if o.entry.Phase == placement.Settled && p.isFromBackup(o.view, o.entry) {
+		return apimsg.Errorf(apiv1.ReasonUnsettled, apimsg.IdentityData(p.id), "the owner of %v is from before the restore; retry when its lease has expired", p.id)
 	}
 	if o.entry.Phase == placement.Pending && !p.Driver.Attached(o.entry.Owner) {
 		return p.server.pendingError(o.view, p.id, o.entry, o.owner, "; it is not connected to the leader")
