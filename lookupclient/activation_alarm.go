@@ -12,7 +12,7 @@ import (
 
 // WakeBy makes the cluster call [Kind.Alarm] at t, even if the identity is no longer active by then.
 // An identity has one alarm. WakeBy only moves it earlier, and only the result of Kind.Alarm
-// postpones or ends it. If t has passed, the alarm is due immediately.
+// postpones it. If t has passed, the alarm is due immediately.
 //
 // Keep deadlines in your own state, and follow two rules so that none is lost:
 //
@@ -21,38 +21,79 @@ import (
 //  2. Keep Kind.Alarm from running between those two steps. In a handler of a [Kind.Serial] kind,
 //     such as one with a [State], the member does that. Other kinds need a lock for each identity.
 //
-// WakeBy returns when the alarm is committed. It makes no call to the cluster if the activation has
-// set t or an earlier time since Kind.Alarm last began. The error is an [*Error]:
+// WakeBy returns when the alarm is committed. It makes no call to the cluster if the alarm is
+// known to be set for t or earlier. The error is an [*Error]:
 //   - [ErrInvalid] during [Kind.Activate], if the kind has no Alarm, or if t is before the year 2000
 //     or more than 100 years ahead.
 //   - [ErrFenced] if the activation no longer owns the identity.
 //   - [ErrLimit] if the identity has no alarm, and the cluster has its maximum.
 //   - [apiv1.ReasonUnsupportedVersion] if the cluster is below feature level 5.
-//   - [ErrUnavailable] if ctx is done before a leader responds. A needless call may still follow.
+//   - [ErrUnavailable] if no leader responds before ctx is done, or within [Config.Timeout] if ctx
+//     has no deadline. A handler of a serial kind waits for at most half of [Kind.QueueTimeout] or
+//     Config.Timeout, whichever is longer. A needless call may still follow.
 func (a *Activation) WakeBy(ctx context.Context, t time.Time) error {
+	_, err := a.setAlarm(ctx, t)
+	return err
+}
+
+// EndAlarm ends the identity's alarm, if it has one. Call it after you have deleted the identity's
+// state, in the same handler or under the same lock. Otherwise the alarm of an identity whose
+// [Kind.Activate] returns [ErrNoSuchIdentity] stays, and is retried.
+//
+// Afterwards only [Activation.WakeBy] sets the alarm again, not the result of a running [Kind.Alarm],
+// and each WakeBy of this activation calls the cluster. The errors are those of WakeBy.
+func (a *Activation) EndAlarm(ctx context.Context) error {
+	a.alarmBound.Disable()
+	// The set yields the alarm's version, with which a delayed end cannot undo a later WakeBy.
+	version, err := a.setAlarm(ctx, time.Now().Add(time.Minute))
+	if errors.Is(err, ErrLimit) {
+		return nil // it has no alarm
+	}
+	if err == nil {
+		_, err = a.kind.table.m.loop.alarms.set(ctx, a, 0, version)
+	}
+	return err
+}
+
+// limitAlarmWait limits a wait for the leader, so that the requests behind the caller get their turn.
+func (a *Activation) limitAlarmWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	timeout := a.kind.table.m.client.conn.config.Timeout
+	if _, ok := ctx.Deadline(); ok {
+		if !a.kind.Serial {
+			return ctx, func() {}
+		}
+		timeout = max(timeout, a.kind.QueueTimeout/2)
+	}
+	return context.WithTimeout(ctx, timeout)
+}
+
+// setAlarm implements WakeBy. It returns the alarm's new version, or zero if it has made no call.
+func (a *Activation) setAlarm(ctx context.Context, t time.Time) (version uint64, err error) {
 	if a.kind.Alarm == nil {
-		return a.alarmError(apiv1.ReasonInvalidArgument, errors.New("the kind has no alarm callback"))
+		return 0, a.alarmError(apiv1.ReasonInvalidArgument, errors.New("the kind has no alarm callback"))
 	}
 	if a.state() == stateStarting {
-		return a.alarmError(apiv1.ReasonInvalidArgument, errors.New("the identity is still being activated"))
+		return 0, a.alarmError(apiv1.ReasonInvalidArgument, errors.New("the identity is still being activated"))
 	}
 	atMs, err := alarmMillis(t)
 	if err != nil {
-		return a.alarmError(apiv1.ReasonInvalidArgument, err)
+		return 0, a.alarmError(apiv1.ReasonInvalidArgument, err)
 	}
 	m := a.kind.table.m
 	if a.state() == stateConfirming {
+		ctx, cancel := a.limitAlarmWait(ctx)
+		defer cancel()
 		if _, err := m.awaitConfirmation(ctx, a, 0); err != nil {
-			return a.alarmTimeoutError(ctx)
+			return 0, a.alarmTimeoutError(ctx)
 		}
 	}
 	if a.LeaseLeft() <= 0 {
-		return a.alarmError(apiv1.ReasonEpochMismatch, errPlacementEnded)
+		return 0, a.alarmError(apiv1.ReasonEpochMismatch, errPlacementEnded)
 	}
 	if a.alarmBound.Covers(atMs) {
-		return nil
+		return 0, nil
 	}
-	return m.loop.alarms.set(ctx, a, atMs)
+	return m.loop.alarms.set(ctx, a, atMs, 0)
 }
 
 func (a *Activation) alarmError(reason apiv1.Reason, cause error) *Error {

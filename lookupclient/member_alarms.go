@@ -78,6 +78,17 @@ func (x *memberAlarms) handleOutcomes(outcomes []*apiv1.AlarmOutcome) {
 	}
 }
 
+// handleConfirmation tells an activation about its alarm, before it serves requests.
+func (x *memberAlarms) handleConfirmation(o *apiv1.HeldOutcome) {
+	if !o.Ok || o.AlarmMs == 0 {
+		return
+	}
+	key := reports.KeyOf(o.Held)
+	if a := x.m.current(key.Identity); a != nil && a.Epoch == key.Epoch && a.state() == stateConfirming {
+		x.tracker.Confirmed(key, &a.alarmBound, o.AlarmMs)
+	}
+}
+
 // handleOrders starts the callbacks that the leader has ordered, unless they are running.
 func (x *memberAlarms) handleOrders(orders []*apiv1.AlarmOrder) {
 	for _, o := range orders {
@@ -136,25 +147,28 @@ func (x *memberAlarms) report(incarnation *leaseclock.Lease, key reports.Key, ne
 	x.post(incarnation, func() { x.tracker.Fail(key, failure) })
 }
 
-// set sends a set to the leader and waits for the outcome, on the caller's goroutine.
-func (x *memberAlarms) set(ctx context.Context, a *Activation, atMs int64) error {
+// set sends a set to the leader and waits for the outcome, on the caller's goroutine. See
+// [alarms.Set] for atMs and ends.
+func (x *memberAlarms) set(ctx context.Context, a *Activation, atMs int64, ends uint64) (version uint64, err error) {
+	ctx, cancel := a.limitAlarmWait(ctx)
+	defer cancel()
 	incarnation := a.scope.Lease
-	s := &alarms.Set{Key: keyOf(a), AtMs: atMs, Bound: &a.alarmBound, Outcome: make(chan *apiv1.AlarmOutcome, 1)}
+	s := &alarms.Set{Key: keyOf(a), AtMs: atMs, Ends: ends, Bound: &a.alarmBound, Outcome: make(chan *apiv1.AlarmOutcome, 1)}
 	x.post(incarnation, func() { x.tracker.Add(s) })
 	select {
 	case o := <-s.Outcome:
 		if o.Reason != "" {
-			return a.alarmError(apiv1.Reason(o.Reason), errors.New(o.Message))
+			return 0, a.alarmError(apiv1.Reason(o.Reason), errors.New(o.Message))
 		}
-		return nil
+		return o.Version, nil
 	case <-ctx.Done():
 		x.post(incarnation, func() { x.tracker.Remove(s) })
 	case <-incarnation.Context().Done():
 	}
 	if cause := context.Cause(incarnation.Context()); cause != nil {
-		return a.alarmError(apiv1.ReasonEpochMismatch, cause)
+		return 0, a.alarmError(apiv1.ReasonEpochMismatch, cause)
 	}
-	return a.alarmTimeoutError(ctx)
+	return 0, a.alarmTimeoutError(ctx)
 }
 
 // post runs f on the loop, unless the incarnation has ended by then. Any goroutine may call it.

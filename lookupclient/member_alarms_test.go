@@ -315,9 +315,56 @@ func TestWakeBy_Errors(t *testing.T) {
 		l.cluster.CutMember("m")
 		short, cancel := context.WithTimeout(l.Context(), time.Second)
 		defer cancel()
-		err := a.WakeBy(short, later)
+		earlier := later.Add(-time.Minute) // than the alarm that Deactivate has set
+		err := a.WakeBy(short, earlier)
 		want("without a leader", err, lookupclient.ErrUnavailable)
 		want("without a leader", err, context.DeadlineExceeded)
-		want("past the lease", a.WakeBy(l.Context(), later), lookupclient.ErrFenced)
+		want("past the lease", a.WakeBy(l.Context(), earlier), lookupclient.ErrFenced)
+	})
+}
+
+// An activation knows the alarm of its predecessor, and the one that its callback has returned.
+func TestAlarm_KnownAlarmNeedsNoLeader(t *testing.T) {
+	runAlarmLab(t, 1, func(l *alarmLab) {
+		calls := l.joinCounting(func(context.Context, *lookupclient.Activation) (time.Time, error) {
+			return time.Now().Add(time.Hour), nil
+		})
+		l.wakeIn("cart", "called", 0)
+		l.wakeIn("cart", "reloaded", time.Hour)
+		if err := l.cluster.Client().Remove(l.Context(), placement.Identity{Kind: "cart", Key: "reloaded"}, 0, nil); err != nil {
+			l.Fatal(err)
+		}
+		l.wantAfter(time.Second, calls, 1)
+		var carts []*lookupclient.Activation
+		for _, key := range []string{"called", "reloaded"} {
+			l.do("cart", key, func(_ context.Context, a *lookupclient.Activation) error {
+				carts = append(carts, a)
+				return nil
+			})
+		}
+		l.cluster.Kill(l.cluster.Servers()[0])
+		for _, a := range carts {
+			if err := a.WakeBy(l.Context(), time.Now().Add(time.Hour)); err != nil {
+				l.Error(err)
+			}
+		}
+		l.cluster.Restart(l.cluster.Servers()[0])
+	})
+}
+
+func TestAlarm_End(t *testing.T) {
+	runAlarmLab(t, 1, func(l *alarmLab) {
+		calls := l.joinCounting(func(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
+			// This set would otherwise be merged into the result.
+			return time.Time{}, errors.Join(a.WakeBy(ctx, time.Now()), a.EndAlarm(ctx))
+		})
+		l.wakeIn("cart", "1", time.Second)
+		l.do("cart", "1", func(ctx context.Context, a *lookupclient.Activation) error { return a.EndAlarm(ctx) })
+		l.wantAfter(2*time.Second, calls, 0)
+		l.wakeIn("cart", "1", time.Second)
+		l.wantAfter(2*time.Second, calls, 1)
+		for a, err := range l.cluster.Client().Alarms(l.Context(), lookupclient.AlarmFilter{}) {
+			l.Errorf("got %+v and %v, want no alarm", a, err)
+		}
 	})
 }

@@ -271,6 +271,7 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 		l.table.handleOwned(x.Owned.GetHeld())
 	case *apiv1.ToMember_Outcome:
 		for _, o := range x.Outcome.Outcomes {
+			l.alarms.handleConfirmation(o)
 			l.table.handleOutcome(o)
 		}
 		for _, nonce := range x.Outcome.Accepted {

@@ -9755,7 +9755,9 @@ type HeldOutcome struct {
 	Held  *Held                  `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
 	Ok    bool                   `protobuf:"varint,2,opt,name=ok,proto3" json:"ok,omitempty"`
 	// The error reason, if ok is false.
-	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// For an accepted Confirm: the time of the identity's alarm in Unix milliseconds, or zero.
+	AlarmMs       int64 `protobuf:"varint,4,opt,name=alarm_ms,json=alarmMs,proto3" json:"alarm_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9809,6 +9811,13 @@ func (x *HeldOutcome) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *HeldOutcome) GetAlarmMs() int64 {
+	if x != nil {
+		return x.AlarmMs
+	}
+	return 0
 }
 
 // AlarmOrders asks the member to call the alarm callbacks of settled placements. If the kind settles
@@ -10106,7 +10115,9 @@ type AlarmOutcome struct {
 	// A human-readable description, if reason is set.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	// For an accepted SET: the new version of the alarm.
-	Version       uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	// For END and FAIL: the time of the alarm after the report in Unix milliseconds, or zero.
+	AlarmMs       int64 `protobuf:"varint,5,opt,name=alarm_ms,json=alarmMs,proto3" json:"alarm_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10165,6 +10176,13 @@ func (x *AlarmOutcome) GetMessage() string {
 func (x *AlarmOutcome) GetVersion() uint64 {
 	if x != nil {
 		return x.Version
+	}
+	return 0
+}
+
+func (x *AlarmOutcome) GetAlarmMs() int64 {
+	if x != nil {
+		return x.AlarmMs
 	}
 	return 0
 }
@@ -16410,11 +16428,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"X\n" +
 	"\aOutcome\x121\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x15.berth.v1.HeldOutcomeR\boutcomes\x12\x1a\n" +
-	"\baccepted\x18\x02 \x03(\x04R\baccepted\"Y\n" +
+	"\baccepted\x18\x02 \x03(\x04R\baccepted\"t\n" +
 	"\vHeldOutcome\x12\"\n" +
 	"\x04held\x18\x01 \x01(\v2\x0e.berth.v1.HeldR\x04held\x12\x0e\n" +
 	"\x02ok\x18\x02 \x01(\bR\x02ok\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\";\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x19\n" +
+	"\balarm_ms\x18\x04 \x01(\x03R\aalarmMs\";\n" +
 	"\vAlarmOrders\x12,\n" +
 	"\x06orders\x18\x01 \x03(\v2\x14.berth.v1.AlarmOrderR\x06orders\"J\n" +
 	"\n" +
@@ -16435,12 +16454,13 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x03END\x10\x02\x12\b\n" +
 	"\x04FAIL\x10\x03\"C\n" +
 	"\rAlarmOutcomes\x122\n" +
-	"\boutcomes\x18\x01 \x03(\v2\x16.berth.v1.AlarmOutcomeR\boutcomes\"p\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x16.berth.v1.AlarmOutcomeR\boutcomes\"\x8b\x01\n" +
 	"\fAlarmOutcome\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x04R\aversion\"<\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x19\n" +
+	"\balarm_ms\x18\x05 \x01(\x03R\aalarmMs\"<\n" +
 	"\bRedirect\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"\"\n" +

@@ -19,7 +19,8 @@ type report struct {
 	atMs    int64
 	version uint64
 	failure string
-	set     *Set // nil for the result of a callback
+	call    *call // of a result, if the callback has begun
+	set     *Set  // nil for the result of a callback
 
 	element  *list.Element // its latest entry in outbox.unsent
 	nonce    uint64        // a repeat keeps it, so that the response of a slow leader still counts

@@ -12,12 +12,21 @@ import (
 
 // Bound is a time by which an activation's alarm is known to be due. The zero value is no bound. It
 // is safe for concurrent use.
-type Bound struct{ atMs atomic.Int64 }
+type Bound struct {
+	atMs     atomic.Int64
+	disabled atomic.Bool
+	calls    uint32 // callbacks that have begun; only the tracker uses it
+}
+
+// Disable makes the bound cover nothing from now on.
+func (b *Bound) Disable() { b.disabled.Store(true) }
+
+func (b *Bound) lower(atMs int64) { b.atMs.Store(earliest(b.atMs.Load(), atMs)) }
 
 // Covers reports whether a set for atMs can be skipped.
 func (b *Bound) Covers(atMs int64) bool {
 	bound := b.atMs.Load()
-	return bound != 0 && bound <= atMs
+	return bound != 0 && bound <= atMs && !b.disabled.Load()
 }
 
 // Set is a request to make an alarm due by a time.
@@ -25,6 +34,8 @@ type Set struct {
 	Key   reports.Key
 	AtMs  int64
 	Bound *Bound // of the activation
+	// Ends, if not zero, makes this a request to end the alarm with that version. AtMs is then zero.
+	Ends uint64
 	// Outcome receives the leader's response. It must have room for that.
 	Outcome chan *apiv1.AlarmOutcome
 
@@ -35,6 +46,8 @@ type Set struct {
 type call struct {
 	version uint64
 	nextMs  int64
+	bound   *Bound // learns from the outcome, unless nil
+	number  uint32 // bound.calls when it began
 }
 
 // Tracker is the state of one incarnation's alarms. It is not safe for concurrent use.
@@ -58,6 +71,9 @@ func NewTracker() *Tracker {
 // Add queues a set.
 func (tr *Tracker) Add(s *Set) {
 	s.report = &report{kind: apiv1.AlarmReport_SET, key: s.Key, atMs: s.AtMs, set: s}
+	if s.Ends != 0 {
+		s.report.kind, s.report.version = apiv1.AlarmReport_END, s.Ends
+	}
 	tr.sets[s.Key] = append(tr.sets[s.Key], s)
 	tr.outbox.add(s.report)
 }
@@ -75,15 +91,27 @@ func (tr *Tracker) Remove(s *Set) {
 	}
 }
 
+// Confirmed records the time of the alarm, or zero, that came with an activation's confirmation.
+func (tr *Tracker) Confirmed(key reports.Key, bound *Bound, atMs int64) {
+	if bound.calls == 0 && tr.calls[key] == nil { // W2: an order can overtake the confirmation
+		bound.lower(atMs)
+	}
+}
+
 // Begin records the start of a callback, which End or Fail must follow. It returns false if one is
 // running already. bound is nil if the activation has yet to start.
 func (tr *Tracker) Begin(key reports.Key, version uint64, bound *Bound) bool {
 	if tr.calls[key] != nil {
 		return false
 	}
-	tr.calls[key] = &call{version: version}
+	c := &call{version: version}
+	tr.calls[key] = c
 	if bound != nil {
 		bound.atMs.Store(0) // W2
+		bound.calls++
+		if !tr.HasOpenResult(key) { // which could still postpone the alarm
+			c.bound, c.number = bound, bound.calls
+		}
 	}
 	return true
 }
@@ -106,6 +134,7 @@ func (tr *Tracker) Fail(key reports.Key, failure string) {
 }
 
 func (tr *Tracker) addResult(r *report) {
+	r.call = tr.calls[r.key]
 	delete(tr.calls, r.key)
 	tr.results[r.key]++
 	tr.outbox.add(r)
@@ -125,13 +154,16 @@ func (tr *Tracker) HandleOutcome(o *apiv1.AlarmOutcome) {
 		tr.results[r.key]--
 	default:
 		delete(tr.results, r.key)
+		if c := r.call; c != nil && c.bound != nil && c.bound.calls == c.number { // W2
+			c.bound.lower(o.AlarmMs)
+		}
 	}
 }
 
 func (tr *Tracker) finishSet(s *Set, o *apiv1.AlarmOutcome) {
 	tr.Remove(s)
 	if o.Reason == "" {
-		s.Bound.atMs.Store(earliest(s.Bound.atMs.Load(), s.AtMs))
+		s.Bound.lower(s.AtMs)
 		if c := tr.calls[s.Key]; c != nil {
 			c.version = max(c.version, o.Version)
 			c.nextMs = earliest(c.nextMs, s.AtMs)

@@ -98,3 +98,31 @@ func TestTracker_WindowAndRepeats(t *testing.T) {
 		t.Error("the result is open after its outcome")
 	}
 }
+
+// A time from the leader counts only if no other callback can postpone the alarm (W2).
+func TestBound_FromTheLeader(t *testing.T) {
+	// c is the confirmation, b and e begin and end a callback, and a digit is the outcome of that result.
+	for steps, want := range map[string]bool{
+		"c": true, "be0": true, "be0be1": true,
+		"cb": false, "bc": false, "bec": false, "beb0": false, "bebe10": false, "bebe01": false,
+	} {
+		b := &testTracker{Tracker: NewTracker()}
+		var results []*apiv1.AlarmReport
+		for _, step := range steps {
+			switch step {
+			case 'c':
+				b.Confirmed(key, &b.bound, 5)
+			case 'b':
+				b.Begin(key, 1, &b.bound)
+			case 'e':
+				b.End(key, 5)
+				results = append(results, b.drain()...)
+			default:
+				b.HandleOutcome(&apiv1.AlarmOutcome{Nonce: results[step-'0'].Held.Nonce, AlarmMs: 5})
+			}
+		}
+		if got := b.bound.Covers(5); got != want {
+			t.Errorf("%s: Covers returned %t, want %t", steps, got, want)
+		}
+	}
+}

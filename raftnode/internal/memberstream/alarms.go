@@ -47,6 +47,20 @@ func alarmOrders(v *snapshot.View, list []orders.Order, held []*apiv1.Held) *api
 	return msg
 }
 
+// timeOf returns the time of a placement's alarm. It returns zero unless the placement is settled,
+// because only then can no one but its owner postpone the alarm.
+func (h *alarmHandler) timeOf(held *apiv1.Held) int64 {
+	if !slices.Contains(h.kinds, held.GetKind()) {
+		return 0
+	}
+	v, id := h.Group.View(), placement.Identity{Kind: held.GetKind(), Key: held.GetKey()}
+	if e, _ := v.Lookup(id); e.Phase != placement.Settled || uint64(e.Epoch) != held.GetEpoch() {
+		return 0
+	}
+	a, _ := v.Alarm(id)
+	return int64(a.Due)
+}
+
 // handleReports handles one message of the member.
 func (h *alarmHandler) handleReports(list []*apiv1.AlarmReport) {
 	if h.Group.View().Cluster.FeatureLevel >= fsm.AlarmLevel {
@@ -164,6 +178,11 @@ func alarmOutcome(r *apiv1.AlarmReport, err error) *apiv1.AlarmOutcome {
 
 // respond sends the outcome of each report, and then closes the orders that the reports respond to.
 func (h *alarmHandler) respond(list []*apiv1.AlarmReport, outcomes []*apiv1.AlarmOutcome) {
+	for i, r := range list {
+		if r.GetType() != apiv1.AlarmReport_SET {
+			outcomes[i].AlarmMs = h.timeOf(r.GetHeld())
+		}
+	}
 	_ = h.send(&apiv1.ToMember{Message: &apiv1.ToMember_AlarmOutcomes{AlarmOutcomes: &apiv1.AlarmOutcomes{Outcomes: outcomes}}}, false)
 	for i, r := range list {
 		switch r.GetType() {

@@ -181,11 +181,12 @@ func (m *memberStream) respondToReport(report memberReport, outcomes []raftgroup
 			return
 		}
 		removed = max(removed, o.Result.Entry.Removed)
-		if report.noncesSuffice && o.Result.Verdict.OK() {
+		alarmMs := m.alarms.timeOf(list[i])
+		if report.noncesSuffice && o.Result.Verdict.OK() && alarmMs == 0 {
 			response.Accepted = append(response.Accepted, list[i].GetNonce())
 			continue
 		}
-		out := &apiv1.HeldOutcome{Held: list[i], Ok: o.Result.Verdict.OK()}
+		out := &apiv1.HeldOutcome{Held: list[i], Ok: o.Result.Verdict.OK(), AlarmMs: alarmMs}
 		if !out.Ok {
 			id := placement.Identity{Kind: list[i].GetKind(), Key: list[i].GetKey()}
 			r, _, _ := apiv1.ReasonOf(apimsg.VerdictError(id, &o.Result))
