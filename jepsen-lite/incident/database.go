@@ -3,10 +3,12 @@ package incident
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/lookupclient"
 )
 
 // The errors of the database.
@@ -35,10 +37,16 @@ func (m *memberState) doom() {
 
 // Load implements [Database].
 func (s *Stage) Load(ctx context.Context, member, job string) error {
+	key, reminder := strings.CutPrefix(job, ReminderKind+"/")
+	if strings.HasPrefix(key, deletedPrefix) && s.hasWritten(job) {
+		return lookupclient.ErrNoSuchIdentity
+	}
 	x := &s.incident
 	s.mu.Lock()
 	m, begun, active := s.members[member], s.begun, s.activeLocked()
-	m.loads++
+	if !reminder { // it needs neither memory nor a slow query
+		m.loads++
+	}
 	fatal := active && (x.Kind == OutOfMemory && m.loads > x.Memory || x.Kind == FatalIdentity && job == culprit.String())
 	if fatal {
 		m.doom()
@@ -58,7 +66,7 @@ func (s *Stage) Load(ctx context.Context, member, job string) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-	case x.Kind == ColdStart:
+	case x.Kind == ColdStart && !reminder:
 		select {
 		case s.coldLoads <- struct{}{}:
 			time.AfterFunc(x.Load, func() { <-s.coldLoads }) // a running query cannot be canceled

@@ -7,5 +7,5 @@
 // An [Incident] holds the parameters of one failure, and [Draw] derives them from a seed. A [Stage]
 // is the database, and also the supervisor that kills and restarts the members. When the cause of
 // the failure has ended, it records a [history.Recovery]. The checker "recovery" then requires a
-// write from each job in time.
+// write from each job in time, and from the alarm of each reminder ([ReminderKind]).
 package incident

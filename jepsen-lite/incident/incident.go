@@ -53,6 +53,8 @@ type Incident struct {
 	// Culprit adds a job that is at fault, and may stay blocked. In a FatalIdentity incident it
 	// kills members. In the others, all its loads fail.
 	Culprit bool
+	// Reminders adds identities with alarms. The members must host [ReminderKind].
+	Reminders bool
 
 	// Up is how long a member lives after each start. If a load kills it, Up counts from that load.
 	Up time.Duration

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/berth/berth/lookupclient"
 )
 
 // Listen serves the stage's database on a Unix socket, for [Remote], until stop is called.
@@ -43,7 +45,9 @@ func (s *Stage) handle(w http.ResponseWriter, r *http.Request) {
 	case err == nil:
 		err = s.Write(r.Context(), member, job, epoch)
 	}
-	if err != nil {
+	if errors.Is(err, lookupclient.ErrNoSuchIdentity) {
+		http.NotFound(w, r)
+	} else if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 	}
 }
@@ -79,6 +83,9 @@ func (r *Remote) call(ctx context.Context, method string, args url.Values) error
 		return err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusNotFound {
+		return lookupclient.ErrNoSuchIdentity
+	}
 	text, err := io.ReadAll(resp.Body)
 	if err == nil && resp.StatusCode != http.StatusOK {
 		err = errors.New(strings.TrimSpace(string(text)))

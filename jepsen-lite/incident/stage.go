@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"time"
 
@@ -69,8 +70,12 @@ func (s *Stage) Run(ctx context.Context, c *lookupclient.Client, p Processes) er
 		callers.Go(func() { demand(ctx, c, job) })
 	}
 	callers.Go(func() { keep(ctx, c, all[onDemand:]) })
+	live, deleted := x.reminders()
+	for _, id := range append(live, deleted...) {
+		callers.Go(func() { s.startReminder(ctx, c, id) })
+	}
 	if missing := s.awaitWrites(ctx); missing > 0 {
-		return errors.Join(ctx.Err(), fmt.Errorf("%d of %d jobs did not start before the incident", missing, x.Jobs))
+		return errors.Join(ctx.Err(), fmt.Errorf("%d of %d jobs did not start before the incident", missing, x.Jobs+len(live)))
 	}
 	s.begin()
 	if x.Culprit {
@@ -193,7 +198,11 @@ func (s *Stage) expectWrites(after string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := &history.Recovery{After: after, Loading: int64(s.incident.loading())}
-	for _, job := range jobs(s.incident.Jobs) {
+	reminders, _ := s.incident.reminders()
+	for _, job := range append(jobs(s.incident.Jobs), reminders...) {
+		if s.activeLocked() && strings.HasPrefix(job.Key, residentPrefix) {
+			continue // on a broken member, its requests would fail too
+		}
 		r.Identities, s.waiting[job.String()] = append(r.Identities, job.String()), true
 	}
 	if after != "" {

@@ -66,9 +66,10 @@ type Config struct {
 	// Note receives progress messages. It may be nil.
 	Note func(format string, args ...any)
 
-	counters bool // the binary can host counters
-	timers   bool // the scenario has timers, and the binary can host them
-	light    bool // the members get lightFlag
+	counters  bool // the binary can host counters
+	timers    bool // the scenario has timers, and the binary can host them
+	reminders bool // the binary can host the reminders of an incident
+	light     bool // the members get lightFlag
 	// runDirs indicates that the binary has reapers.
 	runDirs bool
 	// everyFault indicates that the run must inject each of the scenario's faults.

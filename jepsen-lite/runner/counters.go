@@ -33,6 +33,7 @@ func (c *Config) detectWorkload(ctx context.Context) error {
 		return nil
 	}
 	c.timers = c.Scenario.Timers && bytes.Contains(help, []byte(timersFlag))
+	c.reminders = bytes.Contains(help, []byte("reminders")) // in the description of jobsFlag
 	c.counters = bytes.Contains(help, []byte(countersFlag))
 	if c.counters || err != nil {
 		return nil // a binary that does not run is reported when the cluster starts

@@ -29,7 +29,9 @@ func incidentScenario(kind incident.Kind, about string) Scenario {
 // incident returns the run's incident.
 func (c *Config) incident() incident.Incident {
 	length := min(max(c.Duration, incidentMin), incidentMax)
-	return incident.Draw(rand.New(rand.NewPCG(c.Seed, 10)), c.Scenario.Incident, length, memberTTL, c.Members)
+	x := incident.Draw(rand.New(rand.NewPCG(c.Seed, 10)), c.Scenario.Incident, length, memberTTL, c.Members)
+	x.Reminders = c.reminders
+	return x
 }
 
 // jobsPath returns the path of the socket of the jobs' database.

@@ -61,7 +61,7 @@ func (r *run) restore(ctx context.Context) error {
 	if err := r.compareRestored(ctx, s, old, x); err != nil {
 		return err
 	}
-	return r.placeRestored(ctx, s, x)
+	return r.placeRestored(ctx, s, old, x)
 }
 
 // stopCluster stops the members and servers gracefully, as an operator must before a restore.
@@ -182,7 +182,9 @@ func differences(old, v *snapshot.View) (settled int, differs []string) {
 }
 
 // placeRestored joins a member to the new cluster, places new identities, and records their epochs.
-func (r *run) placeRestored(ctx context.Context, s *server, x *history.Restored) error {
+// It also places identities that were active in old, as an operator does to recover their alarms. An
+// old epoch then shows that the call has activated nothing.
+func (r *run) placeRestored(ctx context.Context, s *server, old *snapshot.View, x *history.Restored) error {
 	m, err := r.newWorker(restoredMember, "member", "--kinds", identityKind, "--servers", s.grpc)
 	if err != nil {
 		return err
@@ -201,6 +203,11 @@ func (r *run) placeRestored(ctx context.Context, s *server, x *history.Restored)
 	defer func() { _ = c.Close() }()
 	for round := 1; len(x.Epochs) == 0; round++ {
 		var ids []placement.Identity
+		for p := range old.Placements() {
+			if p.Identity.Kind == identityKind && len(ids) < restoredBatch {
+				ids = append(ids, p.Identity)
+			}
+		}
 		for i := range restoredBatch {
 			ids = append(ids, placement.Identity{Kind: identityKind, Key: fmt.Sprintf("restored-%d-%d", round, i+1)})
 		}

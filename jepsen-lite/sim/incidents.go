@@ -37,6 +37,7 @@ func incidentPlan(seed uint64) (Plan, bool) {
 	}
 	kind := kinds[(seed-firstIncident)/incidentEvery%uint64(len(kinds))]
 	p.Incident = incident.Draw(r, kind, between(r, incidentMin, incidentMax), ttl, p.Members)
+	p.Incident.Reminders = true
 	p.Faults = []Fault{{Kind: Incident, At: 2 * time.Second, For: p.Incident.Length, Detail: p.Incident.String()}}
 	p.Length = endOf(p.Faults)
 	if r.IntN(3) == 0 {

@@ -263,6 +263,7 @@ func (w *world) join(name string) *member {
 	}
 	if w.stage != nil {
 		config.Kinds[incident.JobKind] = incident.Host(name, w.stage)
+		config.Kinds[incident.ReminderKind] = incident.HostReminders(name, w.stage)
 	}
 	if w.hasOverload() {
 		config.Kinds[workload.FloodKind] = workload.SlowKind(floodActivation)

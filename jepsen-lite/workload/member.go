@@ -92,6 +92,7 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	}
 	if c.Jobs != "" {
 		kinds[incident.JobKind] = incident.Host(c.Name, incident.NewRemote(c.Jobs))
+		kinds[incident.ReminderKind] = incident.HostReminders(c.Name, incident.NewRemote(c.Jobs))
 	}
 	address := c.Name + ":1"
 	var chats net.Listener

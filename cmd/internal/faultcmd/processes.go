@@ -62,7 +62,7 @@ func processCommands(a *cli.App) []*cobra.Command {
 	member.Flags().BoolVar(&m.Counters, "counters", false, "host counters, and send them requests")
 	member.Flags().BoolVar(&m.Unclaimed, "unclaimed", false, "load counters without raising their fence, which loses updates")
 	member.Flags().StringVar(&m.Chats, "chats", "", "host chats, and serve their streams on this IP address")
-	member.Flags().StringVar(&m.Jobs, "jobs", "", "host the jobs of an incident, whose database listens on this socket")
+	member.Flags().StringVar(&m.Jobs, "jobs", "", "host the jobs and reminders of an incident, whose database listens on this socket")
 	member.Flags().BoolVar(&m.Light, "light", false, "check ownership a tenth as often")
 	member.Flags().StringVar(&m.RunDir, "run-dir", "", "directory that a reaper watches")
 	f := locker.Flags()
