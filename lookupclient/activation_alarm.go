@@ -28,9 +28,9 @@ import (
 //   - [ErrFenced] if the activation no longer owns the identity.
 //   - [ErrLimit] if the identity has no alarm, and the cluster has its maximum.
 //   - [apiv1.ReasonUnsupportedVersion] if the cluster is below feature level 5.
-//   - [ErrUnavailable] if no leader responds before ctx is done, or within [Config.Timeout] if ctx
-//     has no deadline. A handler of a serial kind waits for at most half of [Kind.QueueTimeout] or
-//     Config.Timeout, whichever is longer. A needless call may still follow.
+//   - [ErrUnavailable] if no leader responds before ctx is done. While a serial kind has a request,
+//     WakeBy waits for at most half of [Kind.QueueTimeout] or [Config.Timeout], whichever is longer.
+//     A needless call may still follow.
 func (a *Activation) WakeBy(ctx context.Context, t time.Time) error {
 	_, err := a.setAlarm(ctx, t)
 	return err
@@ -57,14 +57,10 @@ func (a *Activation) EndAlarm(ctx context.Context) error {
 
 // limitAlarmWait limits a wait for the leader, so that the requests behind the caller get their turn.
 func (a *Activation) limitAlarmWait(ctx context.Context) (context.Context, context.CancelFunc) {
-	timeout := a.kind.table.m.client.conn.config.Timeout
-	if _, ok := ctx.Deadline(); ok {
-		if !a.kind.Serial {
-			return ctx, func() {}
-		}
-		timeout = max(timeout, a.kind.QueueTimeout/2)
+	if !a.kind.Serial || !a.hasRequests() { // the caller holds no turn
+		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, timeout)
+	return context.WithTimeout(ctx, max(a.kind.table.m.client.conn.config.Timeout, a.kind.QueueTimeout/2))
 }
 
 // setAlarm implements WakeBy. It returns the alarm's new version, or zero if it has made no call.

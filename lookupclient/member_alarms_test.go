@@ -368,3 +368,27 @@ func TestAlarm_End(t *testing.T) {
 		}
 	})
 }
+
+// In an outage, WakeBy gives up only if other requests could be waiting for its turn.
+func TestWakeBy_Outage(t *testing.T) {
+	for serial, want := range map[bool]error{true: lookupclient.ErrUnavailable, false: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			c := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
+			alarm := func(context.Context, *lookupclient.Activation) (time.Time, error) { return time.Time{}, nil }
+			m := c.Join(lookupclient.MemberConfig{Name: "m", Kinds: map[string]lookupclient.Kind{"cart": {Serial: serial, Alarm: alarm}}})
+			p, _, err := c.Client().Place(t.Context(), placement.Identity{Kind: "cart", Key: "1"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			got := m.Do(t.Context(), p.Identity, p.Epoch, func(ctx context.Context, a *lookupclient.Activation) error {
+				c.CutMember("m")
+				time.AfterFunc(8*time.Second, c.Heal)
+				return a.WakeBy(ctx, time.Now().Add(time.Hour))
+			})
+			if !errors.Is(got, want) {
+				t.Errorf("serial %t: got %v, want %v", serial, got, want)
+			}
+			time.Sleep(8 * time.Second)
+		})
+	}
+}
