@@ -85,7 +85,7 @@ func chartFacts(t *testing.T, chart fs.FS, settings []chartSetting) facts {
 			f.add("%s accepts %#v", name, s.value)
 		}
 		// A template may reach the value through a variable, so only the last name is certain.
-		if regexp.MustCompile(`\.` + s.path[len(s.path)-1] + `\b`).Match(templates) {
+		if regexp.MustCompile(`(\.|dig ")` + s.path[len(s.path)-1] + `\b`).Match(templates) {
 			f.add("a template reads %s", name)
 		}
 	}
