@@ -114,7 +114,7 @@ func (c *creator) adopt(ctx context.Context, member *lookupclient.Member, to rou
 }
 
 func isOutage(err error) bool {
-	return errors.Is(err, lookupclient.ErrUnavailable) || errors.Is(err, lookupclient.ErrUnknown)
+	return errors.Is(err, lookupclient.ErrUnavailable) || errors.Is(err, lookupclient.ErrOutcomeUnknown)
 }
 
 func (c *creator) place(ctx context.Context, member *lookupclient.Member, id placement.Identity, from *routes.Creation, resp *http.Response) error {
