@@ -193,7 +193,10 @@ func TestRelease_RejectedKeysStayWhileThereIsRoom(t *testing.T) {
 				l.wantOwner("a", "a1")
 			}
 			l.wantOwner("b", "")
-			a.placeKeys(4)
+			for _, key := range []string{"1", "2", "3", "4"} { // each makes room for the next
+				a.want(200, "PUT", "/docs/"+key)
+				l.wantOwner(key, "a1")
+			}
 		})
 	}
 }
