@@ -238,7 +238,7 @@ model: ## Faults: model-check the lease protocol within the bounds in docs/lease
 bench: ## Benchmarks: run all benchmarks
 	$(GO) test -run '^$$' -bench . -timeout 60m ./...
 
-bench-agent: ## Benchmarks: compare berth agent with Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about two minutes, Linux
+bench-agent: ## Benchmarks: compare berth agent with its last release, Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about four minutes, Linux
 	@$(INSTALL) nginx
 	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./test/agent
 	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./test/agent
