@@ -257,6 +257,8 @@ func addMetrics(f facts, text string) {
 			f.add("%s has label %s", m[1], label[1])
 			open := slices.Contains([]string{"server", "version", "cluster", "le"}, label[1])
 			open = open || strings.Contains(label[0], " hash ") // of this run's CA
+			// Only the server that got a failed request has its series, and the script removes a server.
+			open = open || (m[1] == "berth_requests_total" && !strings.Contains(m[2], `result="served"`))
 			if !open && !strings.Contains(m[1], "_duration_") {
 				f.add("%s has %s", m[1], label[0])
 			}
