@@ -32,6 +32,24 @@ func storageMutants() []Mutant {
 			patches: []patch{{"raftnode/internal/storage/journal.go", "		err = j.file.Sync()\n", "		if payload == nil {\n			err = j.file.Sync()\n		}\n"}},
 		},
 		{
+			Name: "commit-before-sync", About: "the leader counts its own copy of an entry before it is synced", Checkers: lostWrite,
+			Package: "raftnode/internal/rafttransport", Test: "TestAsyncLog_CommitWaitsForLeader",
+			patches: []patch{{"raftnode/internal/rafttransport/transport.go", "t.async.awaitSync(req.PrevLogEntry + uint64(len(req.Entries)))", "nil"}},
+			Gap:     "the leader must lose power during the sync, and the only follower with the entry must miss the next election",
+		},
+		{
+			Name: "deposed-before-sync", About: "a deposed leader acknowledges an entry that it has not synced", Checkers: lostWrite,
+			Package: "raftnode/internal/rafttransport", Test: "TestAsyncLog_DeposedLeaderSyncsFirst",
+			patches: []patch{{"raftnode/internal/rafttransport/receive.go", "t.async.awaitSync(wholeLog)", "t.async.awaitSync(0)"}},
+			Gap:     "a successor commits only with an entry of its own, whose write waits for the earlier sync",
+		},
+		{
+			Name: "alone-before-sync", About: "a leader without other voters does not wait for its sync", Checkers: lostWrite,
+			Package: "raftnode/internal/rafttransport", Test: "TestAsyncLog_LastFollowerIsRemoved",
+			patches: []patch{{"raftnode/internal/rafttransport/asynclog.go", " && s.ID != raft.ServerID(t.config.Server)", ""}},
+			Gap:     "the scenarios with power losses have several voters",
+		},
+		{
 			Name: "no-directory-sync", About: "directories are never synced", Scenario: "power-loss", Checkers: lostWrite,
 			patches: []patch{{"raftnode/internal/storage/dir.go", "	err = f.Sync()\n	return errors.Join", "	return errors.Join"}},
 		},

@@ -124,12 +124,8 @@ func Open(c Config) (*Group, error) {
 	g.machine.onRemoval, g.machine.timed = g.handleRemoval, c.Tracer != nil
 	g.machine.onMember = c.OnMember
 	writes := failover.NewWriteTimer(c.Timing.Election)
-	cache, err := raft.NewLogCache(512, timedLog{c.Stores.Log, writes})
-	if err != nil {
-		return nil, err
-	}
 	g.trans = rafttransport.New(rafttransport.Config{
-		Server: c.Server, Stream: c.Stream, Log: cache, Snapshots: c.Stores.Snapshots,
+		Server: c.Server, Stream: c.Stream, Log: timedLog{c.Stores.Log, writes}, Snapshots: c.Stores.Snapshots,
 		ElectionTimeout: c.Timing.Election, Timeout: c.Timing.Transport,
 		Abstains: c.Abstains, OnAppend: g.machine.horizon.observe, Intercept: c.Intercept, Logger: c.Logger,
 	})
@@ -145,6 +141,7 @@ func Open(c Config) (*Group, error) {
 	c.Stores.Log.OnTail(c.Stores.Snapshots.Newest(), func() {
 		c.Reopen(errors.New("a snapshot was installed over a log that already reached its index"))
 	})
+	var err error
 	if g.raft, err = raft.NewRaft(conf, g.machine, logs, votes, c.Stores.Snapshots, g.trans); err != nil {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), g.closeTransport())
 	}

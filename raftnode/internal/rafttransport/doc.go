@@ -17,6 +17,8 @@
 //     an entry that was replaced. The commit index in a message never exceeds its last entry.
 //   - A deposed leader keeps reading a log that the new leader overwrites, and sends a mix of both.
 //     A server that no longer leads sends no entries.
+//   - A leader syncs an entry before it replicates it, so a commit takes two syncs in sequence. The
+//     log store returns before the sync, and the followers' responses wait for it.
 //   - #612: with pipelining, one rejected append stops replication and hangs Shutdown. There is no
 //     pipelining: one RPC is in flight.
 //   - Replication to a peer that has recovered backs off for up to 10 s; #494 capped only

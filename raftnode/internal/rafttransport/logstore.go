@@ -17,6 +17,9 @@ type SnapshotStore interface {
 	List() ([]*raft.SnapshotMeta, error)
 }
 
+// cachedEntries is how many of the latest entries stay in memory.
+const cachedEntries = 512
+
 // logStore is the log as Raft sees it. Raft clears the log when it installs a snapshot. If the
 // first entry after the snapshot then conflicts with the next leader's, Raft reads the term of the
 // snapshot's last entry from the log, where it no longer is. The two logs would match nowhere, and

@@ -37,6 +37,10 @@ func (t *Transport) consume() {
 
 // filterAndDeliver passes a request to Raft, unless the transport must reject it.
 func (t *Transport) filterAndDeliver(rpc raft.RPC) {
+	if err := t.async.awaitSync(wholeLog); err != nil {
+		rpc.Respond(nil, err)
+		return
+	}
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if !isHeartbeat(req) && t.config.OnAppend != nil {

@@ -40,7 +40,7 @@ type Config struct {
 	// Stream carries the RPCs. [Transport.Close] closes it.
 	Stream raft.StreamLayer
 	// Log and Snapshots are this server's stores.
-	Log       *raft.LogCache
+	Log       raft.LogStore
 	Snapshots SnapshotStore
 	// ElectionTimeout is Raft's election timeout, and Timeout is the timeout of each RPC.
 	ElectionTimeout, Timeout time.Duration
@@ -81,6 +81,7 @@ type Transport struct {
 	heartbeats   *raft.NetworkTransport // sends only heartbeats
 	raft         *atomic.Pointer[raft.Raft]
 	logs         raft.LogStore // as Raft sees it
+	async        *asyncLog     // below logs and its cache
 	window       appendWindow
 	emptyAppends emptyAppendCache
 	retention    *logRetention
@@ -88,7 +89,7 @@ type Transport struct {
 	candidacy    candidacyGuard
 	steppedDown  atomic.Pointer[stepDown]        // the latest, or nil
 	inbound      atomic.Pointer[inboundSnapshot] // nil unless Raft is receiving a snapshot
-	senders      *worker.Pool                    // runs the AppendEntries RPCs, including abandoned ones
+	senders      *worker.Pool                    // runs the AppendEntries RPCs, including abandoned ones, and the leader's syncs
 	tasks        sync.WaitGroup                  // all other goroutines
 
 	peers *reachability
@@ -126,12 +127,14 @@ func New(c Config) *Transport {
 		consumer:         make(chan raft.RPC),
 		exclusive:        make(chan func()),
 		raft:             r,
-		logs:             logStore{c.Log, c.Snapshots, r, retention},
 		retention:        retention,
 		peers:            newReachability(),
 		quit:             make(chan struct{}),
 	}
 	t.senders = worker.NewPool(t.quit)
+	t.async = &asyncLog{store: c.Log, allowed: t.leadsOtherVoters, workers: t.senders}
+	cache, _ := raft.NewLogCache(cachedEntries, t.async) // fails only without a capacity
+	t.logs = logStore{cache, c.Snapshots, r, retention}
 	t.TimeoutScale = snapshotScale
 	t.tasks.Go(t.consume)
 	return t
@@ -211,6 +214,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	begin := time.Now()
 	err := t.call(id, Append, func() error { return t.sendEntries(id, to, req, resp) })
 	t.window.record(id, len(req.Entries), err)
+	if err == nil && resp.Success {
+		err = t.async.awaitSync(req.PrevLogEntry + uint64(len(req.Entries)))
+	}
 	if err == nil {
 		t.emptyAppends.record(id, begin, req, resp)
 	}

@@ -36,9 +36,8 @@ const (
 )
 
 // journal is a write-ahead log in front of the bbolt log store. An append to the journal is durable
-// after one sync, whereas bbolt needs two in sequence. This matters because a commit waits for the
-// leader's append and then for a follower's. A background goroutine flushes entries to bbolt in
-// batches.
+// after one sync, whereas bbolt needs two in sequence. A background goroutine flushes entries to
+// bbolt in batches.
 //
 // The file is a ring of blocks. Each append is one record with the next sequence number, split into
 // as many parts as necessary, one per block. Every block is written twice, so that later corruption
