@@ -230,6 +230,32 @@ func TestHangingKindDelaysNoOther(t *testing.T) {
 	w.want("alarms", w.view.AlarmCount(), 0)
 }
 
+func TestHangingIdentitiesDelayNoOthers(t *testing.T) {
+	w := newWorld(t)
+	lastHanging := w.add("cart", 3*openMax, startMs).Key
+	var running []fsm.AlarmOwner
+	calls := map[string]int{}
+	handle := func(o fsm.AlarmOwner) {
+		if calls[o.Identity.Key]++; o.Identity.Key > lastHanging {
+			w.end(o)
+		} else {
+			running = append(running, o)
+		}
+	}
+	for range 8 {
+		for _, o := range running {
+			w.Finish(o, 0, "timeout")
+		}
+		running = nil
+		w.run(20*time.Second, handle)
+	}
+	w.add("cart", 100, startMs)
+	w.want("orders for healthy carts", w.run(2*time.Second, handle), 100)
+	if calls[lastHanging] < 2 {
+		t.Errorf("the last hanging cart had %d calls, want a retry", calls[lastHanging])
+	}
+}
+
 func TestLeavesPlacementsToRequests(t *testing.T) {
 	w := newWorld(t)
 	w.config.PlacementsMax = 20

@@ -11,6 +11,8 @@ import (
 const (
 	// openMax is how many orders of one kind may be open on a member.
 	openMax = 64
+	// hungMax is how many of those may repeat a call that has hung: it failed after hangTime or more.
+	hungMax, hangTime = openMax * 3 / 4, time.Second
 	// queueMax is how many more may wait for their turn. A later scan finds the others again.
 	queueMax = 1024
 	// wakeAhead is how long a woken identity should wait for its turn at most. After a longer wait, its
@@ -23,7 +25,8 @@ type host struct {
 	session *orders.Session
 	open    map[placement.Identity]openOrder
 	queue   []placement.Identity
-	queued  map[placement.Identity]bool // the elements of queue
+	hung    []placement.Identity        // the queue for repeats of calls that have hung
+	queued  map[placement.Identity]bool // the elements of both queues
 
 	callTime   time.Duration // moving average of how long an order is open; zero before the first result
 	room       int           // how many identities the current step may wake for the member
@@ -32,9 +35,10 @@ type host struct {
 
 // openOrder is an order whose result has not been reported.
 type openOrder struct {
-	epoch placement.Epoch
-	due   uint64
-	sent  lease.Instant
+	epoch        placement.Epoch
+	due          uint64
+	opened, sent lease.Instant // when it was first and last sent
+	repeat       bool          // of a call that has hung
 }
 
 func newHost(s *orders.Session) *host {
@@ -70,26 +74,45 @@ func (h *host) recordCall(took time.Duration) {
 	h.callTime = max(took, 1)
 }
 
-// enqueue adds an identity, unless the host has it or the queue is full.
-func (h *host) enqueue(id placement.Identity) {
-	if _, open := h.open[id]; open || h.queued[id] || len(h.queue) == queueMax {
+// enqueue adds an identity, unless the host has it or its queue is full.
+func (h *host) enqueue(id placement.Identity, hasHung bool) {
+	queue := &h.queue
+	if hasHung {
+		queue = &h.hung
+	}
+	if _, open := h.open[id]; open || h.queued[id] || len(*queue) == queueMax {
 		return
 	}
-	h.queue = append(h.queue, id)
+	*queue = append(*queue, id)
 	h.queued[id] = true
 }
 
 // refill sends the queued orders that the member has room for, and drops those that are outdated.
 func (h *host) refill(m moment) {
-	for len(h.open) < openMax && len(h.queue) > 0 {
-		id := h.queue[0]
-		h.queue = h.queue[1:]
+	for len(h.open) < openMax {
+		queue, repeat := &h.queue, len(h.hung) > 0 && h.openRepeats() < hungMax
+		if repeat {
+			queue = &h.hung
+		} else if len(h.queue) == 0 {
+			return
+		}
+		id := (*queue)[0]
+		*queue = (*queue)[1:]
 		delete(h.queued, id)
 		e, _ := m.view.Lookup(id)
 		if a, due := m.dueAlarm(id); due && callable(e) && e.Owner == h.session.Incarnation {
-			h.send(id, openOrder{e.Epoch, a.Due, m.now})
+			h.send(id, openOrder{epoch: e.Epoch, due: a.Due, opened: m.now, sent: m.now, repeat: repeat})
 		}
 	}
+}
+
+func (h *host) openRepeats() (n int) {
+	for _, o := range h.open {
+		if o.repeat {
+			n++
+		}
+	}
+	return n
 }
 
 func (h *host) send(id placement.Identity, o openOrder) {

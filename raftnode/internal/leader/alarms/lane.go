@@ -42,6 +42,7 @@ type lane struct {
 type attempt struct {
 	placed      bool   // the current attempt began with a placement
 	failures    uint32 // in a row
+	hung        bool   // the last call has hung
 	lastFailure string
 	retryAt     lease.Instant
 	// queuedAt is the owner that was too busy for the order. If that owner passivates the identity, the
@@ -65,7 +66,7 @@ func (l *lane) review(m moment) {
 				delete(l.attempts, id.Key)
 			case e.Phase != placement.Settled || e.Epoch != o.epoch:
 				delete(h.open, id)
-				l.fail(m, id, failureEnded)
+				l.fail(m, id, o, failureEnded)
 			case m.now.Sub(o.sent) >= repeatAfter:
 				o.sent = m.now
 				h.send(id, o)
@@ -119,7 +120,7 @@ func (l *lane) advance(m moment, id placement.Identity) {
 	switch e, _ := m.view.Lookup(id); {
 	case callable(e):
 		if h := l.hosts[e.Owner]; h != nil {
-			h.enqueue(id)
+			h.enqueue(id, a.hung)
 			h.refill(m)
 			if _, sent := h.open[id]; a.placed && !sent {
 				a.queuedAt = e.Owner
@@ -192,12 +193,14 @@ func (l *lane) finish(m moment, owner fsm.AlarmOwner, next uint64, failure strin
 		return
 	}
 	delete(h.open, id)
-	h.recordCall(m.now.Sub(o.sent))
+	if !o.repeat {
+		h.recordCall(m.now.Sub(o.sent))
+	}
 	switch {
 	case failure != "":
-		l.fail(m, id, failure)
+		l.fail(m, id, o, failure)
 	case next != 0 && next <= o.due:
-		l.fail(m, id, failureNotLater)
+		l.fail(m, id, o, failureNotLater)
 	default:
 		delete(l.attempts, id.Key)
 	}
@@ -205,10 +208,10 @@ func (l *lane) finish(m moment, owner fsm.AlarmOwner, next uint64, failure strin
 }
 
 // fail ends the current attempt, and starts the backoff before the next.
-func (l *lane) fail(m moment, id placement.Identity, why string) {
+func (l *lane) fail(m moment, id placement.Identity, o openOrder, why string) {
 	earlier := l.attempts[id.Key].failures
 	backoff := min(backoffMin<<min(earlier, 16), backoffMax)
-	l.attempts[id.Key] = attempt{failures: earlier + 1, lastFailure: why, retryAt: m.now.Add(backoff)}
+	l.attempts[id.Key] = attempt{failures: earlier + 1, lastFailure: why, retryAt: m.now.Add(backoff), hung: m.now.Sub(o.opened) >= hangTime}
 	// One such result is normal: the owner has set the same deadline again during the call.
 	if why != failureNotLater || earlier > 0 {
 		l.failures++
