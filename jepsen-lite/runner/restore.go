@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/procs"
 	"github.com/berth/berth/jepsen-lite/workload"
@@ -20,7 +21,7 @@ import (
 const (
 	// restoreTimeout limits the restore and the checks of the new cluster, whose server first waits
 	// for the old servers' leases to expire.
-	restoreTimeout = 30 * time.Second
+	restoreTimeout = 30*time.Second + history.RecoveryLimit
 	// restoredTTL is the member TTL of the new cluster. It must be long enough that the old
 	// members, which never reconnect, are still in the state when it is compared. It should be no
 	// longer, because the server first waits for that long.
@@ -33,7 +34,7 @@ const (
 	maxDifferences = 50
 )
 
-// restore stops the cluster, restores the newest exported snapshot into a new cluster with berth
+// restore stops the cluster, restores an exported snapshot into a new cluster with berth
 // snapshot restore, and records how the new state compares.
 func (r *run) restore(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
@@ -61,7 +62,10 @@ func (r *run) restore(ctx context.Context) error {
 	if err := r.compareRestored(ctx, s, old, x); err != nil {
 		return err
 	}
-	return r.placeRestored(ctx, s, old, x)
+	if err := r.placeRestored(ctx, s, old, x); err != nil {
+		return err
+	}
+	return r.awaitRestoredAlarms(ctx, s, old, x)
 }
 
 // stopCluster stops the members and servers gracefully, as an operator must before a restore.
@@ -113,20 +117,12 @@ func (r *run) startRestored(ctx context.Context) (*server, error) {
 	return s, nil
 }
 
-// compareRestored compares the new cluster's settled placements, members, kind settings and block
-// list with the snapshot.
+// compareRestored compares the new cluster's settled placements, members, kind settings, alarms and
+// block list with the snapshot.
 func (r *run) compareRestored(ctx context.Context, s *server, old *snapshot.View, x *history.Restored) error {
-	c, err := r.client(s)
+	v, err := r.readRestored(ctx, s)
 	if err != nil {
 		return err
-	}
-	file, err := workload.Save(ctx, c.Conn())
-	if err := errors.Join(err, c.Close()); err != nil {
-		return fmt.Errorf("read the restored state: %w", err)
-	}
-	v, err := snapshot.Decode(bytes.NewReader(file))
-	if err != nil {
-		return fmt.Errorf("read the restored state: %w", err)
 	}
 	x.To = v.Cluster.Generation
 	x.Settled, x.Differs = differences(old, v)
@@ -175,6 +171,11 @@ func differences(old, v *snapshot.View) (settled int, differs []string) {
 			record("%+v is missing from the block list", b.Subject)
 		}
 	}
+	for a := range old.Alarms() {
+		if now, _ := v.Alarm(a.Identity); now.Due != a.Due {
+			record("the alarm of %v is due at %d, and was due at %d", a.Identity, now.Due, a.Due)
+		}
+	}
 	if n := v.SessionCount(); n > 0 {
 		record("%d sessions survived the restore", n)
 	}
@@ -185,7 +186,11 @@ func differences(old, v *snapshot.View) (settled int, differs []string) {
 // It also places identities that were active in old, as an operator does to recover their alarms. An
 // old epoch then shows that the call has activated nothing.
 func (r *run) placeRestored(ctx context.Context, s *server, old *snapshot.View, x *history.Restored) error {
-	m, err := r.newWorker(restoredMember, "member", "--kinds", identityKind, "--servers", s.grpc)
+	args := []string{"--kinds", identityKind, "--servers", s.grpc}
+	if r.config.timers {
+		args = append(args, timersFlag)
+	}
+	m, err := r.newWorker(restoredMember, "member", args...)
 	if err != nil {
 		return err
 	}
@@ -224,4 +229,33 @@ func (r *run) placeRestored(ctx context.Context, s *server, old *snapshot.View, 
 		}
 	}
 	return nil
+}
+
+// awaitRestoredAlarms records the saved alarms that the new cluster does not call in time. It has
+// just served a placement, and the timers' deadlines have passed, so each call ends its alarm.
+func (r *run) awaitRestoredAlarms(ctx context.Context, s *server, old *snapshot.View, x *history.Restored) (err error) {
+	v, limit := old, time.Now().Add(history.RecoveryLimit)
+	for v.AlarmCount() > 0 && time.Now().Before(limit) {
+		ctxtime.Sleep(ctx, 250*time.Millisecond)
+		if v, err = r.readRestored(ctx, s); err != nil {
+			return err
+		}
+	}
+	if n := v.AlarmCount(); n > 0 {
+		x.Differs = append(x.Differs, fmt.Sprintf("%d of %d due alarms were not called within %v of the first placement", n, old.AlarmCount(), history.RecoveryLimit))
+	}
+	return nil
+}
+
+// readRestored returns the state of the new cluster.
+func (r *run) readRestored(ctx context.Context, s *server) (*snapshot.View, error) {
+	c, err := r.client(s)
+	if err != nil {
+		return nil, err
+	}
+	file, err := workload.Save(ctx, c.Conn())
+	if err := errors.Join(err, c.Close()); err != nil {
+		return nil, fmt.Errorf("read the restored state: %w", err)
+	}
+	return snapshot.Decode(bytes.NewReader(file))
 }

@@ -41,7 +41,7 @@ type Scenario struct {
 	Readers bool
 	// ReadLease is the duration of read leases. The default is 2s.
 	ReadLease time.Duration
-	// Restore ends the run by restoring the newest exported snapshot into a new cluster.
+	// Restore ends the run by restoring an exported snapshot into a new cluster.
 	Restore bool
 	// Compact makes the servers take a snapshot and truncate their logs every few hundred entries.
 	// One server keeps its whole log for replay.
@@ -286,7 +286,7 @@ func Scenarios() []Scenario {
 		incidentScenario(incident.BrokenMember, "all activations fail on one member"),
 		incidentScenario(incident.DatabaseOutage, "all activations fail on all members, until their database is back"),
 		incidentScenario(incident.ColdStart, "all members start together, and load from a slow database"),
-		{Name: "restores", About: "crashes, followed by a restore of the newest exported snapshot into a new cluster", Servers: 3, Faults: crashes, Restore: true, Timers: true},
+		{Name: "restores", About: "crashes, followed by a restore of an exported snapshot into a new cluster", Servers: 3, Faults: crashes, Restore: true, Timers: true},
 		{Name: "damage", About: "logs and snapshots get flipped bits or are truncated; a server that cannot start is replaced", Servers: 3, Faults: damages, Compact: true},
 		{Name: "compaction", About: "crashes and membership changes, with a snapshot every few hundred entries", Servers: 3, Faults: concatFaults(crashes, membershipChanges), Compact: true},
 		{Name: "power-loss", About: "one or all servers lose power, and with it some or all unsynced data", Servers: 3, Faults: powerLosses},

@@ -75,9 +75,10 @@ type Clients struct {
 
 	mu    sync.Mutex      // guards the fields below
 	kept  map[string]bool // by member: whether it owned its pinned identity at the last check
-	saved struct {        // the newest exported state
-		index uint64
-		file  []byte
+	saved struct {        // see Saved
+		index     uint64
+		hasAlarms bool
+		file      []byte
 	}
 }
 

@@ -57,8 +57,9 @@ func (e *exporter) export(ctx context.Context, s Server) error {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if v.Index >= e.saved.index {
-		e.saved.index, e.saved.file = v.Index, file
+	settled, _ := v.Count()
+	if hasAlarms := settled > 0 && v.AlarmCount() > 0; v.Index >= e.saved.index && (hasAlarms || !e.saved.hasAlarms) {
+		e.saved.index, e.saved.hasAlarms, e.saved.file = v.Index, hasAlarms, file
 	}
 	return nil
 }
@@ -113,7 +114,8 @@ func Save(ctx context.Context, conn grpc.ClientConnInterface) ([]byte, error) {
 	}
 }
 
-// Saved returns the newest state exported so far, or nil if there is none.
+// Saved returns the newest state exported so far, or nil if there is none. It prefers one that has
+// both placements and alarms.
 func (w *Clients) Saved() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
