@@ -27,7 +27,7 @@ const (
 	alarmBytesMax = 16 << 10
 )
 
-// alarmEndpoint is where one run of the service sets alarms. Its random path keeps out the other
+// alarmEndpoint is where one run of the service sets and ends alarms. Its random path keeps out the other
 // users of the machine.
 type alarmEndpoint struct {
 	url, path string
@@ -72,12 +72,12 @@ func (e *alarmEndpoint) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, "berth agent: post alarms to exactly $"+alarmVariable, http.StatusNotFound)
 		return
 	}
-	if req.Method != http.MethodPost {
-		w.Header().Set("Allow", http.MethodPost)
-		http.Error(w, "berth agent: the method must be POST", http.StatusMethodNotAllowed)
+	if req.Method != http.MethodPost && req.Method != http.MethodDelete {
+		w.Header().Set("Allow", "POST, DELETE")
+		http.Error(w, "berth agent: the method must be POST or DELETE", http.StatusMethodNotAllowed)
 		return
 	}
-	if err := e.set(req.Context(), http.MaxBytesReader(w, req.Body, alarmBytesMax)); err != nil {
+	if err := e.change(req.Context(), req.Method == http.MethodDelete, http.MaxBytesReader(w, req.Body, alarmBytesMax)); err != nil {
 		http.Error(w, "berth agent: "+err.Error(), alarmStatus(err))
 		return
 	}
@@ -91,8 +91,9 @@ func alarmStatus(err error) int {
 	return http.StatusServiceUnavailable
 }
 
-func (e *alarmEndpoint) set(ctx context.Context, body io.Reader) error {
-	target, at, err := readAlarmRequest(body)
+// change sets or ends an alarm.
+func (e *alarmEndpoint) change(ctx context.Context, end bool, body io.Reader) error {
+	target, at, err := readAlarmRequest(body, !end)
 	if err != nil {
 		return &lookupclient.Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error()}
 	}
@@ -103,11 +104,14 @@ func (e *alarmEndpoint) set(ctx context.Context, body io.Reader) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
+	if end {
+		return a.EndAlarm(ctx)
+	}
 	return a.WakeBy(ctx, at)
 }
 
 // readAlarmRequest ignores unknown fields, so that a service can add "at" to the body of any hook.
-func readAlarmRequest(body io.Reader) (target alarmTarget, at time.Time, err error) {
+func readAlarmRequest(body io.Reader, needsTime bool) (target alarmTarget, at time.Time, err error) {
 	text, err := io.ReadAll(body)
 	if err != nil {
 		return target, at, err
@@ -126,7 +130,7 @@ func readAlarmRequest(body io.Reader) (target alarmTarget, at time.Time, err err
 		return target, at, fmt.Errorf("invalid epoch %.40q: must be that of the activate hook", request.Epoch)
 	}
 	target = alarmTarget{placement.Identity{Kind: request.Kind, Key: request.Key}, placement.Epoch(epoch)}
-	if err := target.identity.Validate(); err != nil {
+	if err := target.identity.Validate(); err != nil || !needsTime {
 		return target, at, err
 	}
 	at, err = parseAlarmTime("at", request.At)

@@ -22,8 +22,14 @@ func (a *labAgent) alarmURL() string {
 // wantSet posts to the alarm endpoint, as the service would.
 func (a *labAgent) wantSet(status int, body string) {
 	a.lab.Helper()
+	a.wantAlarmCall(status, http.MethodPost, body)
+}
+
+func (a *labAgent) wantAlarmCall(status int, method, body string) {
+	a.lab.Helper()
+	req, _ := http.NewRequest(method, a.alarmURL(), strings.NewReader(body))
 	client := http.Client{Transport: &http.Transport{DialContext: a.lab.dialFrom(a.name), DisableKeepAlives: true}}
-	resp, err := client.Post(a.alarmURL(), "text/plain", strings.NewReader(body))
+	resp, err := client.Do(req)
 	if err != nil {
 		a.lab.Error(err)
 		return
@@ -111,6 +117,18 @@ func TestAlarm_OnlyNullEnds(t *testing.T) {
 		l.wantCount("alarm", len(responses)-1)
 		time.Sleep(10 * time.Second)
 		l.wantCount("alarm", len(responses))
+	})
+}
+
+func TestAlarm_Delete(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		epoch := a.startWithAlarms(func(http.ResponseWriter) {})
+		a.wantSet(http.StatusNoContent, alarmBody(epoch, millisIn(time.Second)))
+		a.wantAlarmCall(http.StatusConflict, http.MethodDelete, alarmBody(epoch+1, 0))
+		a.wantAlarmCall(http.StatusNoContent, http.MethodDelete, fmt.Sprintf(`{"kind":"doc","key":"1","epoch":"%d"}`, epoch))
+		time.Sleep(3 * time.Second)
+		l.wantCount("alarm", 0)
 	})
 }
 
