@@ -72,11 +72,11 @@ func (c *Client) ResolveAfter(ctx context.Context, id placement.Identity, epoch 
 // awaitOwner is like resolve, but retries for up to reachTimeout while no member can take id.
 func (c *Client) awaitOwner(ctx context.Context, id placement.Identity, x *resolution) (Placement, error) {
 	p, err := c.resolve(ctx, id, x)
-	if err == nil || !lacksMembers(err) {
+	if err == nil || !expectsMember(ctx, err, 0) {
 		return p, err
 	}
 	backoff, begin := newBackoffPolicy().normal, time.Now()
-	for attempts := 1; lacksMembers(err) && attempts != c.conn.config.Attempts && time.Since(begin) < reachTimeout; attempts++ {
+	for attempts := 1; expectsMember(ctx, err, time.Since(begin)) && attempts != c.conn.config.Attempts; attempts++ {
 		e, _ := errors.AsType[*Error](err)
 		last := *e // a copy, because concurrent callers share the error
 		c.conn.warnings.warn("waiting for a member", e.Reason, "identity", id.String(), "message", e.Message)
@@ -95,6 +95,14 @@ func (c *Client) awaitOwner(ctx context.Context, id placement.Identity, x *resol
 		}
 	}
 	return p, err
+}
+
+// expectsMember reports whether a caller that has waited for some time retries after err.
+func expectsMember(ctx context.Context, err error, waited time.Duration) bool {
+	if e, ok := errors.AsType[*Error](err); ok && e.Metadata[rpcinfo.ExclusionKey] == rpcinfo.ExclusionFull {
+		return waited < rpcinfo.RoomWait && rpcinfo.RoomExpected(ctx)
+	}
+	return waited < reachTimeout && lacksMembers(err)
 }
 
 // isInterruption reports whether err only indicates that ctx was done during a call.

@@ -7,10 +7,12 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/keys"
 	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -45,6 +47,16 @@ func (c *creator) admit(ctx context.Context, member *lookupclient.Member, kind s
 		c.report.warn("cannot serve --create", "error", err)
 		return nil
 	}
+	for begin := time.Now(); ; ctxtime.Sleep(ctx, rpcinfo.RoomWait/100) {
+		finish = c.reserveRoom(member)
+		if finish != nil || c.running.Err() != nil || ctx.Err() != nil || !c.keys.CanMakeRoom() || time.Since(begin) >= rpcinfo.RoomWait {
+			return finish
+		}
+	}
+}
+
+// reserveRoom returns nil if the member is full or the creator has stopped.
+func (c *creator) reserveRoom(member *lookupclient.Member) (finish func()) {
 	pending := c.pending.Add(1)
 	finish = sync.OnceFunc(func() {
 		c.pending.Add(-1)

@@ -12,6 +12,7 @@ import (
 	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/internal/httpproxy"
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/peertls"
@@ -110,7 +111,8 @@ func (f *frontend) handler(forPeers bool) http.Handler {
 		if rejected != nil {
 			f.report.respond(x, rejected.Status, rejected.Text)
 		} else if !forPeers || f.trust.Admit(x, req, to.ID.Kind) {
-			f.serve(x, req.WithContext(context.WithValue(req.Context(), accessKey{}, x)), to)
+			ctx := rpcinfo.WithRoomExpected(req.Context(), f.keys.CanMakeRoom)
+			f.serve(x, req.WithContext(context.WithValue(ctx, accessKey{}, x)), to)
 		}
 		x.returned = true
 	})

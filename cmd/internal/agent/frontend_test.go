@@ -193,12 +193,35 @@ func TestRelease_RejectedKeysStayWhileThereIsRoom(t *testing.T) {
 				l.wantOwner("a", "a1")
 			}
 			l.wantOwner("b", "")
-			for _, key := range []string{"1", "2", "3", "4"} { // each makes room for the next
-				a.want(200, "PUT", "/docs/"+key)
-				l.wantOwner(key, "a1")
+			var burst sync.WaitGroup
+			for i := range 4 {
+				burst.Go(func() { a.want(200, "PUT", fmt.Sprint("/docs/", i)) })
+			}
+			burst.Wait()
+			time.Sleep(5 * time.Second)
+			begin := time.Now()
+			if a.want(503, "PUT", "/docs/4"); time.Since(begin) > time.Second {
+				l.Errorf("a full agent without rejected keys responded after %v, want no wait", time.Since(begin))
 			}
 		})
 	}
+}
+
+func TestRelease_RejectedKeysMakeRoomForCreations(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newScriptedAgent("a1")
+		a.config.Member.Capacity = 4
+		a.start()
+		for _, key := range []string{"a", "b", "c"} {
+			a.want(401, "POST", "/docs/"+key+"?status=401")
+			l.wantOwner(key, "a1")
+		}
+		var burst sync.WaitGroup
+		for i := range 4 {
+			burst.Go(func() { a.want(200, "POST", fmt.Sprint("/docs?wait=10ms&id=", i)) })
+		}
+		burst.Wait()
+	})
 }
 
 func TestRequestMetrics(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/routes"
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -83,6 +84,18 @@ func (t *Table) needsRoom(k *kindRoom) bool {
 	return k.rejected.Len() > rejectedMax || isNearlyFull(t.counts.staying, t.config.Capacity) || isNearlyFull(k.staying, k.capacity)
 }
 
+// CanMakeRoom reports whether the table has a rejected key, or has just released one.
+func (t *Table) CanMakeRoom() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, k := range t.kinds {
+		if k.rejected.Len() > 0 {
+			return true
+		}
+	}
+	return time.Since(t.madeRoom) < rpcinfo.RoomWait
+}
+
 // Observe records the response to a request for a key. resp is nil if there was none.
 func (t *Table) Observe(a *lookupclient.Activation, to routes.Target, resp *http.Response) {
 	t.update(a, func(r *record) {
@@ -145,6 +158,7 @@ func (t *Table) settle(id placement.Identity, e *entry) {
 			oldest := k.rejected.Front().Value.(*entry)
 			if why, _ := t.reconsider(oldest); why == rejected {
 				t.release(oldest.record, why)
+				t.madeRoom = time.Now()
 			}
 		}
 	}

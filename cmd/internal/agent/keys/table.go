@@ -47,6 +47,7 @@ type Table struct {
 	counts       Counts
 	kinds        map[string]*kindRoom
 	heldArrivals uint64
+	madeRoom     time.Time // the last release of a rejected key
 }
 
 // entry is an identity. Its requests can precede an activation, or be forwarded.
