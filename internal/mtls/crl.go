@@ -140,6 +140,28 @@ func (r *revocations) retain(previous *revocations, issuers []*x509.Certificate,
 	return len(missing)
 }
 
+// droppedSince returns the serial numbers that previous revokes and r does not, in order.
+func (r *revocations) droppedSince(previous *revocations, issuers []*x509.Certificate) (serials []string) {
+	if r.digest == previous.digest {
+		return nil
+	}
+	byCA := map[string][]crl{}
+	for _, l := range r.lists {
+		ca, _ := l.ca(issuers)
+		byCA[ca] = append(byCA[ca], l)
+	}
+	for _, old := range previous.lists {
+		ca, _ := old.ca(issuers)
+		for _, entry := range old.RevokedCertificateEntries {
+			if !slices.ContainsFunc(byCA[ca], func(l crl) bool { return l.serials[entry.SerialNumber.Text(16)] }) {
+				serials = append(serials, fmt.Sprintf("%X", entry.SerialNumber.Bytes()))
+			}
+		}
+	}
+	slices.Sort(serials)
+	return slices.Compact(serials)
+}
+
 // check returns an error that wraps [ErrRevoked] if a certificate in a verified chain is revoked.
 // Its prefix makes [Failed] report it.
 func (r *revocations) check(chain []*x509.Certificate, adopted []crl) error {

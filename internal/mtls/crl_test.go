@@ -8,6 +8,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -135,15 +136,25 @@ func TestCRL_OlderList(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var dropped string
+	server.Configure(server.roles, func(message string, args ...any) {
+		if strings.Contains(message, "drops revocations") {
+			dropped += fmt.Sprint(args[len(args)-1])
+		}
+	})
 	for _, tt := range []struct {
-		number     int64
-		incomplete string
-	}{{4, "lacks 1 "}, {5, "lacks 1 "}, {6, ""}} {
+		number              int64
+		incomplete, dropped string
+	}{{4, "lacks 1 ", ""}, {5, "lacks 1 ", ""}, {6, "", fmt.Sprintf("%X", serialOf(alice).Bytes())}, {7, "", ""}} {
+		dropped = ""
 		install(tt.number, bob)
 		if err := server.ForceReload(); err != nil {
 			t.Fatal(err)
 		}
 		wantError(t, "IncompleteCRL", server.Status().IncompleteCRL, tt.incomplete)
+		if dropped != tt.dropped {
+			t.Errorf("list %d: got a warning about the serial numbers %q, want %q", tt.number, dropped, tt.dropped)
+		}
 		if err, _ := handshake(t, server, alice, Members, "s1:1"); errors.Is(err, ErrRevoked) != (tt.incomplete != "") {
 			t.Errorf("list %d: got %v for the client that list 5 revoked, want ErrRevoked until a newer list", tt.number, err)
 		}

@@ -105,8 +105,8 @@ func OpenWithCRL(f Files, crl string) (*Keys, error) {
 	return k, s.err
 }
 
-// Configure sets how the roles of peers are determined, and the function that logs why connections
-// were closed. Call it before k is used.
+// Configure sets how the roles of peers are determined, and the function that logs closed
+// connections and problems of the files. Call it before k is used.
 func (k *Keys) Configure(roles role.Policy, warn func(message string, args ...any)) {
 	if k != nil {
 		k.roles, k.warn = roles, warn

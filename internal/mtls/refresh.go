@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -89,8 +90,10 @@ func (k *Keys) refresh(force bool) *fileState {
 func (k *Keys) checkUntil(timeout <-chan time.Time, force bool) *fileState {
 	result, abandoned := make(chan *fileState), make(chan struct{})
 	go func() {
-		s := k.state.Load().check(k.files, k.crl, force)
+		previous := k.state.Load()
+		s := previous.check(k.files, k.crl, force)
 		k.state.Store(s)
+		k.reportDropped(previous, s)
 		select {
 		case result <- s:
 		case <-abandoned:
@@ -105,6 +108,18 @@ func (k *Keys) checkUntil(timeout <-chan time.Time, force bool) *fileState {
 		k.hung.Store(true)
 		close(abandoned)
 		return nil
+	}
+}
+
+// loggedSerialsMax limits the serial numbers in one line of the log.
+const loggedSerialsMax = 100
+
+// reportDropped logs the revocations that a new CRL file has lifted. The file applies nevertheless,
+// because many CAs drop expired certificates from their lists.
+func (k *Keys) reportDropped(previous, s *fileState) {
+	if serials := s.revocations.droppedSince(previous.revocations, s.credentials.issuers); len(serials) > 0 {
+		k.warn("the new CRL drops revocations; revoke those certificates again, unless they have expired or their CA is retired",
+			"path", k.crl, "count", len(serials), "serials", strings.Join(serials[:min(len(serials), loggedSerialsMax)], ","))
 	}
 }
 
