@@ -17,6 +17,8 @@ const (
 	configFlag = "config"
 	// configBytesMax limits a configuration file. A real one has a few hundred bytes.
 	configBytesMax = 1 << 20
+	// configErrorsMax limits the errors that are reported for one file.
+	configErrorsMax = 10
 	// configSource is the annotation of a flag that the file has set. Its value is "FILE, line N".
 	configSource = "berth_config_source"
 )
@@ -33,7 +35,7 @@ func IsConfigKey(f *pflag.Flag) bool {
 }
 
 // applyConfigFile sets the flags that are still unset from the file in --config, if there is one.
-// It reports all problems together.
+// It reports up to configErrorsMax problems together.
 func applyConfigFile(flags *pflag.FlagSet) error {
 	config := flags.Lookup(configFlag)
 	if config == nil || config.Value.String() == "" {
@@ -66,6 +68,10 @@ func visitConfigKeys(flags *pflag.FlagSet, path string, pairs []*yaml.Node, visi
 	for i := 0; i < len(pairs); i += 2 {
 		key, value := pairs[i], pairs[i+1]
 		source := fmt.Sprintf("%s, line %d", path, key.Line)
+		if len(errs) == configErrorsMax {
+			errs = append(errs, fmt.Errorf("%s: too many errors; the rest of the file was not checked", source))
+			break
+		}
 		f := flags.Lookup(key.Value)
 		switch {
 		case f == nil || !IsConfigKey(f):

@@ -111,6 +111,7 @@ func TestConfigFile_Errors(t *testing.T) {
 		"join:\n\t- a:1":                 "line 2",
 		"expect: 3\n---\nexpect: 4":      "line 3: the file has a second YAML document",
 		"data-dir: caf\xe9\n":            "UTF-8",
+		strings.Repeat("a: 1\n", 1000):   "line 11: too many errors",
 		strings.Repeat("#", 1<<20+1):     "larger than 1 MiB",
 	} {
 		if got := runWithConfig(t, content); !strings.Contains(got, want) || !strings.HasSuffix(got, "status 2") {
