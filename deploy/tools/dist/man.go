@@ -43,6 +43,9 @@ type definition struct{ term, text string }
 
 var definitionLine = regexp.MustCompile(`(?m)^ +(\S.*?)  +(\S.*)$`)
 
+// continuation is a line break in a flag's text. The flags themselves are indented by up to six spaces.
+var continuation = regexp.MustCompile(`\n {7,}`)
+
 // commandLine differs from definitionLine, because one space may follow the longest command.
 var commandLine = regexp.MustCompile(`(?m)^  (\S+) +(\S.*)$`)
 
@@ -62,8 +65,8 @@ func parseHelp(text string) (h help, _ error) {
 			h.examples = body
 		case title == "Aliases":
 			h.description += "\n\nAliases: " + strings.TrimSpace(body)
-		case strings.HasSuffix(title, "Flags"):
-			for _, m := range definitionLine.FindAllStringSubmatch(body, -1) {
+		case strings.HasPrefix(strings.TrimSpace(body), "-"): // a group of flags
+			for _, m := range definitionLine.FindAllStringSubmatch(continuation.ReplaceAllString(body, " "), -1) {
 				h.flags = append(h.flags, definition{m[1], m[2]})
 			}
 		default: // a group of commands

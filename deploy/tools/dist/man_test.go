@@ -25,9 +25,10 @@ Running berth:
   help       Help about any command
   rebalancer Control it
 
-Flags:
+Other flags:
   -h, --help           help for x
-      --data-dir dir   data directory
+      --data-dir dir   data
+                       directory
 
 Use "berth x [command] --help" for more information about a command.
 `)
