@@ -2,15 +2,13 @@ package raftnode
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/raftnode/internal/diagnosis"
 	"github.com/berth/berth/raftnode/internal/peerv1"
 	"github.com/berth/berth/raftnode/internal/raftgroup"
@@ -66,11 +64,10 @@ func (n *Node) sharedSettings() map[string]string {
 		return settings
 	}
 	trust := n.keys.Trust()
-	grants := slices.Compact(slices.Sorted(slices.Values(c.Grants)))
 	settings["tls-ca"] = trust.CAs
 	settings["tls-crl"] = trust.Revoked
 	settings["require-roles"] = fmt.Sprint(c.RequireRoles)
-	settings["grant"] = fmt.Sprintf("%d granted, hash %.8x", len(grants), sha256.Sum256([]byte(strings.Join(grants, "\n"))))
+	settings["grant"] = role.SummarizeGrants(c.Grants)
 	return settings
 }
 

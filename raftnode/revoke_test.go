@@ -131,3 +131,36 @@ func TestRevoke_ServerLeftBehind(t *testing.T) {
 		}
 	})
 }
+
+// If only a server's own file revokes it, the status names the cause as soon as it is unreachable.
+func TestRevoke_OwnFile(t *testing.T) {
+	var files mtls.Files
+	nodetest.WithRoles(t, 3, func(c *raftnode.Config) {
+		if c.Name == "s3" {
+			files = c.TLS
+			useCRL(c)
+		}
+	}, func(t *testing.T, c *nodetest.RoleCluster) {
+		reader := apiv1.NewClusterClient(c.Caller(c.Servers[0], c.Issue("reader", mtls.Profile{Role: role.Reader})))
+		time.Sleep(3 * time.Second)
+		own, err := mtls.ReadCertificate(files.Cert)
+		if err == nil {
+			_, err = c.Authority.Revoke(own.SerialNumber)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		var problems string
+		for range 60 {
+			time.Sleep(100 * time.Millisecond)
+			s, _ := reader.Status(t.Context(), &apiv1.StatusRequest{}) // fails during an election
+			problems = strings.Join(s.GetProblems(), "; ")
+			if problems != "" && !strings.Contains(problems, "is revoked") {
+				t.Fatalf("got the problems %q, want the revocation among them", problems)
+			}
+		}
+		if !strings.Contains(problems, "s3 is not reachable") {
+			t.Errorf("got the problems %q, want s3 to be unreachable", problems)
+		}
+	})
+}

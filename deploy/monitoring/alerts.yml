@@ -331,9 +331,10 @@ groups:
               * on (namespace, job, instance) group_left (crl)
               label_replace(berth_setting_info{setting="tls-crl"}, "crl", "$1", "value", "(.*)")))
           and on () last_over_time(berth_setting_info{setting="tls-ca"}[10m])
+          or count by (namespace, job, instance) (berth_agent_trust_weaker == 1)
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "The agent {{ $labels.instance }} has other CAs or revocations than the servers."
+          summary: "The agent {{ $labels.instance }} has other CAs, roles or revocations than the servers."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttrustdiffers

@@ -336,7 +336,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: docs, instance: a1}
             exp_annotations:
-              summary: The agent a1 has other CAs or revocations than the servers.
+              summary: The agent a1 has other CAs, roles or revocations than the servers.
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttrustdiffers
       - alertname: BerthAgentTLSFilesUnusable
         eval_time: 2m
@@ -345,3 +345,19 @@ tests:
             exp_annotations:
               summary: The agent a2 cannot use its TLS files.
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttlsfilesunusable
+
+  - name: an agent's weaker roles alert, unless they last only for a rollout
+    interval: 1m
+    input_series:
+      - series: 'berth_agent_trust_weaker{job="docs", instance="a1"}'
+        values: 1+0x20
+      - series: 'berth_agent_trust_weaker{job="docs", instance="a2"}'
+        values: 1+0x10 0+0x10
+    alert_rule_test:
+      - alertname: BerthAgentTrustDiffers
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: docs, instance: a1}
+            exp_annotations:
+              summary: The agent a1 has other CAs, roles or revocations than the servers.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttrustdiffers

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/berth/berth/internal/role"
@@ -67,6 +68,15 @@ type Trust struct{ CAs, Revoked string }
 func (k *Keys) Trust() Trust {
 	s := k.state.Load()
 	return Trust{CAs: s.credentials.summary, Revoked: s.revocations.summary}
+}
+
+// MayLackRevocations compares two values of [Trust.Revoked]. It reports whether the process with own
+// may miss a revocation of the other, or has no file to receive one.
+func MayLackRevocations(own, other string) bool {
+	if own == other || other == noRevocations.summary {
+		return false
+	}
+	return own == noRevocations.summary || !strings.HasPrefix(other, "0 ")
 }
 
 // Problem reloads the files if they have changed. It returns why they cannot be loaded, or why the

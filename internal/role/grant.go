@@ -1,6 +1,7 @@
 package role
 
 import (
+	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -49,4 +50,10 @@ func (g Grant) Matches(c *x509.Certificate) bool {
 		return true
 	}
 	return g.uris && slices.ContainsFunc(c.URIs, func(u *url.URL) bool { return g.exact.MatchString(u.String()) })
+}
+
+// SummarizeGrants returns the number of distinct grants and a hash of them, whatever their order.
+func SummarizeGrants(grants []string) string {
+	grants = slices.Compact(slices.Sorted(slices.Values(grants)))
+	return fmt.Sprintf("%d granted, hash %.8x", len(grants), sha256.Sum256([]byte(strings.Join(grants, "\n"))))
 }

@@ -11225,7 +11225,10 @@ type ServerStatusResponse struct {
 	// no leader.
 	Servers []*ServerInfo `protobuf:"bytes,51,rep,name=servers,proto3" json:"servers,omitempty"`
 	// What keeps this server from forming or joining its cluster, each with the next step.
-	Problems      []string `protobuf:"bytes,52,rep,name=problems,proto3" json:"problems,omitempty"`
+	Problems []string `protobuf:"bytes,52,rep,name=problems,proto3" json:"problems,omitempty"`
+	// The settings that must be equal on all servers, by flag, as in the metric berth_setting_info.
+	// Empty if the server is too old to report them.
+	Settings      map[string]string `protobuf:"bytes,53,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11410,6 +11413,13 @@ func (x *ServerStatusResponse) GetServers() []*ServerInfo {
 func (x *ServerStatusResponse) GetProblems() []string {
 	if x != nil {
 		return x.Problems
+	}
+	return nil
+}
+
+func (x *ServerStatusResponse) GetSettings() map[string]string {
+	if x != nil {
+		return x.Settings
 	}
 	return nil
 }
@@ -15002,7 +15012,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15014,7 +15024,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15071,7 +15081,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15083,7 +15093,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15159,7 +15169,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15171,7 +15181,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15218,7 +15228,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15230,7 +15240,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15297,7 +15307,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15309,7 +15319,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15386,7 +15396,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15398,7 +15408,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15476,7 +15486,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15488,7 +15498,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15541,7 +15551,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15553,7 +15563,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15612,7 +15622,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15624,7 +15634,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16564,7 +16574,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"read_lease\x18\v \x01(\v2\x19.google.protobuf.DurationR\treadLease\x12#\n" +
 	"\rfeature_level\x18F \x01(\rR\ffeatureLevel\"8\n" +
 	"\x13ServerStatusRequest\x12!\n" +
-	"\flist_servers\x182 \x01(\bR\vlistServers\"\xfb\x05\n" +
+	"\flist_servers\x182 \x01(\bR\vlistServers\"\x82\a\n" +
 	"\x14ServerStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x18\n" +
@@ -16592,7 +16602,11 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"generation\x182 \x01(\rH\x00R\n" +
 	"generation\x88\x01\x01\x12.\n" +
 	"\aservers\x183 \x03(\v2\x14.berth.v1.ServerInfoR\aservers\x12\x1a\n" +
-	"\bproblems\x184 \x03(\tR\bproblemsB\r\n" +
+	"\bproblems\x184 \x03(\tR\bproblems\x12H\n" +
+	"\bsettings\x185 \x03(\v2,.berth.v1.ServerStatusResponse.SettingsEntryR\bsettings\x1a;\n" +
+	"\rSettingsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
 	"\v_generation\"\x11\n" +
 	"\x0fDiscoverRequest\"?\n" +
 	"\x10DiscoverResponse\x12+\n" +
@@ -17093,7 +17107,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 193)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 194)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -17294,47 +17308,48 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	nil,                                // 196: berth.v1.Join.IdleTimeoutMsEntry
 	nil,                                // 197: berth.v1.Resume.MaxActivatingEntry
 	nil,                                // 198: berth.v1.Resume.IdleTimeoutMsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 199: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 200: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 201: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 202: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 203: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 204: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 205: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 206: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 207: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 208: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 209: google.protobuf.Duration
+	nil,                                // 199: berth.v1.ServerStatusResponse.SettingsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 200: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 201: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 202: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 203: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 204: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 205: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 206: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 207: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 208: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 209: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 210: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	208, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	209, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	209, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	209, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	210, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	210, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
 	189, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	209, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	210, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	209, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	210, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	208, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	208, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	208, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	208, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	209, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	209, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	209, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	209, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
 	190, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	208, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	209, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	41,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	44,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	209, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	209, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	209, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	210, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	210, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	210, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	209, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	210, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -17352,11 +17367,11 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	209, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	210, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	209, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	210, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -17366,12 +17381,12 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	24,  // 56: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
 	16,  // 57: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	29,  // 58: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	208, // 59: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	209, // 59: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	2,   // 60: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
 	41,  // 61: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	19,  // 62: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	208, // 63: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	209, // 64: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	209, // 63: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	210, // 64: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	2,   // 65: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
 	44,  // 66: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	19,  // 67: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
@@ -17379,7 +17394,7 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	19,  // 69: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
 	191, // 70: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 71: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	209, // 72: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	210, // 72: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	2,   // 73: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
 	49,  // 74: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	19,  // 75: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
@@ -17389,17 +17404,17 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 79: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	49,  // 80: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	19,  // 81: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	209, // 82: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	210, // 82: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	19,  // 83: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	19,  // 84: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
 	61,  // 85: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
 	61,  // 86: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	208, // 87: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	208, // 88: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	209, // 87: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	209, // 88: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	2,   // 89: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
 	63,  // 90: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	19,  // 91: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	209, // 92: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	210, // 92: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	28,  // 93: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	63,  // 94: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	16,  // 95: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
@@ -17407,32 +17422,32 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 97: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 98: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
 	192, // 99: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	209, // 100: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	210, // 100: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	2,   // 101: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
 	70,  // 102: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	19,  // 103: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	28,  // 104: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
 	193, // 105: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	209, // 106: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	210, // 106: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	70,  // 107: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	19,  // 108: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	209, // 109: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	210, // 109: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
 	75,  // 110: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	78,  // 111: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
 	19,  // 112: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
 	4,   // 113: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
 	194, // 114: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	209, // 115: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	210, // 115: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
 	28,  // 116: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
 	75,  // 117: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	19,  // 118: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	209, // 119: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	209, // 120: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	209, // 121: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	210, // 119: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	210, // 120: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	210, // 121: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	28,  // 122: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	81,  // 123: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	19,  // 124: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	209, // 125: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	210, // 125: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	86,  // 126: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 127: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	19,  // 128: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -17442,22 +17457,22 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	93,  // 132: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	5,   // 133: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	6,   // 134: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	209, // 135: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	208, // 136: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	210, // 135: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	209, // 136: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
 	5,   // 137: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	209, // 138: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	209, // 139: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	210, // 138: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	210, // 139: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	28,  // 140: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	209, // 141: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	209, // 142: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	210, // 141: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	210, // 142: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	19,  // 143: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	209, // 144: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	210, // 144: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	86,  // 145: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 146: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 147: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	28,  // 148: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	92,  // 149: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	209, // 150: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	210, // 150: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	19,  // 151: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	2,   // 152: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
 	92,  // 153: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
@@ -17506,8 +17521,8 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	127, // 196: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
 	131, // 197: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
 	135, // 198: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	209, // 199: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	209, // 200: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	210, // 199: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	210, // 200: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
 	153, // 201: berth.v1.Alive.servers:type_name -> berth.v1.Servers
 	106, // 202: berth.v1.Activate.held:type_name -> berth.v1.Held
 	106, // 203: berth.v1.Owned.held:type_name -> berth.v1.Held
@@ -17525,188 +17540,189 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	24,  // 215: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
 	143, // 216: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
 	145, // 217: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	208, // 218: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	209, // 218: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
 	147, // 219: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
 	144, // 220: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
 	146, // 221: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
 	8,   // 222: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
 	1,   // 223: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	209, // 224: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	210, // 224: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
 	1,   // 225: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	208, // 226: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	209, // 227: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	209, // 228: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	209, // 226: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	210, // 227: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	210, // 228: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
 	148, // 229: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	153, // 230: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	19,  // 231: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 232: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 233: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	199, // 234: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	49,  // 235: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	70,  // 236: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	164, // 237: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	164, // 238: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	164, // 239: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	200, // 240: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	200, // 241: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	201, // 242: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	202, // 243: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	167, // 244: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 245: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	93,  // 246: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	93,  // 247: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 248: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 249: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 250: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	167, // 251: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	201, // 252: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	202, // 253: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	203, // 254: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	204, // 255: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	205, // 256: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	206, // 257: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	172, // 258: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 259: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 260: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 261: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	175, // 262: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 263: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	208, // 264: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 265: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 266: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	179, // 267: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	180, // 268: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	181, // 269: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	178, // 270: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	208, // 271: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 272: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 273: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	49,  // 274: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	92,  // 275: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	81,  // 276: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	70,  // 277: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	63,  // 278: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	208, // 279: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 280: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	49,  // 281: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 282: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	63,  // 283: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	208, // 284: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	184, // 285: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	183, // 286: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	184, // 287: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 288: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 289: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	94,  // 290: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	98,  // 291: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	188, // 292: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 293: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	187, // 294: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	186, // 295: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 296: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 297: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 298: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 299: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	95,  // 300: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	99,  // 301: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	70,  // 302: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	70,  // 303: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	207, // 304: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 305: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 306: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 307: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 308: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 309: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 310: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 311: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	42,  // 312: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	45,  // 313: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	47,  // 314: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	173, // 315: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	176, // 316: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	50,  // 317: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	52,  // 318: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	54,  // 319: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	56,  // 320: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	58,  // 321: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	107, // 322: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	60,  // 323: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	64,  // 324: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	66,  // 325: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	68,  // 326: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	71,  // 327: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	73,  // 328: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	76,  // 329: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	79,  // 330: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	82,  // 331: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	84,  // 332: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	87,  // 333: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	89,  // 334: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	94,  // 335: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	96,  // 336: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	98,  // 337: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	100, // 338: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	102, // 339: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	104, // 340: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	141, // 341: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	149, // 342: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	151, // 343: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	154, // 344: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	156, // 345: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	158, // 346: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	160, // 347: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	162, // 348: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	182, // 349: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 350: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 351: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 352: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 353: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 354: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 355: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 356: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	43,  // 357: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	46,  // 358: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	48,  // 359: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	174, // 360: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	177, // 361: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	51,  // 362: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	53,  // 363: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	55,  // 364: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	57,  // 365: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	59,  // 366: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	122, // 367: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	62,  // 368: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	65,  // 369: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	67,  // 370: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	69,  // 371: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	72,  // 372: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	74,  // 373: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	77,  // 374: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	80,  // 375: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	83,  // 376: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	85,  // 377: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	88,  // 378: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	90,  // 379: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	95,  // 380: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	97,  // 381: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	99,  // 382: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	101, // 383: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	103, // 384: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	105, // 385: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	142, // 386: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	150, // 387: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	152, // 388: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	155, // 389: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	157, // 390: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	159, // 391: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	161, // 392: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	163, // 393: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	185, // 394: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	350, // [350:395] is the sub-list for method output_type
-	305, // [305:350] is the sub-list for method input_type
-	305, // [305:305] is the sub-list for extension type_name
-	305, // [305:305] is the sub-list for extension extendee
-	0,   // [0:305] is the sub-list for field type_name
+	199, // 230: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	153, // 231: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	19,  // 232: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 233: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 234: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	200, // 235: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	49,  // 236: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	70,  // 237: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	164, // 238: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	164, // 239: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	164, // 240: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	201, // 241: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	201, // 242: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	202, // 243: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	203, // 244: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	167, // 245: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 246: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	93,  // 247: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	93,  // 248: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 249: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 250: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 251: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	167, // 252: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	202, // 253: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	203, // 254: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	204, // 255: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	205, // 256: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	206, // 257: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	207, // 258: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	172, // 259: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 260: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 261: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 262: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	175, // 263: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 264: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	209, // 265: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 266: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 267: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	179, // 268: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	180, // 269: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	181, // 270: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	178, // 271: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	209, // 272: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 273: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 274: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	49,  // 275: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	92,  // 276: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	81,  // 277: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	70,  // 278: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	63,  // 279: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	209, // 280: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 281: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	49,  // 282: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 283: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	63,  // 284: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	209, // 285: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	184, // 286: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	183, // 287: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	184, // 288: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 289: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 290: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	94,  // 291: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	98,  // 292: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	188, // 293: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 294: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	187, // 295: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	186, // 296: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 297: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 298: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 299: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 300: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	95,  // 301: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	99,  // 302: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	70,  // 303: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	70,  // 304: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	208, // 305: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 306: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 307: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 308: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 309: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 310: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 311: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 312: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	42,  // 313: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	45,  // 314: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	47,  // 315: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	173, // 316: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	176, // 317: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	50,  // 318: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	52,  // 319: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	54,  // 320: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	56,  // 321: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	58,  // 322: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	107, // 323: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	60,  // 324: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	64,  // 325: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	66,  // 326: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	68,  // 327: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	71,  // 328: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	73,  // 329: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	76,  // 330: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	79,  // 331: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	82,  // 332: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	84,  // 333: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	87,  // 334: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	89,  // 335: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	94,  // 336: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	96,  // 337: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	98,  // 338: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	100, // 339: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	102, // 340: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	104, // 341: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	141, // 342: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	149, // 343: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	151, // 344: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	154, // 345: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	156, // 346: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	158, // 347: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	160, // 348: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	162, // 349: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	182, // 350: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 351: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 352: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 353: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 354: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 355: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 356: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 357: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	43,  // 358: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	46,  // 359: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	48,  // 360: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	174, // 361: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	177, // 362: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	51,  // 363: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	53,  // 364: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	55,  // 365: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	57,  // 366: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	59,  // 367: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	122, // 368: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	62,  // 369: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	65,  // 370: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	67,  // 371: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	69,  // 372: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	72,  // 373: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	74,  // 374: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	77,  // 375: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	80,  // 376: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	83,  // 377: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	85,  // 378: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	88,  // 379: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	90,  // 380: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	95,  // 381: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	97,  // 382: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	99,  // 383: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	101, // 384: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	103, // 385: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	105, // 386: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	142, // 387: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	150, // 388: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	152, // 389: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	155, // 390: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	157, // 391: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	159, // 392: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	161, // 393: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	163, // 394: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	185, // 395: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	351, // [351:396] is the sub-list for method output_type
+	306, // [306:351] is the sub-list for method input_type
+	306, // [306:306] is the sub-list for extension type_name
+	306, // [306:306] is the sub-list for extension extendee
+	0,   // [0:306] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -17758,7 +17774,7 @@ func file_lookupclient_apiv1_berth_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   193,
+			NumMessages:   194,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/sdnotify"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/runrecord"
 	"github.com/berth/berth/lookupclient"
@@ -35,6 +36,7 @@ func reapCommand(a *cli.App) *cobra.Command {
 			defer cancel()
 			reaper := &runrecord.Reaper{Dir: dir, Declare: c.DeclareStopped}
 			reaping.Go(func() { reaper.Run(ctx) })
+			sdnotify.New(log.Warn).Ready() // members that start after the reaper need only its directory
 			return probeCluster(ctx, c, log)
 		})
 	})

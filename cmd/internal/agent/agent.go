@@ -23,6 +23,7 @@ import (
 	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/internal/runrecord"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/peertls"
 )
 
@@ -46,9 +47,10 @@ type Agent struct {
 	linger   *linger
 	runDir   *runrecord.Dir // nil without --run-dir
 
-	front    *frontend
-	servers  map[*http.Server]net.Listener
-	rejected atomic.Bool // the cluster rejects this gateway
+	front     *frontend
+	servers   map[*http.Server]net.Listener
+	listening atomic.Bool // front is set, and all ports are open
+	rejected  atomic.Bool // the cluster rejects this gateway
 }
 
 // New returns an agent. Its error lists the invalid settings, by the names of their flags. A write
@@ -93,6 +95,10 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 	peerAddress, err := a.listen(running, trust, stop)
 	if err != nil {
 		return err
+	}
+	a.listening.Store(true)
+	if trust != nil {
+		go a.compareTrust(running, apiv1.NewClusterClient(client.Conn()), trust)
 	}
 	if a.config.isGateway() {
 		err = a.watchCluster(running, client)
@@ -211,18 +217,35 @@ func (a *Agent) adminHandler(ctx context.Context) http.Handler {
 	mux.Handle("GET /metrics", promhttp.HandlerFor(a.report.registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok\n") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		switch {
-		case ctx.Err() != nil:
-			http.Error(w, "the agent is shutting down", http.StatusServiceUnavailable)
-		case a.rejected.Load():
-			http.Error(w, "the cluster rejects this gateway", http.StatusServiceUnavailable)
-		case !a.config.isGateway() && a.front.backend.Load().proxy == nil:
-			http.Error(w, "the service is not ready", http.StatusServiceUnavailable)
-		case !a.config.isGateway() && a.front.memberState().LeaseLeft <= 0:
-			http.Error(w, "the member has not joined the cluster", http.StatusServiceUnavailable)
-		default:
-			_, _ = io.WriteString(w, "ok\n")
+		if err := a.Ready(ctx); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
 		}
+		_, _ = io.WriteString(w, "ok\n")
 	})
 	return mux
 }
+
+var errNotJoined = errors.New("the member has not joined the cluster")
+
+// Ready returns why the agent should get no requests, or nil. ctx is that of [Agent.Run].
+func (a *Agent) Ready(ctx context.Context) error {
+	switch {
+	case ctx.Err() != nil:
+		return errors.New("the agent is shutting down")
+	case !a.listening.Load():
+		return errors.New("the agent is starting")
+	case a.rejected.Load():
+		return errors.New("the cluster rejects this gateway")
+	case a.config.isGateway():
+		return nil
+	case a.front.backend.Load().proxy == nil:
+		return errors.New("the service is not ready")
+	case a.front.memberState().LeaseLeft <= 0:
+		return errNotJoined
+	}
+	return nil
+}
+
+// WaitsForPeers reports whether the agent lacks only a lease to be ready.
+func (a *Agent) WaitsForPeers() bool { return errors.Is(a.Ready(context.Background()), errNotJoined) }

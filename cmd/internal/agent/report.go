@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -36,6 +37,8 @@ type reporter struct {
 	waiting                        prometheus.Gauge
 	cut                            prometheus.Counter
 	created, released              *prometheus.CounterVec
+
+	weakerTrust atomic.Bool // the result of compareTrust
 }
 
 func newReporter(logger *slog.Logger) *reporter {

@@ -1,12 +1,23 @@
 package agent
 
 import (
+	"context"
 	"log/slog"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/peertls"
 )
+
+// trustInterval is how often an agent compares its roles and revocations with a server's.
+const trustInterval = time.Minute
 
 // OpenTrust loads the files that secure the connections between agents. It returns nil without TLS.
 func (c *Config) OpenTrust(log *slog.Logger) (*peertls.Trust, error) {
@@ -19,6 +30,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	descUsable = desc("berth_agent_tls_files_usable", "0 if the TLS files cannot be loaded or the CRL is outdated, otherwise 1.")
+	descWeaker = desc("berth_agent_trust_weaker", "1 if the agent's roles or revocations may admit a certificate that the servers reject, otherwise 0.")
 	descTrust  = desc("berth_agent_trust_info", "1 for the CAs and revocations in force, summarized as by the servers. The labels are empty without TLS.", "ca", "crl")
 )
 
@@ -32,7 +44,50 @@ func (r *reporter) addTrustMetrics(trust *peertls.Trust) {
 			usable = 0
 			r.warn("the TLS files have a problem", "error", s.Problem)
 		}
+		weaker := 0.0
+		if r.weakerTrust.Load() {
+			weaker = 1
+		}
+		ch <- prometheus.MustNewConstMetric(descWeaker, prometheus.GaugeValue, weaker)
 		ch <- prometheus.MustNewConstMetric(descUsable, prometheus.GaugeValue, usable)
 		ch <- prometheus.MustNewConstMetric(descTrust, prometheus.GaugeValue, 1, s.CAs, s.Revoked)
 	}))
+}
+
+// compareTrust reports in the log and in a metric if the agent may accept a certificate that the
+// servers reject. It returns when ctx is done.
+func (a *Agent) compareTrust(ctx context.Context, cluster apiv1.ClusterClient, trust *peertls.Trust) {
+	var reported []string
+	for running := true; running; running = ctxtime.Wait(ctx, trustInterval) {
+		server, err := cluster.ServerStatus(ctx, &apiv1.ServerStatusRequest{})
+		if err != nil {
+			continue // the member or the gateway reports that
+		}
+		weaker := a.config.weakerFlags(trust.Status().Revoked, server.Settings)
+		if len(weaker) > 0 && !slices.Equal(weaker, reported) {
+			a.report.log.Warn("this agent may accept certificates that the servers reject; give it their settings", "flags", strings.Join(weaker, " "), "server", server.Name)
+		}
+		a.report.weakerTrust.Store(len(weaker) > 0)
+		reported = weaker
+	}
+}
+
+// weakerFlags returns the flags that differ from a server's settings, unless the difference can only
+// make the agent stricter. revoked summarizes the agent's revocations.
+func (c *Config) weakerFlags(revoked string, server map[string]string) (flags []string) {
+	if len(server) == 0 { // up to 0.4.0
+		return nil
+	}
+	if server["require-roles"] == "true" && !c.RequireRoles {
+		flags = append(flags, "--require-roles")
+	}
+	agentNeedsStatedRole := c.RequireRoles && len(c.Grants) == 0
+	serverAdmitsAll := server["require-roles"] == "false" && server["grant"] == role.SummarizeGrants(nil)
+	if server["grant"] != role.SummarizeGrants(c.Grants) && !agentNeedsStatedRole && !serverAdmitsAll {
+		flags = append(flags, "--grant")
+	}
+	if mtls.MayLackRevocations(revoked, server["tls-crl"]) {
+		flags = append(flags, "--tls-crl")
+	}
+	return flags
 }

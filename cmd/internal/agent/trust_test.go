@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"math/big"
@@ -13,8 +14,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"google.golang.org/grpc"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 // The metrics follow the CRL file, even if the agent has no connection.
@@ -48,5 +52,70 @@ func TestTrustMetrics(t *testing.T) {
 		check("new list", err, "1")
 		check("empty file", os.Truncate(config.CRLFile, 0), "0")
 		check("old copy", os.WriteFile(config.CRLFile, old, 0o600), "0")
+	})
+}
+
+func TestTrust_WeakerFlags(t *testing.T) {
+	const empty, one, other = "0 revoked, hash e3", "1 revoked, hash 01", "1 revoked, hash 02"
+	server := func(required, crl string, grants ...string) map[string]string {
+		return map[string]string{"require-roles": required, "tls-crl": crl, "grant": role.SummarizeGrants(grants)}
+	}
+	granting := Config{RequireRoles: true, Grants: []string{"client=a", "member=b"}}
+	for name, tt := range map[string]struct {
+		agent   Config
+		revoked string
+		server  map[string]string
+		want    string
+	}{
+		"equal":               {granting, one, server("true", one, "member=b", "client=a"), ""},
+		"older server":        {Config{}, "none", nil, ""},
+		"no flags":            {Config{}, "none", server("true", empty), "--require-roles --tls-crl"},
+		"other list":          {Config{}, other, server("false", one), "--tls-crl"},
+		"more grants":         {granting, one, server("true", one, "client=a"), "--grant"},
+		"lacks a demotion":    {Config{}, one, server("false", one, "reader=a"), "--grant"},
+		"stricter, no grants": {Config{RequireRoles: true}, one, server("true", empty, "admin=a"), ""},
+		"lax server":          {granting, one, server("false", "none"), ""},
+	} {
+		if got := strings.Join(tt.agent.weakerFlags(tt.revoked, tt.server), " "); got != tt.want {
+			t.Errorf("%s: got %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
+// scriptedServer responds with the next value of --require-roles. It fails if that is empty.
+type scriptedServer struct {
+	apiv1.ClusterClient
+	required chan string
+}
+
+func (s scriptedServer) ServerStatus(context.Context, *apiv1.ServerStatusRequest, ...grpc.CallOption) (*apiv1.ServerStatusResponse, error) {
+	if required := <-s.required; required != "" {
+		return &apiv1.ServerStatusResponse{Settings: map[string]string{"require-roles": required, "grant": role.SummarizeGrants(nil)}}, nil
+	}
+	return nil, errors.New("unavailable")
+}
+
+func TestTrust_Comparison(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		a := &Agent{report: newReporter(slog.New(slog.NewTextHandler(&log, nil)))}
+		a.report.addTrustMetrics(nil)
+		server := scriptedServer{required: make(chan string)}
+		go a.compareTrust(t.Context(), server, nil)
+		for i, step := range []struct {
+			required, metric string
+			warnings         int
+		}{{"", "0", 0}, {"true", "1", 1}, {"", "1", 1}, {"true", "1", 1}, {"false", "0", 1}, {"true", "1", 2}} {
+			server.required <- step.required
+			synctest.Wait()
+			w := httptest.NewRecorder()
+			promhttp.HandlerFor(a.Metrics(), promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+			if want := "\nberth_agent_trust_weaker " + step.metric; !strings.Contains(w.Body.String(), want) {
+				t.Errorf("step %d: the metrics lack %q", i, want)
+			}
+			if got := strings.Count(log.String(), "flags=--require-roles"); got != step.warnings {
+				t.Errorf("step %d: got %d warnings, want %d", i, got, step.warnings)
+			}
+		}
 	})
 }

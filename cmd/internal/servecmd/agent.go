@@ -18,6 +18,7 @@ import (
 	"github.com/berth/berth/cmd/internal/agent"
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/sdnotify"
 	"github.com/berth/berth/cmd/internal/telemetry"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -186,6 +187,7 @@ func (g *agentCmd) run(ctx context.Context, flags *pflag.FlagSet) error {
 	if g.config.Member.Linger > 0 {
 		onSecondStopSignal(a.EndLinger)
 	}
+	go sdnotify.New(logger.Warn).ReportStart(running, a)
 	err = g.WithCachingClient(agentCacheSize, logger, func(c *lookupclient.Client) error { return a.Run(running, c) })
 	return cli.DuringShutdown(err)
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/sdnotify"
 	"github.com/berth/berth/cmd/internal/telemetry"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
@@ -270,17 +271,17 @@ func (s *serveCmd) runNode(ctx context.Context) error {
 	if err := s.announce(node, self); err != nil {
 		return errors.Join(err, node.Close(ctx))
 	}
-	systemd := newNotifier(s.config.Logger)
+	systemd := sdnotify.New(s.config.Logger.Warn)
 	running, stop := context.WithCancel(ctx)
 	defer stop()
-	go systemd.reportStart(running, node)
+	go systemd.ReportStart(running, node)
 	select {
 	case <-node.Done():
 		return node.Wait()
 	case <-ctx.Done():
 	}
 	s.config.Logger.Info("shutting down")
-	systemd.send("STOPPING=1")
+	systemd.Stopping()
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	return cli.DuringShutdown(node.Close(end))

@@ -185,6 +185,7 @@ func (s *clusterService) ServerStatus(ctx context.Context, req *apiv1.ServerStat
 	resp := &apiv1.ServerStatusResponse{
 		Name: self.Name, Incarnation: self.Incarnation, Cluster: s.Backend.Cluster(), Role: s.Role(), Version: self.Version,
 		Started: timestamppb.New(self.Started), GrpcAddress: self.GRPCAddress, HttpAddress: self.HTTPAddress, RaftAddress: self.RaftAddress,
+		Settings: s.Backend.Monitor().Settings(),
 	}
 	if s.Problems != nil {
 		resp.Problems = s.Problems()

@@ -125,13 +125,19 @@ func (m *Monitor) Report() *peerv1.Report {
 	if m.config.TLSProblem != nil {
 		r.TlsProblem = m.config.TLSProblem()
 	}
-	if m.config.Settings != nil {
-		r.Settings = m.config.Settings()
-	}
+	r.Settings = m.Settings()
 	if m.config.Expiries != nil {
 		r.Expiries = firstDue(m.config.Expiries())
 	}
 	return r
+}
+
+// Settings returns the values that must be equal on all servers, by flag.
+func (m *Monitor) Settings() map[string]string {
+	if m.config.Settings == nil {
+		return nil
+	}
+	return m.config.Settings()
 }
 
 // kindMembers is a kind and its number of eligible members.

@@ -1,14 +1,13 @@
-package servecmd
+package sdnotify
 
 import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/hashicorp/go-hclog"
 )
 
 // startingServer loads its state until loaded, and then waits for its peers until ready.
@@ -43,8 +42,11 @@ func TestNotifier(t *testing.T) {
 			defer func() { _ = systemd.Close() }()
 			t.Setenv("NOTIFY_SOCKET", "notify")
 			synctest.Test(t, func(t *testing.T) {
-				newNotifier(hclog.NewNullLogger()).reportStart(t.Context(), startingServer{time.Now().Add(tt.loaded), time.Now().Add(tt.ready)})
+				New(t.Errorf).ReportStart(t.Context(), startingServer{time.Now().Add(tt.loaded), time.Now().Add(tt.ready)})
 			})
+			if value, set := os.LookupEnv("NOTIFY_SOCKET"); set {
+				t.Errorf("a child would inherit NOTIFY_SOCKET=%s", value)
+			}
 			_ = systemd.SetReadDeadline(time.Now().Add(time.Minute))
 			for _, want := range tt.want {
 				b := make([]byte, 100)
