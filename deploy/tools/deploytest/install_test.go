@@ -58,7 +58,7 @@ func installPackage(t *testing.T) *machine {
 	m.run("dpkg --install /tmp/berth_*.deb")
 	t.Cleanup(func() {
 		if t.Failed() {
-			out, _ := output(m.command("cat /run/berth.log; systemctl status berth"))
+			out, _ := output(m.command("cat /run/berth.log; systemctl status 'berth*'"))
 			t.Log(out)
 		}
 	})
@@ -67,60 +67,4 @@ func installPackage(t *testing.T) *machine {
 
 func TestInstall_Package(t *testing.T) {
 	installPackage(t).tryInstalled()
-}
-
-func TestInstall_Service(t *testing.T) {
-	m := installPackage(t)
-	property := func(name string) string { return strings.TrimSpace(m.run("systemctl show berth --value -p " + name)) }
-	await := func(name, want string) {
-		t.Helper()
-		eventually(t, func() error {
-			_, err := output(m.command("systemctl show berth -p " + name + " | grep '" + want + "'"))
-			return err
-		})
-	}
-	if state := property("ActiveState"); state != "inactive" {
-		t.Errorf("after the installation, the service is %s", state)
-	}
-	m.run("systemd-analyze security --offline=true --threshold=20 /usr/lib/systemd/system/berth.service")
-
-	t.Log("an invalid file fails the start, without a restart")
-	m.run("echo 'data_dir: x' >>/etc/berth/berth.yaml; ! systemctl start berth")
-	wantText(t, m.run("cat /run/berth.log"), "/etc/berth/berth.yaml, line 22: unknown key")
-	await("SubState", "=failed")
-
-	t.Log("a server without its cluster starts, but is not ready")
-	m.run("sed -i 's/^data_dir.*/join: 127.0.0.1:1/' /etc/berth/berth.yaml; systemctl start berth")
-	await("StatusText", "not ready: cluster")
-	await("SubState", "=running")
-	m.run("systemctl stop berth; sed -i 's/^join.*/# edited/' /etc/berth/berth.yaml")
-
-	t.Log("systemctl start returns when the server is ready")
-	m.run("systemctl start berth; berth status; berth kind set cart --strategy least-loaded")
-	pid := property("MainPID")
-	wantText(t, m.run("cat /proc/"+pid+"/status"), "CapBnd:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2")
-	wantText(t, m.run("stat -c '%U %a' /var/lib/berth /proc/"+pid), "berth 700\nberth 555")
-
-	t.Log("a reload keeps the process")
-	m.run("systemctl reload berth")
-	eventually(t, func() error { return m.command("grep -q 'handled SIGHUP' /run/berth.log").Run() })
-	if now := property("MainPID"); now != pid {
-		t.Errorf("the reload replaced process %s with %s", pid, now)
-	}
-
-	t.Log("an upgrade keeps the process and the file")
-	wantText(t, m.run("dpkg --install /tmp/berth_*.deb; cat /etc/berth/berth.yaml"), "# edited")
-	if now := property("MainPID"); now != pid {
-		t.Errorf("the upgrade replaced process %s with %s", pid, now)
-	}
-
-	t.Log("systemd restarts a killed server")
-	m.run("kill -KILL " + pid)
-	await("NRestarts", "=1")
-	await("SubState", "=running")
-	wantText(t, m.run("berth kind list"), "least-loaded")
-
-	t.Log("a purge stops the server and keeps its data")
-	pid = property("MainPID")
-	m.run("dpkg --purge berth; test ! -e /proc/" + pid + "; test ! -e /etc/berth; test -e /var/lib/berth/server.json")
 }

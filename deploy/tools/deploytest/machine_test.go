@@ -52,7 +52,7 @@ mkdir -p /run/units/service.d
 for target in default sysinit basic multi-user timers shutdown; do
 	printf '[Unit]\nDefaultDependencies=no\n' >/run/units/$target.target
 done
-for unit in berth.service berth-backup.service berth-backup.timer; do
+for unit in berth.service berth-backup.service berth-backup.timer berth-agent@.service berth-reaper@.service; do
 	ln -s /usr/lib/systemd/system/$unit /run/units/
 done
 printf '[Service]\nStandardOutput=append:/run/berth.log\nStandardError=inherit\n' >/run/units/service.d/log.conf
@@ -132,4 +132,18 @@ func (m *machine) command(script string) *exec.Cmd {
 func (m *machine) run(script string) string {
 	m.t.Helper()
 	return must(m.t, m.command(script))
+}
+
+// write creates a file that every user of the machine can read.
+func (m *machine) write(name, content string) {
+	check(m.t, os.WriteFile(m.path(name), []byte(content), 0o644))
+}
+
+// await waits until a script succeeds.
+func (m *machine) await(script string) {
+	m.t.Helper()
+	eventually(m.t, func() error {
+		_, err := output(m.command(script))
+		return err
+	})
 }

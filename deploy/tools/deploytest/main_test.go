@@ -203,3 +203,13 @@ func distFile(t *testing.T, pattern string) string {
 func headCommit(t *testing.T) string {
 	return strings.TrimSpace(must(t, exec.Command("git", "-C", repository, "rev-parse", "HEAD")))
 }
+
+// buildService builds testdata/service, and returns its path. It is named node, because it stands in
+// for the manual's node server.js.
+func buildService(t *testing.T) string {
+	path := filepath.Join(t.TempDir(), "node")
+	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", path, "./testdata/service")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false")
+	must(t, build)
+	return path
+}

@@ -10,20 +10,24 @@ import (
 	"testing"
 )
 
-var shellBlock = regexp.MustCompile("(?s)```sh\n(.*?)```")
-
 // manual returns the shell code blocks in a section of a page of the manual.
-func manual(t *testing.T, page, heading string) (blocks []string) {
+func manual(t *testing.T, page, heading string) []string {
+	t.Helper()
+	return samples(t, page, heading, "sh")
+}
+
+// samples is like manual, for the blocks in any language.
+func samples(t *testing.T, page, heading, language string) (blocks []string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repository, "docs", page))
 	check(t, err)
 	_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	for _, m := range shellBlock.FindAllStringSubmatch(section, -1) {
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, m[1])
 	}
 	if blocks == nil {
-		t.Fatalf("%s has no commands under %q", page, heading)
+		t.Fatalf("%s has no %s block under %q", page, language, heading)
 	}
 	return blocks
 }

@@ -47,6 +47,10 @@ tls.crt,tls.key{{ if not .Values.tls.caBundle }},ca.crt{{ end }}
 - name: tls
   secret:
     secretName: {{ index . 1 | quote }}
+    {{- if ($root.Values.podSecurityContext).fsGroup }}
+    # 0440. Without fsGroup, only root could then read the key.
+    defaultMode: 288
+    {{- end }}
     # With the keys listed, the pod's events name one that is missing.
     items:
       {{- range include "berth.tlsKeys" $root | splitList "," }}

@@ -20,6 +20,8 @@ spec:
           containers:
             - name: backup
               {{- include "berth.containerDefaults" . | nindent 14 }}
+              # Only user 65532 may enter the image's default.
+              workingDir: /
               args:
                 - snapshot
                 - save

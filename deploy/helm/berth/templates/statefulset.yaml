@@ -23,7 +23,8 @@ spec:
     {{- if eq $strategy "OnDelete" }}
     rollingUpdate: null
     {{- end }}
-  # Time for clients to reconnect to a restarted server before the next one stops.
+  # Time for clients to reconnect to a restarted server before the next one stops. Older controllers
+  # ignore it with Parallel (kubernetes/kubernetes#119234), and wait only for readiness.
   minReadySeconds: 5
   selector:
     matchLabels: {{- include "berth.selector" . | nindent 6 }}
