@@ -122,6 +122,9 @@ func (n *Node) problems() (list []string) {
 		list = append(list, rivals)
 	}
 	if n.WaitsForPeers() {
+		if cause := n.tlsProblem(); cause != "" { // the leader may be unable to fetch it
+			list = append(list, "has a problem with its TLS files: "+cause+"; replace them")
+		}
 		list = append(list, n.bootstrap.Obstacles()...)
 		if cause := n.loopback.cause.Load(); cause != nil {
 			list = append(list, "is unreachable from other machines: "+*cause+"; listen on :PORT, and pass the host in --advertise")

@@ -132,35 +132,25 @@ func TestRevoke_ServerLeftBehind(t *testing.T) {
 	})
 }
 
-// If only a server's own file revokes it, the status names the cause as soon as it is unreachable.
+// If only a server's own file revokes it, it names that cause itself: the leader sees the cause only
+// if its latest attempt to connect got as far as the handshake.
 func TestRevoke_OwnFile(t *testing.T) {
 	var files mtls.Files
-	nodetest.WithRoles(t, 3, func(c *raftnode.Config) {
-		if c.Name == "s3" {
+	nodetest.WithRoles(t, 2, func(c *raftnode.Config) {
+		if c.Name == "s2" {
 			files = c.TLS
 			useCRL(c)
 		}
 	}, func(t *testing.T, c *nodetest.RoleCluster) {
-		reader := apiv1.NewClusterClient(c.Caller(c.Servers[0], c.Issue("reader", mtls.Profile{Role: role.Reader})))
-		time.Sleep(3 * time.Second)
-		own, err := mtls.ReadCertificate(files.Cert)
-		if err == nil {
-			_, err = c.Authority.Revoke(own.SerialNumber)
+		revoke(t, c.Authority, files)
+		time.Sleep(5 * time.Second)
+		reader := c.Caller(c.Servers[1], c.Issue("reader", mtls.Profile{Role: role.Reader}))
+		s, err := apiv1.NewClusterClient(reader).ServerStatus(t.Context(), &apiv1.ServerStatusRequest{})
+		if got := strings.Join(s.GetProblems(), "; "); !strings.Contains(got, "is revoked") {
+			t.Errorf("got problems %q and error %v, want the revocation", got, err)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		var problems string
-		for range 60 {
-			time.Sleep(100 * time.Millisecond)
-			s, _ := reader.Status(t.Context(), &apiv1.StatusRequest{}) // fails during an election
-			problems = strings.Join(s.GetProblems(), "; ")
-			if problems != "" && !strings.Contains(problems, "is revoked") {
-				t.Fatalf("got the problems %q, want the revocation among them", problems)
-			}
-		}
-		if !strings.Contains(problems, "s3 is not reachable") {
-			t.Errorf("got the problems %q, want s3 to be unreachable", problems)
+		if got := s.GetSettings()["tls-crl"]; !strings.HasPrefix(got, "1 revoked") {
+			t.Errorf("got the setting tls-crl %q, want one revocation", got)
 		}
 	})
 }
