@@ -36,6 +36,8 @@ func Begin(ctx context.Context, w World, s Step) (*Begun, error) {
 		return beginOneWayLink(w, s)
 	case s.Kind == SlowLeader:
 		return beginSlowLeader(w, s)
+	case s.Kind == SlowFailover:
+		return beginSlowFailover(w, targets)
 	case s.Kind == Stall:
 		return beginStalls(ctx, w, s, targets), nil
 	case s.Kind == SilentDNS:

@@ -37,6 +37,8 @@ const (
 	CutPath Kind = "cut-path"
 	// DropLarge drops the large packets between the target and the other servers, as a wrong MTU does.
 	DropLarge Kind = "drop-large"
+	// ClosePorts drops the traffic to the target's listening ports. Its outgoing connections still work.
+	ClosePorts Kind = "close-ports"
 	// Stall repeatedly partitions the target for a moment: the leader for much less than an election
 	// timeout, and any other for longer.
 	Stall Kind = "stall"
@@ -72,7 +74,7 @@ const (
 	Overload Kind = "overload"
 
 	// PowerLoss kills the target, discards its unsynced data at the same instant, and restarts it
-	// at the end. TornLoss keeps a random part of the unsynced data. These and the next five kinds
+	// at the end. TornLoss keeps a random part of the unsynced data. These and the next six kinds
 	// need disks that fail on demand.
 	PowerLoss Kind = "power-loss"
 	TornLoss  Kind = "torn-loss"
@@ -86,6 +88,8 @@ const (
 	// SlowLeader delays the leader's syncs by so much that it must hand over before the end. It must
 	// not overlap another fault.
 	SlowLeader Kind = "slow-leader"
+	// SlowFailover delays the syncs of all servers, and then acts like Kill.
+	SlowFailover Kind = "slow-failover"
 
 	// The remaining kinds need processes whose clocks can be skewed:
 	//   - Drift runs a clock up to 10% fast or slow, which leases tolerate.
@@ -138,7 +142,7 @@ func (f Fault) String() string {
 // Network reports whether the fault needs links that can be changed.
 func (f Fault) Network() bool {
 	switch f.Kind {
-	case Cut, CutPeers, Mute, Deaf, OneWayLink, Halve, Bridge, Flap, Lose, Slow, Throttle, Crawl, CutPath, DropLarge, Stall, SilentDNS, RestartProxy:
+	case Cut, CutPeers, Mute, Deaf, OneWayLink, Halve, Bridge, Flap, Lose, Slow, Throttle, Crawl, CutPath, DropLarge, ClosePorts, Stall, SilentDNS, RestartProxy:
 		return true
 	}
 	return false
@@ -146,13 +150,13 @@ func (f Fault) Network() bool {
 
 // Shapes reports whether the fault needs traffic shaping: delay, loss or a bandwidth limit.
 func (f Fault) Shapes() bool {
-	return f.Kind == Lose || f.Kind == Slow || f.Kind == Throttle || f.Kind == DropLarge
+	return f.Kind == Lose || f.Kind == Slow || f.Kind == Throttle || f.Kind == DropLarge || f.Kind == ClosePorts
 }
 
 // Disk reports whether the fault needs disks that fail on demand.
 func (f Fault) Disk() bool {
 	switch f.Kind {
-	case PowerLoss, TornLoss, SlowDisk, SlowLeader:
+	case PowerLoss, TornLoss, SlowDisk, SlowLeader, SlowFailover:
 		return true
 	}
 	return f.Fails()

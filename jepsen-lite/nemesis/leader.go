@@ -30,6 +30,28 @@ func beginSlowLeader(w World, s Step) (*Begun, error) {
 	return &Begun{Targets: []string{leader}, Detail: fmt.Sprintf("each sync takes %v", sync), End: end}, err
 }
 
+// failoverSync is how long a sync takes during [SlowFailover], as on a throttled network volume.
+const failoverSync = 300 * time.Millisecond
+
+// beginSlowFailover slows all disks and kills the targets. End reverts both.
+func beginSlowFailover(w World, targets []string) (*Begun, error) {
+	var undos []func() error
+	var errs []error
+	for _, name := range w.Servers() {
+		undo, err := w.Disk(name, DiskFault{Sync: failoverSync})
+		undos = append(undos, undo)
+		errs = append(errs, err)
+	}
+	end := func(ctx context.Context) (err error) {
+		for _, undo := range undos {
+			err = errors.Join(err, undo())
+		}
+		return errors.Join(err, forEach(targets, w.Start)(ctx))
+	}
+	detail := fmt.Sprintf("SIGKILL while each sync takes %v on all servers", failoverSync)
+	return &Begun{Targets: targets, Detail: detail, Do: forEach(targets, w.Kill), End: end}, errors.Join(errs...)
+}
+
 // beginOneWayLink cuts one direction of the link between the leader and a follower. End fails if the
 // leader has changed. The follower is the same in every step, because the leader would lose its
 // majority if the previous one had not reconnected yet.

@@ -45,6 +45,10 @@ func linkFaultFor(s Step, w World, targets []string) linkFault {
 		return cutPath(w, s, targets[0], rng)
 	case DropLarge:
 		return dropLarge(w.Servers(), targets)
+	case ClosePorts:
+		return linkFault{targets, "traffic to its ports dropped", func(_, to string, l *switchnet.Link) {
+			l.PortsClosed = l.PortsClosed || isTarget(to)
+		}}
 	case Halve:
 		return splitHalves(w, rng)
 	case Bridge:

@@ -22,14 +22,18 @@ var (
 	failovers = []nemesis.Fault{
 		lasting(nemesis.Cut, nemesis.LeaderZone),
 		lasting(nemesis.DropLarge, nemesis.Leader),
+		lasting(nemesis.ClosePorts, nemesis.Leader),
 		lasting(nemesis.Kill, nemesis.Leader),
 	}
+	// slowFailovers have their own scenario, because only they need FUSE.
+	slowFailovers = []nemesis.Fault{lasting(nemesis.SlowFailover, nemesis.Leader)}
 	// glitches leave the leader working, and may cost no election.
 	glitches = []nemesis.Fault{
 		fault(nemesis.Stall, nemesis.Leader, 2*time.Second, 2500*ms),
 		fault(nemesis.Stall, nemesis.Follower, 2*time.Second, 2500*ms),
 		fault(nemesis.RestartProxy, nemesis.None, 5*time.Second, 5500*ms),
 		fault(nemesis.CutPath, nemesis.Follower, 4*time.Second, 5*time.Second),
+		fault(nemesis.ClosePorts, nemesis.Follower, 2*time.Second, 2500*ms),
 		lasting(nemesis.CutPath, nemesis.Member),
 		lasting(nemesis.CutPath, nemesis.None),
 	}

@@ -1,6 +1,7 @@
 package switchnet
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -33,6 +34,9 @@ type Link struct {
 	// MTU, if not zero, is the size of the largest IP packet that passes. The sender of a larger one
 	// is not notified.
 	MTU uint16
+	// PortsClosed drops the TCP segments to all ports below the ephemeral range, as a firewall at the
+	// destination does. The destination's own outgoing connections still work.
+	PortsClosed bool
 }
 
 // Validate returns an error that lists every invalid field.
@@ -119,3 +123,20 @@ func (w *wire) schedule(now time.Time, bytes int) []time.Time {
 }
 
 func (w *wire) happens(parts uint32) bool { return parts > 0 && w.rng.Uint32N(PartsMax) < parts }
+
+// ephemeralPortMin is the lowest port of an outgoing connection in a new network namespace.
+const ephemeralPortMin = 32768
+
+// filters reports whether the link drops an Ethernet frame because of its destination port.
+func (l *Link) filters(frame []byte) bool {
+	const typeIPv4, protocolTCP, ipHeaderBytesMin = 0x0800, 6, 20
+	if !l.PortsClosed || len(frame) < frameHeaderBytes+ipHeaderBytesMin {
+		return false
+	}
+	packet := frame[frameHeaderBytes:]
+	if binary.BigEndian.Uint16(frame[frameHeaderBytes-2:]) != typeIPv4 || packet[9] != protocolTCP {
+		return false
+	}
+	segment := packet[min(len(packet), 4*int(packet[0]&0xf)):]
+	return len(segment) >= 4 && binary.BigEndian.Uint16(segment[2:]) < ephemeralPortMin
+}

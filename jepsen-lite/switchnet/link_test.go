@@ -99,3 +99,24 @@ func TestLink_MTU(t *testing.T) {
 		}
 	}
 }
+
+func TestLink_PortsClosed(t *testing.T) {
+	const tcp, udp = 6, 17
+	frame := func(protocol byte, port uint16) []byte {
+		return []byte{12: 0x08, 14: 0x45, 23: protocol, 36: byte(port >> 8), 37: byte(port)}
+	}
+	for name, test := range map[string]struct {
+		frame []byte
+		want  bool
+	}{
+		"to a listener":             {frame(tcp, 7421), true},
+		"to an outgoing connection": {frame(tcp, 40000), false},
+		"UDP":                       {frame(udp, 53), false},
+		"truncated":                 {frame(tcp, 7421)[:36], false},
+	} {
+		l := Link{PortsClosed: true}
+		if got := l.filters(test.frame); got != test.want {
+			t.Errorf("%s: got dropped %v, want %v", name, got, test.want)
+		}
+	}
+}

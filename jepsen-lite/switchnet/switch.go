@@ -102,7 +102,10 @@ func (f *fabric) serve(from int) {
 func (f *fabric) forward(from, to int, data []byte) {
 	now := time.Now()
 	f.mu.Lock()
-	times := f.mu.wires[from][to].schedule(now, len(data))
+	var times []time.Time
+	if w := &f.mu.wires[from][to]; !w.link.filters(data) {
+		times = w.schedule(now, len(data))
+	}
 	at, later := 0, false
 	for _, due := range times {
 		switch {
