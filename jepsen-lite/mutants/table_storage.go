@@ -20,6 +20,18 @@ func storageMutants() []Mutant {
 			Gap:     "a server must be killed, restart and get another vote request in the same election",
 		},
 		{
+			Name: "vote-without-term", About: "a vote does not store the term that was deferred to it", Checkers: lostCommit,
+			Package: "raftnode/internal/rafttransport", Test: "TestVote_TermIsDurableBeforeResponse",
+			patches: []patch{{"raftnode/internal/storage/vote.go", "			next[currentTerm] = s.pending\n", ""}},
+			Gap:     "a server must vote, restart and then hear from the previous leader first",
+		},
+		{
+			Name: "denied-vote-without-term", About: "a server that denies its vote does not store the new term", Checkers: lostCommit,
+			Package: "raftnode/internal/rafttransport", Test: "TestVote_TermIsDurableBeforeResponse",
+			patches: []patch{{"raftnode/internal/rafttransport/votestore.go", "	s.voting = false\n	s.flushLocked()\n", "	s.voting = false\n"}},
+			Gap:     "a server must deny the winner its vote, restart and then hear from the previous leader first",
+		},
+		{
 			Name: "no-sync", About: "neither log entries nor votes are synced to disk", Scenario: "power-loss", Checkers: lostWrite, Refusal: "is corrupt",
 			patches: []patch{
 				{"raftnode/internal/storage/bolt.go", "&bbolt.Options{\n", "&bbolt.Options{\n\t\tNoSync: true,\n"},

@@ -201,6 +201,9 @@ func (g *Group) transfer(ctx context.Context, t *Tenure, server string) error {
 	})
 	select {
 	case err := <-done:
+		if g.raft.CurrentTerm() > t.Term { // Raft's timeout can expire while this server writes its vote
+			return nil
+		}
 		return t.classifyError(err)
 	case <-t.ctx.Done(): // leadership has moved, though perhaps not to the target
 		return nil

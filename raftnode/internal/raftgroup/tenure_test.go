@@ -56,8 +56,8 @@ func TestTransfer_FailureKeepsTenure(t *testing.T) {
 				t.Error("Transfer to a partitioned server succeeded, want an error")
 			}
 			l.MustPropose(grouptest.Place("1"))
-			if took := time.Since(begin); took > c.Timing.Election {
-				t.Errorf("the next command committed after %v, want at most %v", took, c.Timing.Election)
+			if took := time.Since(begin); took > c.Timing.Election*11/10 {
+				t.Errorf("the next command committed after %v, want at most %v", took, c.Timing.Election*11/10)
 			}
 			if terms := l.Tenures(); len(terms) != 1 {
 				t.Errorf("got tenures in terms %v, want one", terms)

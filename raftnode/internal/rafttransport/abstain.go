@@ -12,25 +12,7 @@ import (
 // may be such a server, so it abstains until that is ruled out ([Config.Abstains]). It votes for no
 // candidate, including itself, and its copies of entries do not count toward a commit.
 
-// abstainingVoteStore is Raft's stable store, but rejects votes while the server abstains.
-// hashicorp/raft does not grant a vote that it could not persist.
-type abstainingVoteStore struct {
-	raft.StableStore
-	abstains func() bool
-}
-
 var errAbstains = errors.New("this server does not vote yet: it may have lost an earlier data directory")
-
-// lastVoteTerm is the key that hashicorp/raft writes first when it persists a vote.
-const lastVoteTerm = "LastVoteTerm"
-
-// SetUint64 implements [raft.StableStore].
-func (b abstainingVoteStore) SetUint64(key []byte, value uint64) error {
-	if string(key) == lastVoteTerm && b.abstains() {
-		return errAbstains
-	}
-	return b.StableStore.SetUint64(key, value)
-}
 
 // denyPreVote denies a pre-vote request while this server abstains, and reports whether it did.
 // Otherwise the candidate would repeatedly start elections that it cannot win. It also denies one

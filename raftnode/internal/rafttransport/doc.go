@@ -31,6 +31,10 @@
 //
 // # Defects in elections
 //
+//   - An election takes four writes in sequence: the term and the vote, on the candidate and then on
+//     a voter. Each server writes both at once, and all servers write at the same time.
+//   - A candidate's timeout is fixed, so no election ends if votes take longer. It follows the time
+//     that votes have taken, until there is a leader.
 //   - TimeoutNow has no effect on a server that is in a pre-vote. A copy of the last heartbeat first
 //     makes it a follower.
 //   - A vote or TimeoutNow request on a pooled connection to a restarted peer is lost. An immediate
@@ -55,6 +59,6 @@
 // # Goroutines
 //
 // One goroutine delivers incoming requests to Raft. There is one more for each AppendEntries,
-// pre-vote or TimeoutNow request in flight, and up to two at each end of a snapshot transfer.
+// vote, pre-vote or TimeoutNow request in flight, and up to two at each end of a snapshot transfer.
 // [Transport.Wait] waits for all of them.
 package rafttransport

@@ -22,13 +22,6 @@ func (t *Transport) retryPooled(f func() error) error {
 	return err
 }
 
-// RequestVote implements [raft.Transport].
-func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.call(id, Vote, func() error {
-		return t.retryPooled(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
-	})
-}
-
 // RequestPreVote implements [raft.WithPreVote].
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if t.yieldsElection() {
@@ -88,8 +81,9 @@ func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raf
 // TimeoutNowCalls returns how often Raft has called [Transport.TimeoutNow].
 func (t *Transport) TimeoutNowCalls() uint64 { return t.timeoutNows.Load() }
 
-// sendTimeoutNow tells a server to start an election. The timeout is short, because a live server
-// responds immediately and Raft rejects all entries until this call returns.
+// sendTimeoutNow tells a server to start an election. Raft rejects all entries until this call
+// returns. The timeout must still cover a new connection: if the leader gave up and appended an entry,
+// the candidate would lose.
 func (t *Transport) sendTimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	reqCopy := *req // carries the current last index: see isStaleTimeoutNow
 	reqCopy.Addr = fmt.Appendf(nil, "%s %d", req.Addr, t.raft.Load().LastIndex())
@@ -102,7 +96,7 @@ func (t *Transport) sendTimeoutNow(id raft.ServerID, to raft.ServerAddress, req 
 		case err := <-done:
 			*resp = respCopy
 			return err
-		case <-time.After(t.config.ElectionTimeout / 2):
+		case <-time.After(t.config.ElectionTimeout):
 			return errNoResponse
 		case <-t.quit:
 			return raft.ErrTransportShutdown

@@ -99,19 +99,25 @@ var errNotStarted = errors.New("this server has no Raft state yet")
 // State waits until Raft has handled the request that it is working on, and returns its state. A
 // follower whose disk is busy has an outdated log and has read no heartbeats.
 func (t *Transport) State(ctx context.Context) (FollowerState, error) {
-	r := t.raft.Load()
-	if r == nil || r.CurrentTerm() == 0 {
-		return FollowerState{}, errNotStarted
-	}
-	// Raft rejects a request of term zero without any effect.
-	if _, err := t.callLocal(ctx, &raft.AppendEntriesRequest{RPCHeader: headerOf(t.config.Server)}); err != nil {
+	if err := t.awaitIdle(ctx); err != nil {
 		return FollowerState{}, err
 	}
+	r := t.raft.Load()
 	var last raft.Log
 	if err := t.logs.GetLog(r.LastIndex(), &last); err != nil {
 		return FollowerState{}, err
 	}
 	return FollowerState{LastTerm: last.Term, LastIndex: last.Index, Handled: r.LastContact()}, nil
+}
+
+// awaitIdle waits until Raft has handled the request that it is working on.
+func (t *Transport) awaitIdle(ctx context.Context) error {
+	if r := t.raft.Load(); r == nil || r.CurrentTerm() == 0 {
+		return errNotStarted
+	}
+	// Raft rejects a request of term zero without any effect.
+	_, err := t.callLocal(ctx, &raft.AppendEntriesRequest{RPCHeader: headerOf(t.config.Server)})
+	return err
 }
 
 // Campaign makes this server a candidate without a pre-vote, and reports whether it did. The others

@@ -46,6 +46,9 @@ func (t *Transport) filterAndDeliver(rpc raft.RPC) {
 		if !isHeartbeat(req) && t.config.OnAppend != nil {
 			t.config.OnAppend(req)
 		}
+	case *raft.RequestVoteRequest:
+		t.votes.handleRequest(rpc)
+		return
 	case *raft.TimeoutNowRequest:
 		if t.isStaleTimeoutNow(req) {
 			rpc.Respond(&raft.TimeoutNowResponse{}, errAbandoned)

@@ -87,10 +87,13 @@ type Transport struct {
 	retention    *logRetention
 	timeoutNows  atomic.Uint64
 	candidacy    candidacyGuard
-	steppedDown  atomic.Pointer[stepDown]        // the latest, or nil
-	inbound      atomic.Pointer[inboundSnapshot] // nil unless Raft is receiving a snapshot
-	senders      *worker.Pool                    // runs the AppendEntries RPCs, including abandoned ones, and the leader's syncs
-	tasks        sync.WaitGroup                  // all other goroutines
+	votes        voteStore
+	earlyVotes   atomic.Pointer[map[raft.ServerID]*earlyVote] // of the latest candidacy, or nil
+	timerMu      sync.Mutex                                   // serializes changes of Raft's election timeout
+	steppedDown  atomic.Pointer[stepDown]                     // the latest, or nil
+	inbound      atomic.Pointer[inboundSnapshot]              // nil unless Raft is receiving a snapshot
+	senders      *worker.Pool                                 // runs the AppendEntries RPCs, including abandoned ones, and the leader's syncs
+	tasks        sync.WaitGroup                               // all other goroutines
 
 	peers *reachability
 	quit  chan struct{}
@@ -135,20 +138,26 @@ func New(c Config) *Transport {
 	t.async = &asyncLog{store: c.Log, allowed: t.leadsOtherVoters, workers: t.senders}
 	cache, _ := raft.NewLogCache(cachedEntries, t.async) // fails only without a capacity
 	t.logs = logStore{cache, c.Snapshots, r, retention}
+	t.votes = voteStore{transport: t, sem: make(chan struct{}, 1)}
 	t.TimeoutScale = snapshotScale
 	t.tasks.Go(t.consume)
 	return t
 }
 
 // SetRaft tells the transport which Raft instance uses it. Until then it sends no entries.
-func (t *Transport) SetRaft(r *raft.Raft) { t.raft.Store(r) }
+func (t *Transport) SetRaft(r *raft.Raft) {
+	r.RegisterObserver(raft.NewObserver(nil, false, t.observeLeader))
+	t.raft.Store(r)
+}
 
 // LogStore returns the wrapper of [Config.Log] that Raft must use.
 func (t *Transport) LogStore() raft.LogStore { return t.logs }
 
-// VoteStore returns the wrapper of a stable store that Raft must use.
+// VoteStore returns the wrapper of a stable store that Raft must use. When s stores a vote, it must
+// raise the current term to the vote's in the same write.
 func (t *Transport) VoteStore(s raft.StableStore) raft.StableStore {
-	return abstainingVoteStore{s, t.config.Abstains}
+	t.votes.StableStore = s
+	return &t.votes
 }
 
 // Consumer implements [raft.Transport].

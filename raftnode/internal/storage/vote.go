@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -19,7 +20,8 @@ import (
 // hashicorp/raft writes a vote as two keys: first the term, then the candidate. A crash in between
 // would pair the new term with an old candidate, which would then get the vote without a check of
 // its log (hashicorp/raft#661). VoteStore buffers the term until the candidate arrives, and writes
-// both in one transaction.
+// both in one transaction. That also raises the current term to the vote's, so the caller need not
+// write it first.
 type VoteStore struct {
 	db    *bbolt.DB
 	guard *Guard
@@ -30,10 +32,11 @@ type VoteStore struct {
 }
 
 const (
-	voteBucket = "vote"
-	voteRecord = "state"
-	voteTerm   = "LastVoteTerm"
-	voteCand   = "LastVoteCand"
+	voteBucket  = "vote"
+	voteRecord  = "state"
+	voteTerm    = "LastVoteTerm"
+	voteCand    = "LastVoteCand"
+	currentTerm = "CurrentTerm"
 )
 
 // errNotFound must have this exact text, which hashicorp/raft matches.
@@ -91,6 +94,12 @@ func (s *VoteStore) Set(key, value []byte) error {
 	next[string(key)] = append([]byte{}, value...)
 	if string(key) == voteCand && s.pending != nil {
 		next[voteTerm] = s.pending
+		if bytes.Compare(s.pending, next[currentTerm]) > 0 { // both are big-endian
+			next[currentTerm] = s.pending
+		}
+	}
+	if maps.EqualFunc(next, s.state, bytes.Equal) {
+		return nil // Raft stores its term again whenever a candidate hears from the leader
 	}
 	err := s.guard.write("write vote", func() error {
 		return s.db.Update(func(tx *bbolt.Tx) error { return putVote(tx.Bucket([]byte(voteBucket)), next) })
