@@ -104,14 +104,17 @@ func (cmd *statusCmd) reportNoLeader(ctx context.Context, c *lookupclient.Client
 		resp.Healthy = false
 	}
 	err := show(resp, func(r *output.Rows) {
-		word := "NO LEADER"
+		word, leader := "NO LEADER", "no leader"
+		if name := polled.leader(); name != "" {
+			word, leader = "LEADER UNREACHABLE", "leader "+name
+		}
 		if !resp.Healthy {
 			word = "NO MAJORITY"
 		}
 		if separate {
 			r.Line("SEPARATE CLUSTERS: showing each server's own view")
 		} else {
-			r.Line("cluster %s   %s   term %d, no leader: showing each server's own view", cmp.Or(resp.Cluster, "not formed"), word, resp.Term)
+			r.Line("cluster %s   %s   term %d, %s: showing each server's own view", cmp.Or(resp.Cluster, "not formed"), word, resp.Term, leader)
 		}
 		r.Line("")
 		serverTable(r, resp.Servers)

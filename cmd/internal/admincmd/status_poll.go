@@ -154,6 +154,9 @@ func (p serverPoll) status() *apiv1.StatusResponse {
 	resp := &apiv1.StatusResponse{}
 	if p.separateClusters() == "" {
 		resp.Problems = []string{"no leader"}
+		if name := p.leader(); name != "" {
+			resp.Problems = []string{name + " leads, but the call did not succeed through it: check that the other servers reach its Raft port"}
+		}
 	}
 	resp.Problems = append(resp.Problems, p.problems()...)
 	up, down := 0, 0
@@ -179,4 +182,18 @@ func (p serverPoll) status() *apiv1.StatusResponse {
 	}
 	resp.Healthy = up > down
 	return resp
+}
+
+// leader returns the server that reports itself as the leader of the newest term, or "".
+func (p serverPoll) leader() string {
+	var term uint64
+	for _, polled := range p {
+		term = max(term, polled.status.GetTerm())
+	}
+	for _, polled := range p {
+		if s := polled.status; s.GetRole() == apiv1.Role_LEADER && s.Term == term {
+			return s.Name
+		}
+	}
+	return ""
 }

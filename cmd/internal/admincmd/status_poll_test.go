@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -21,6 +22,18 @@ func TestAmend_AddressOutsideTheCluster(t *testing.T) {
 		serverPoll{{status: &apiv1.ServerStatusResponse{Cluster: "A"}}, {status: test.other}}.amend(got, test.pinned)
 		if len(got.Problems) != test.problems || len(got.Warnings) != test.warnings {
 			t.Errorf("%s: got %v, want %d problems and %d warnings", name, got, test.problems, test.warnings)
+		}
+	}
+}
+
+func TestServerPoll_UnreachableLeader(t *testing.T) {
+	for followerTerm, want := range map[uint64]string{2: "s1 leads, but", 3: "no leader"} {
+		p := serverPoll{
+			{status: &apiv1.ServerStatusResponse{Name: "s1", Cluster: "C", Role: apiv1.Role_LEADER, Term: 2}},
+			{status: &apiv1.ServerStatusResponse{Name: "s2", Cluster: "C", Role: apiv1.Role_FOLLOWER, Term: followerTerm}},
+		}
+		if got := p.status().Problems[0]; !strings.HasPrefix(got, want) {
+			t.Errorf("a follower in term %d: got %q, want the prefix %q", followerTerm, got, want)
 		}
 	}
 }
