@@ -48,7 +48,10 @@ func withFailoverCluster(t *testing.T, servers int, test func(c *failoverCluster
 			disk.Store(int64(time.Millisecond))
 			c.disks[config.Name] = disk
 			config.Logger = hclog.New(&hclog.LoggerOptions{Name: config.Name, Level: hclog.Warn, Output: &c.log, Mutex: &c.logMu})
-			config.Seams.Write = func(string) error {
+			config.Seams.Write = func(what string) error {
+				if what == "write vote" { // it takes two syncs
+					time.Sleep(time.Duration(disk.Load()))
+				}
 				time.Sleep(time.Duration(disk.Load()))
 				return nil
 			}
@@ -160,6 +163,23 @@ func TestFailover_KilledLeader(t *testing.T) {
 				t.Errorf("%d servers: Place took %v, want at most %v", servers, took, limit)
 			}
 			killing.Wait()
+			c.wantElections(1)
+		})
+	}
+}
+
+func TestFailover_SlowDisks(t *testing.T) {
+	for _, servers := range []int{3, 5} {
+		withFailoverCluster(t, servers, func(c *failoverCluster) {
+			c.slow(300*time.Millisecond, c.Servers...)
+			c.placeFor(4 * time.Second)
+			c.silenced = c.first
+			revive := c.Network.Kill(c.first.Host)
+			defer revive()
+			if took, limit := c.place(), 5*time.Second; took > limit {
+				t.Errorf("%d servers: Place took %v, want at most %v", servers, took, limit)
+			}
+			c.placeFor(5 * time.Second)
 			c.wantElections(1)
 		})
 	}

@@ -32,6 +32,9 @@ type site struct {
 
 	refusing atomic.Bool  // connections between servers are refused
 	smallMTU atomic.Value // the name of the server whose links to the others lose large packets
+	// The keys are the hosts whose firewall drops incoming traffic. If the value is false, it drops
+	// only new connections.
+	firewalls sync.Map
 }
 
 func withSite(t *testing.T, servers int, timing string, test func(s *site)) {
@@ -52,7 +55,7 @@ func withSite(t *testing.T, servers int, timing string, test func(s *site)) {
 // join starts a member on the host "member". By default it knows all servers.
 func (s *site) join(config lookupclient.Config) *lookupclient.Client {
 	if config.Dial == nil {
-		config.Dial = s.Network.Host("member").Dial
+		config.Dial = siteNetwork{s.Network.Host("member"), s}.Dial
 	}
 	if config.Servers == nil {
 		for _, server := range s.Servers {
@@ -94,7 +97,7 @@ func (s *site) wantElections(want uint64, f func()) {
 	}
 }
 
-// siteNetwork is one server's view of a site's network.
+// siteNetwork is one host's view of a site's network.
 type siteNetwork struct {
 	raftnode.Network
 	site *site
@@ -104,6 +107,10 @@ func (n siteNetwork) Dial(ctx context.Context, address string) (net.Conn, error)
 	if n.site.refusing.Load() {
 		return nil, syscall.ECONNREFUSED
 	}
+	if _, closed := n.site.firewalls.Load(grouptest.HostOf(address)); closed {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	conn, err := n.Network.Dial(ctx, address)
 	if err != nil {
 		return nil, err
@@ -111,7 +118,7 @@ func (n siteNetwork) Dial(ctx context.Context, address string) (net.Conn, error)
 	return &siteConn{Conn: conn, site: n.site}, nil
 }
 
-// siteConn delivers nothing more after it has lost a large packet.
+// siteConn delivers nothing more after it has lost a packet.
 type siteConn struct {
 	net.Conn
 	site  *site
@@ -121,7 +128,8 @@ type siteConn struct {
 func (c *siteConn) Write(b []byte) (int, error) {
 	bad := c.site.smallMTU.Load()
 	affected := bad == c.LocalAddr().String() || bad == c.RemoteAddr().String()
-	if affected && len(b) > 1450 {
+	closed, _ := c.site.firewalls.Load(c.RemoteAddr().String())
+	if closed == true || (affected && len(b) > 1450) {
 		c.stuck.Store(true)
 	}
 	if c.stuck.Load() {
@@ -158,6 +166,89 @@ func TestNetwork_LeaderThatCannotReplicateGivesWay(t *testing.T) {
 			warnings := fmt.Sprint(nodetest.Status(s.t, s.Cluster, s.Leader(nil)).Warnings)
 			if want := "REPLICATION_STALLED"; !strings.Contains(warnings, want) {
 				s.t.Errorf("got warnings %s, want %s", warnings, want)
+			}
+		})
+	}
+}
+
+func TestNetwork_FirewalledLeaderIsReplaced(t *testing.T) {
+	for timing, servers := range map[string]int{"lan": 3, "wan": 5} {
+		withSite(t, servers, timing, func(s *site) {
+			client := s.join(lookupclient.Config{})
+			time.Sleep(3 * time.Second)
+			s.wantElections(1, func() {
+				s.firewalls.Store(s.Leader(nil).Host, true)
+				time.Sleep(12 * time.Second)
+			})
+			if _, _, err := client.Place(s.t.Context(), nodetest.File("a")); err != nil {
+				s.t.Errorf("Place: %v", err)
+			}
+		})
+	}
+}
+
+// The followers' logs grow during their poll, which must not cost the candidate its election.
+func TestNetwork_BusyFirewalledLeaderIsReplaced(t *testing.T) {
+	withSite(t, 3, "lan", func(s *site) {
+		nodetest.DelayLinks(s.Cluster, 10*time.Millisecond)
+		l := s.Leader(nil)
+		s.wantElections(1, func() {
+			s.firewalls.Store(l.Host, true)
+			ctx := timeoutContext(s.t, 4*time.Second)
+			for err := error(nil); err == nil; {
+				_, err = l.Node.Group().CheckLeadership(ctx, 0)
+			}
+			<-ctx.Done()
+		})
+	})
+}
+
+func TestNetwork_SuccessorAcceptsNoConnections(t *testing.T) {
+	withSite(t, 3, "lan", func(s *site) {
+		s.join(lookupclient.Config{})
+		time.Sleep(3 * time.Second)
+		l := s.Leader(nil)
+		next := s.Others(l)[0]
+		s.firewalls.Store(next.Host, false)
+		s.wantElections(2, func() { s.transferAndWait(l, next) })
+	})
+}
+
+// Each successor would fail the test too.
+func TestNetwork_NoServerAcceptsConnections(t *testing.T) {
+	withSite(t, 3, "lan", func(s *site) {
+		time.Sleep(3 * time.Second)
+		for _, server := range s.Servers {
+			s.firewalls.Store(server.Host, false)
+		}
+		l := s.Leader(nil)
+		s.wantElections(1, func() { s.transferAndWait(l, s.Others(l)[0]) })
+	})
+}
+
+// transferAndWait transfers leadership, and waits for longer than a lease.
+func (s *site) transferAndWait(from, to *raftnodetest.Server) {
+	progress := func(context.Context) (uint64, error) { return to.Node.Group().View().Index, nil }
+	if err := from.Node.Group().Transfer(s.t.Context(), to.Name, progress); err != nil {
+		s.t.Fatal(err)
+	}
+	time.Sleep(10 * time.Second)
+}
+
+// The follower still gets the leader's heartbeats.
+func TestNetwork_OneFailedTestCausesNoElection(t *testing.T) {
+	for follower := range 2 { // one of them wins ties
+		withSite(t, 3, "lan", func(s *site) {
+			time.Sleep(3 * time.Second)
+			l := s.Leader(nil)
+			bad, term := s.Others(l)[follower], l.Node.Group().Tenure().Term
+			s.wantElections(0, func() {
+				s.firewalls.Store(l.Host, false)
+				s.Network.Break(bad.Host)
+				time.Sleep(10 * time.Second)
+			})
+			if o, err := bad.Node.Group().Failover().Opinion(s.t.Context(), term); !o.TestFailed || o.Suspects {
+				s.t.Errorf("got opinion %+v (%v), want only a failed test", o, err)
 			}
 		})
 	}

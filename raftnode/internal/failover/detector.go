@@ -3,6 +3,7 @@ package failover
 import (
 	"context"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,8 +14,10 @@ import (
 // Detector starts an election as soon as a majority of the voters suspects the leader. A follower
 // suspects a leader whose port refuses connections, or that has sent nothing for one election
 // timeout. The leader's next request ends the suspicion, and so does a port that no longer refuses.
+// If a majority's tests of the leader fail, each of them ignores it and suspects it too.
 type Detector struct {
 	config Config
+	test   leaderTest
 	// suspected is the leader's last request before the latest suspicion, or nil.
 	suspected atomic.Pointer[rafttransport.Contact]
 }
@@ -25,13 +28,23 @@ type cause string
 const (
 	refusal cause = "its port refuses connections"
 	silence cause = "it has sent nothing for an election timeout"
+	// These are the failures of a test.
+	unreachable cause = "its heartbeats arrive, but calls do not reach it; check the firewall of its Raft port"
+	stall       cause = "its heartbeats arrive, but it commits nothing; check the network's MTU"
 )
 
 // NewDetector returns a Detector that suspects no leader until [Detector.Run] is called.
-func NewDetector(c Config) *Detector { return &Detector{config: c} }
+func NewDetector(c Config) *Detector {
+	d := &Detector{config: c}
+	d.test = leaderTest{config: c, isSuspected: d.suspects, failed: make(chan struct{}, 1)}
+	return d
+}
 
 // Run monitors each leader until ctx ends.
 func (d *Detector) Run(ctx context.Context) {
+	var tests sync.WaitGroup
+	defer tests.Wait()
+	tests.Go(func() { d.test.run(ctx) })
 	for {
 		c, why := d.awaitFailure(ctx)
 		if ctx.Err() != nil {
@@ -51,9 +64,16 @@ func (d *Detector) Opinion(ctx context.Context, term uint64) (Opinion, error) {
 	if err != nil {
 		return Opinion{}, err
 	}
+	return Opinion{
+		Server: d.config.Server, Suspects: d.suspects(term), LastTerm: s.LastTerm, LastIndex: s.LastIndex,
+		Tests: true, TestFailed: d.test.result(term) != "",
+	}, nil
+}
+
+// suspects reports whether this server suspects the leader of term.
+func (d *Detector) suspects(term uint64) bool {
 	c := d.suspected.Load()
-	suspects := c != nil && c.Term == term && d.isLatest(*c)
-	return Opinion{Server: d.config.Server, Suspects: suspects, LastTerm: s.LastTerm, LastIndex: s.LastIndex}, nil
+	return c != nil && c.Term == term && d.isLatest(*c)
 }
 
 // isLatest reports whether c is still the last request of the current term's leader.
@@ -70,8 +90,20 @@ func (d *Detector) awaitFailure(ctx context.Context) (c rafttransport.Contact, w
 	due := time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	var nextPoll <-chan time.Time // nil unless the leader fails its test
 	for {
 		select {
+		case <-d.test.failed:
+			nextPoll = time.After(0)
+		case <-nextPoll:
+			c, current := t.Contact()
+			if why = d.test.result(c.Term); why == "" || !current {
+				continue
+			}
+			if last, ok := d.ignoreIfAgreed(ctx, c, why); ok {
+				return last, why
+			}
+			nextPoll = time.After(d.config.callTimeout())
 		case <-t.Disconnects():
 			if c, current := t.Contact(); current && t.Refuses(c.Leader, d.config.callTimeout()) {
 				return c, refusal
@@ -91,6 +123,17 @@ func (d *Detector) awaitFailure(ctx context.Context) (c rafttransport.Contact, w
 			return c, ""
 		}
 	}
+}
+
+// ignoreIfAgreed polls the other voters about a leader that has failed its test. If they agree, it
+// ignores the leader for long enough to choose a candidate, and returns the leader's last request.
+func (d *Detector) ignoreIfAgreed(ctx context.Context, c rafttransport.Contact, why cause) (last rafttransport.Contact, ok bool) {
+	if list, voters := d.poll(ctx, c); !agreeOnFailure(list, voters, why) {
+		return c, false
+	}
+	d.config.Transport.Ignore(c.Term, 2*d.config.Election)
+	last, current := d.config.Transport.Contact()
+	return last, current && last.Term == c.Term
 }
 
 // untilSilent returns the leader's last request, and the time left until it has been silent for one
@@ -115,7 +158,8 @@ func (d *Detector) untilSilent(ctx context.Context) (rafttransport.Contact, time
 // this server is the candidate. The interval grows, because a partitioned server polls indefinitely.
 func (d *Detector) seekAgreement(ctx context.Context, c rafttransport.Contact, why cause) {
 	for begin := time.Now(); d.isLatest(c); {
-		chosen := d.isCandidate(ctx, c)
+		list, voters := d.poll(ctx, c)
+		chosen := chooseCandidate(list, voters, why) == d.config.Server
 		// After a proxy between the servers has restarted, the poll succeeds before the next heartbeat.
 		if chosen && why == refusal && !d.config.Transport.Refuses(c.Leader, d.config.callTimeout()) {
 			d.suspected.Store(nil)
@@ -131,13 +175,17 @@ func (d *Detector) seekAgreement(ctx context.Context, c rafttransport.Contact, w
 	}
 }
 
-// isCandidate polls the other voters once, and reports whether this server should start an election.
-func (d *Detector) isCandidate(ctx context.Context, c rafttransport.Contact) bool {
+// poll returns the opinions of this server and of the other followers that respond, and the number of
+// voters. It returns no opinions if this server cannot be a candidate.
+func (d *Detector) poll(ctx context.Context, c rafttransport.Contact) ([]Opinion, int) {
 	self, voters := d.config.Server, d.config.Voters()
 	if !slices.Contains(voters, self) {
-		return false
+		return nil, len(voters)
 	}
 	others := d.config.opinions(ctx, without(voters, self, c.Leader), c.Term)
 	own, err := d.Opinion(ctx, c.Term)
-	return err == nil && chooseCandidate(append(others, own), len(voters)) == self
+	if err != nil {
+		return nil, len(voters)
+	}
+	return append(others, own), len(voters)
 }

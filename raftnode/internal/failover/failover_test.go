@@ -14,6 +14,29 @@ import (
 
 const ms = time.Millisecond
 
+func voter(name string, suspects bool, term, index uint64) Opinion {
+	return Opinion{Server: name, Suspects: suspects, LastTerm: term, LastIndex: index, Tests: true}
+}
+
+func TestAgreeOnFailure(t *testing.T) {
+	own := Opinion{Server: "b", Tests: true, TestFailed: true}
+	for name, tt := range map[string]struct {
+		other Opinion
+		why   cause
+		want  bool
+	}{
+		"its test fails too":       {Opinion{Tests: true, TestFailed: true}, unreachable, true},
+		"it hears nothing":         {Opinion{Suspects: true}, unreachable, true},
+		"its test passes":          {Opinion{Tests: true}, stall, false},
+		"old, and may have a path": {Opinion{}, unreachable, false},
+		"old, and misses a stall":  {Opinion{}, stall, true},
+	} {
+		if got := agreeOnFailure([]Opinion{own, tt.other}, 3, tt.why); got != tt.want {
+			t.Errorf("%s: got %v, want %v", name, got, tt.want)
+		}
+	}
+}
+
 func TestChooseCandidate(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
@@ -21,15 +44,15 @@ func TestChooseCandidate(t *testing.T) {
 		opinions []Opinion
 		want     string
 	}{
-		{"tie", 3, []Opinion{{"b", true, 2, 9}, {"a", true, 2, 9}}, "a"},
-		{"longer log", 3, []Opinion{{"a", true, 2, 9}, {"b", true, 2, 10}}, "b"},
-		{"later term beats longer log", 3, []Opinion{{"a", true, 2, 99}, {"b", true, 3, 10}}, "b"},
-		{"alone", 3, []Opinion{{"a", true, 2, 9}}, ""},
-		{"half", 4, []Opinion{{"a", true, 2, 9}, {"b", true, 2, 9}}, ""},
-		{"one voter does not respond", 5, []Opinion{{"c", true, 2, 9}, {"b", true, 2, 9}, {"d", true, 2, 8}}, "b"},
-		{"one voter hears the leader", 5, []Opinion{{"a", true, 2, 9}, {"b", true, 2, 9}, {"c", true, 2, 9}, {"d", false, 2, 9}}, ""},
+		{"tie", 3, []Opinion{voter("b", true, 2, 9), voter("a", true, 2, 9)}, "a"},
+		{"longer log", 3, []Opinion{voter("a", true, 2, 9), voter("b", true, 2, 10)}, "b"},
+		{"later term beats longer log", 3, []Opinion{voter("a", true, 2, 99), voter("b", true, 3, 10)}, "b"},
+		{"alone", 3, []Opinion{voter("a", true, 2, 9)}, ""},
+		{"half", 4, []Opinion{voter("a", true, 2, 9), voter("b", true, 2, 9)}, ""},
+		{"one voter does not respond", 5, []Opinion{voter("c", true, 2, 9), voter("b", true, 2, 9), voter("d", true, 2, 8)}, "b"},
+		{"one voter hears the leader", 5, []Opinion{voter("a", true, 2, 9), voter("b", true, 2, 9), voter("c", true, 2, 9), voter("d", false, 2, 9)}, ""},
 	} {
-		if got := chooseCandidate(tt.opinions, tt.voters); got != tt.want {
+		if got := chooseCandidate(tt.opinions, tt.voters, silence); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
 	}

@@ -35,6 +35,7 @@ func (h *Handover) Run(ctx context.Context, term uint64, resign func(successor s
 	for wait := c.Election / 4; ctxtime.Wait(ctx, wait); {
 		wait = c.Election / 4
 		if h.writes.SlowFor(time.Now()) < c.Election {
+			h.awaitWrite(ctx)
 			continue
 		}
 		begin := time.Now()
@@ -44,6 +45,17 @@ func (h *Handover) Run(ctx context.Context, term uint64, resign func(successor s
 		// Probes add load to disks that may all be slow, so they run at most a third of the time.
 		probes.Wait()
 		wait = 2 * max(c.Election, time.Since(begin))
+	}
+}
+
+// awaitWrite waits until a write is in progress or has begun since the last call, or until ctx ends.
+func (h *Handover) awaitWrite(ctx context.Context) {
+	if h.writes.IsWriting() {
+		return
+	}
+	select {
+	case <-h.writes.begins:
+	case <-ctx.Done():
 	}
 }
 

@@ -15,6 +15,11 @@ import (
 type Peers interface {
 	// Opinion calls a server's [Detector.Opinion].
 	Opinion(ctx context.Context, server string, term uint64) (Opinion, error)
+	// TestLeader calls a server's [StallMeter.Measure], on the path of a relayed keepalive. It returns
+	// zero if the server responds that it is too old for the call.
+	TestLeader(ctx context.Context, server string) (stalled time.Duration, err error)
+	// Accepts reports whether a server accepts a new connection.
+	Accepts(ctx context.Context, server string) bool
 	// ProbeDisk makes a server call [ProbeDisk], and waits for it.
 	ProbeDisk(ctx context.Context, server string) error
 }

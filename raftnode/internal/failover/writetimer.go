@@ -10,6 +10,7 @@ import (
 type WriteTimer struct {
 	slow   time.Duration // a write that takes this long is slow
 	gapMax time.Duration // slow writes that are further apart do not add up
+	begins chan struct{} // size one; signals the start of a write
 
 	mu        sync.Mutex
 	began     time.Time     // of the write in progress; zero if there is none
@@ -20,7 +21,7 @@ type WriteTimer struct {
 
 // NewWriteTimer returns a WriteTimer for a group with the given election timeout.
 func NewWriteTimer(election time.Duration) *WriteTimer {
-	return &WriteTimer{slow: election / 5, gapMax: 2 * election}
+	return &WriteTimer{slow: election / 5, gapMax: 2 * election, begins: make(chan struct{}, 1)}
 }
 
 // Begin records the start of a write.
@@ -30,6 +31,10 @@ func (w *WriteTimer) Begin(now time.Time) {
 	w.began = now
 	if now.Sub(w.totalEnds) > w.gapMax {
 		w.total = 0
+	}
+	select {
+	case w.begins <- struct{}{}:
+	default:
 	}
 }
 

@@ -1002,8 +1002,12 @@ type OpinionResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Suspects bool                   `protobuf:"varint,1,opt,name=suspects,proto3" json:"suspects,omitempty"`
 	// The last entry of the voter's log.
-	LastTerm      uint64 `protobuf:"varint,2,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
-	LastIndex     uint64 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	LastTerm  uint64 `protobuf:"varint,2,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
+	LastIndex uint64 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	// False if the voter is too old to call TestLeader.
+	Tests bool `protobuf:"varint,4,opt,name=tests,proto3" json:"tests,omitempty"`
+	// The leader has failed the voter's last test.
+	TestFailed    bool `protobuf:"varint,5,opt,name=test_failed,json=testFailed,proto3" json:"test_failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1059,6 +1063,101 @@ func (x *OpinionResponse) GetLastIndex() uint64 {
 	return 0
 }
 
+func (x *OpinionResponse) GetTests() bool {
+	if x != nil {
+		return x.Tests
+	}
+	return false
+}
+
+func (x *OpinionResponse) GetTestFailed() bool {
+	if x != nil {
+		return x.TestFailed
+	}
+	return false
+}
+
+type TestLeaderRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TestLeaderRequest) Reset() {
+	*x = TestLeaderRequest{}
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TestLeaderRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TestLeaderRequest) ProtoMessage() {}
+
+func (x *TestLeaderRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TestLeaderRequest.ProtoReflect.Descriptor instead.
+func (*TestLeaderRequest) Descriptor() ([]byte, []int) {
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{16}
+}
+
+type TestLeaderResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For how many nanoseconds the server has led without committing the entries that it has written.
+	Stalled       uint64 `protobuf:"varint,1,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TestLeaderResponse) Reset() {
+	*x = TestLeaderResponse{}
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TestLeaderResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TestLeaderResponse) ProtoMessage() {}
+
+func (x *TestLeaderResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TestLeaderResponse.ProtoReflect.Descriptor instead.
+func (*TestLeaderResponse) Descriptor() ([]byte, []int) {
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *TestLeaderResponse) GetStalled() uint64 {
+	if x != nil {
+		return x.Stalled
+	}
+	return 0
+}
+
 type ProbeDiskRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1067,7 +1166,7 @@ type ProbeDiskRequest struct {
 
 func (x *ProbeDiskRequest) Reset() {
 	*x = ProbeDiskRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1178,7 @@ func (x *ProbeDiskRequest) String() string {
 func (*ProbeDiskRequest) ProtoMessage() {}
 
 func (x *ProbeDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1191,7 @@ func (x *ProbeDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeDiskRequest.ProtoReflect.Descriptor instead.
 func (*ProbeDiskRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{16}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 type ProbeDiskResponse struct {
@@ -1103,7 +1202,7 @@ type ProbeDiskResponse struct {
 
 func (x *ProbeDiskResponse) Reset() {
 	*x = ProbeDiskResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1214,7 @@ func (x *ProbeDiskResponse) String() string {
 func (*ProbeDiskResponse) ProtoMessage() {}
 
 func (x *ProbeDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1227,7 @@ func (x *ProbeDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeDiskResponse.ProtoReflect.Descriptor instead.
 func (*ProbeDiskResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{17}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 type RevocationsRequest struct {
@@ -1141,7 +1240,7 @@ type RevocationsRequest struct {
 
 func (x *RevocationsRequest) Reset() {
 	*x = RevocationsRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1252,7 @@ func (x *RevocationsRequest) String() string {
 func (*RevocationsRequest) ProtoMessage() {}
 
 func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1265,7 @@ func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsRequest.ProtoReflect.Descriptor instead.
 func (*RevocationsRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{18}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RevocationsRequest) GetDigest() string {
@@ -1187,7 +1286,7 @@ type RevocationsResponse struct {
 
 func (x *RevocationsResponse) Reset() {
 	*x = RevocationsResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1199,7 +1298,7 @@ func (x *RevocationsResponse) String() string {
 func (*RevocationsResponse) ProtoMessage() {}
 
 func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1212,7 +1311,7 @@ func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsResponse.ProtoReflect.Descriptor instead.
 func (*RevocationsResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{19}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RevocationsResponse) GetDigest() string {
@@ -1309,26 +1408,34 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\r\n" +
 	"\vAckResponse\"$\n" +
 	"\x0eOpinionRequest\x12\x12\n" +
-	"\x04term\x18\x01 \x01(\x04R\x04term\"i\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\"\xa0\x01\n" +
 	"\x0fOpinionResponse\x12\x1a\n" +
 	"\bsuspects\x18\x01 \x01(\bR\bsuspects\x12\x1b\n" +
 	"\tlast_term\x18\x02 \x01(\x04R\blastTerm\x12\x1d\n" +
 	"\n" +
-	"last_index\x18\x03 \x01(\x04R\tlastIndex\"\x12\n" +
+	"last_index\x18\x03 \x01(\x04R\tlastIndex\x12\x14\n" +
+	"\x05tests\x18\x04 \x01(\bR\x05tests\x12\x1f\n" +
+	"\vtest_failed\x18\x05 \x01(\bR\n" +
+	"testFailed\"\x13\n" +
+	"\x11TestLeaderRequest\".\n" +
+	"\x12TestLeaderResponse\x12\x18\n" +
+	"\astalled\x18\x01 \x01(\x04R\astalled\"\x12\n" +
 	"\x10ProbeDiskRequest\"\x13\n" +
 	"\x11ProbeDiskResponse\",\n" +
 	"\x12RevocationsRequest\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\"C\n" +
 	"\x13RevocationsResponse\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
-	"\x05lists\x18\x02 \x03(\fR\x05lists2\xe2\x04\n" +
+	"\x05lists\x18\x02 \x03(\fR\x05lists2\xb5\x05\n" +
 	"\x04Peer\x12N\n" +
 	"\tReadIndex\x12\x1f.berth.peer.v1.ReadIndexRequest\x1a .berth.peer.v1.ReadIndexResponse\x12K\n" +
 	"\bProgress\x12\x1e.berth.peer.v1.ProgressRequest\x1a\x1f.berth.peer.v1.ProgressResponse\x12B\n" +
 	"\x05Lease\x12\x1b.berth.peer.v1.LeaseRequest\x1a\x1c.berth.peer.v1.LeaseResponse\x12<\n" +
 	"\x03Ack\x12\x19.berth.peer.v1.AckRequest\x1a\x1a.berth.peer.v1.AckResponse\x12K\n" +
 	"\bRegister\x12\x1e.berth.peer.v1.RegisterRequest\x1a\x1f.berth.peer.v1.RegisterResponse\x12H\n" +
-	"\aOpinion\x12\x1d.berth.peer.v1.OpinionRequest\x1a\x1e.berth.peer.v1.OpinionResponse\x12N\n" +
+	"\aOpinion\x12\x1d.berth.peer.v1.OpinionRequest\x1a\x1e.berth.peer.v1.OpinionResponse\x12Q\n" +
+	"\n" +
+	"TestLeader\x12 .berth.peer.v1.TestLeaderRequest\x1a!.berth.peer.v1.TestLeaderResponse\x12N\n" +
 	"\tProbeDisk\x12\x1f.berth.peer.v1.ProbeDiskRequest\x1a .berth.peer.v1.ProbeDiskResponse\x12T\n" +
 	"\vRevocations\x12!.berth.peer.v1.RevocationsRequest\x1a\".berth.peer.v1.RevocationsResponseB8Z6github.com/berth/berth/raftnode/internal/peerv1b\x06proto3"
 
@@ -1344,7 +1451,7 @@ func file_raftnode_internal_peerv1_peer_proto_rawDescGZIP() []byte {
 	return file_raftnode_internal_peerv1_peer_proto_rawDescData
 }
 
-var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_raftnode_internal_peerv1_peer_proto_goTypes = []any{
 	(*ReadIndexRequest)(nil),    // 0: berth.peer.v1.ReadIndexRequest
 	(*ReadIndexResponse)(nil),   // 1: berth.peer.v1.ReadIndexResponse
@@ -1362,16 +1469,18 @@ var file_raftnode_internal_peerv1_peer_proto_goTypes = []any{
 	(*AckResponse)(nil),         // 13: berth.peer.v1.AckResponse
 	(*OpinionRequest)(nil),      // 14: berth.peer.v1.OpinionRequest
 	(*OpinionResponse)(nil),     // 15: berth.peer.v1.OpinionResponse
-	(*ProbeDiskRequest)(nil),    // 16: berth.peer.v1.ProbeDiskRequest
-	(*ProbeDiskResponse)(nil),   // 17: berth.peer.v1.ProbeDiskResponse
-	(*RevocationsRequest)(nil),  // 18: berth.peer.v1.RevocationsRequest
-	(*RevocationsResponse)(nil), // 19: berth.peer.v1.RevocationsResponse
-	nil,                         // 20: berth.peer.v1.Report.SettingsEntry
+	(*TestLeaderRequest)(nil),   // 16: berth.peer.v1.TestLeaderRequest
+	(*TestLeaderResponse)(nil),  // 17: berth.peer.v1.TestLeaderResponse
+	(*ProbeDiskRequest)(nil),    // 18: berth.peer.v1.ProbeDiskRequest
+	(*ProbeDiskResponse)(nil),   // 19: berth.peer.v1.ProbeDiskResponse
+	(*RevocationsRequest)(nil),  // 20: berth.peer.v1.RevocationsRequest
+	(*RevocationsResponse)(nil), // 21: berth.peer.v1.RevocationsResponse
+	nil,                         // 22: berth.peer.v1.Report.SettingsEntry
 }
 var file_raftnode_internal_peerv1_peer_proto_depIdxs = []int32{
 	4,  // 0: berth.peer.v1.ProgressResponse.report:type_name -> berth.peer.v1.Report
 	7,  // 1: berth.peer.v1.Report.requests:type_name -> berth.peer.v1.RequestCount
-	20, // 2: berth.peer.v1.Report.settings:type_name -> berth.peer.v1.Report.SettingsEntry
+	22, // 2: berth.peer.v1.Report.settings:type_name -> berth.peer.v1.Report.SettingsEntry
 	6,  // 3: berth.peer.v1.Report.expiries:type_name -> berth.peer.v1.Expiry
 	5,  // 4: berth.peer.v1.Report.callers:type_name -> berth.peer.v1.CallerRate
 	0,  // 5: berth.peer.v1.Peer.ReadIndex:input_type -> berth.peer.v1.ReadIndexRequest
@@ -1380,18 +1489,20 @@ var file_raftnode_internal_peerv1_peer_proto_depIdxs = []int32{
 	12, // 8: berth.peer.v1.Peer.Ack:input_type -> berth.peer.v1.AckRequest
 	8,  // 9: berth.peer.v1.Peer.Register:input_type -> berth.peer.v1.RegisterRequest
 	14, // 10: berth.peer.v1.Peer.Opinion:input_type -> berth.peer.v1.OpinionRequest
-	16, // 11: berth.peer.v1.Peer.ProbeDisk:input_type -> berth.peer.v1.ProbeDiskRequest
-	18, // 12: berth.peer.v1.Peer.Revocations:input_type -> berth.peer.v1.RevocationsRequest
-	1,  // 13: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
-	3,  // 14: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
-	11, // 15: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
-	13, // 16: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
-	9,  // 17: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
-	15, // 18: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
-	17, // 19: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
-	19, // 20: berth.peer.v1.Peer.Revocations:output_type -> berth.peer.v1.RevocationsResponse
-	13, // [13:21] is the sub-list for method output_type
-	5,  // [5:13] is the sub-list for method input_type
+	16, // 11: berth.peer.v1.Peer.TestLeader:input_type -> berth.peer.v1.TestLeaderRequest
+	18, // 12: berth.peer.v1.Peer.ProbeDisk:input_type -> berth.peer.v1.ProbeDiskRequest
+	20, // 13: berth.peer.v1.Peer.Revocations:input_type -> berth.peer.v1.RevocationsRequest
+	1,  // 14: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
+	3,  // 15: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
+	11, // 16: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
+	13, // 17: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
+	9,  // 18: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
+	15, // 19: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
+	17, // 20: berth.peer.v1.Peer.TestLeader:output_type -> berth.peer.v1.TestLeaderResponse
+	19, // 21: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
+	21, // 22: berth.peer.v1.Peer.Revocations:output_type -> berth.peer.v1.RevocationsResponse
+	14, // [14:23] is the sub-list for method output_type
+	5,  // [5:14] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
@@ -1408,7 +1519,7 @@ func file_raftnode_internal_peerv1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftnode_internal_peerv1_peer_proto_rawDesc), len(file_raftnode_internal_peerv1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

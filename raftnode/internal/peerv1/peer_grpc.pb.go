@@ -27,6 +27,7 @@ const (
 	Peer_Ack_FullMethodName         = "/berth.peer.v1.Peer/Ack"
 	Peer_Register_FullMethodName    = "/berth.peer.v1.Peer/Register"
 	Peer_Opinion_FullMethodName     = "/berth.peer.v1.Peer/Opinion"
+	Peer_TestLeader_FullMethodName  = "/berth.peer.v1.Peer/TestLeader"
 	Peer_ProbeDisk_FullMethodName   = "/berth.peer.v1.Peer/ProbeDisk"
 	Peer_Revocations_FullMethodName = "/berth.peer.v1.Peer/Revocations"
 )
@@ -48,6 +49,8 @@ type PeerClient interface {
 	Register(ctx context.Context, in *RegisterRequest, opts ...grpc.CallOption) (*RegisterResponse, error)
 	// Opinion reports whether a voter considers the leader failed, and how long its log is.
 	Opinion(ctx context.Context, in *OpinionRequest, opts ...grpc.CallOption) (*OpinionResponse, error)
+	// TestLeader shows a follower that calls reach its leader, and whether that still commits.
+	TestLeader(ctx context.Context, in *TestLeaderRequest, opts ...grpc.CallOption) (*TestLeaderResponse, error)
 	// ProbeDisk responds after a few synced writes. A leader with a slow disk times it.
 	ProbeDisk(ctx context.Context, in *ProbeDiskRequest, opts ...grpc.CallOption) (*ProbeDiskResponse, error)
 	// Revocations returns the certificate revocation lists that a server has loaded from its file.
@@ -122,6 +125,16 @@ func (c *peerClient) Opinion(ctx context.Context, in *OpinionRequest, opts ...gr
 	return out, nil
 }
 
+func (c *peerClient) TestLeader(ctx context.Context, in *TestLeaderRequest, opts ...grpc.CallOption) (*TestLeaderResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TestLeaderResponse)
+	err := c.cc.Invoke(ctx, Peer_TestLeader_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) ProbeDisk(ctx context.Context, in *ProbeDiskRequest, opts ...grpc.CallOption) (*ProbeDiskResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProbeDiskResponse)
@@ -159,6 +172,8 @@ type PeerServer interface {
 	Register(context.Context, *RegisterRequest) (*RegisterResponse, error)
 	// Opinion reports whether a voter considers the leader failed, and how long its log is.
 	Opinion(context.Context, *OpinionRequest) (*OpinionResponse, error)
+	// TestLeader shows a follower that calls reach its leader, and whether that still commits.
+	TestLeader(context.Context, *TestLeaderRequest) (*TestLeaderResponse, error)
 	// ProbeDisk responds after a few synced writes. A leader with a slow disk times it.
 	ProbeDisk(context.Context, *ProbeDiskRequest) (*ProbeDiskResponse, error)
 	// Revocations returns the certificate revocation lists that a server has loaded from its file.
@@ -190,6 +205,9 @@ func (UnimplementedPeerServer) Register(context.Context, *RegisterRequest) (*Reg
 }
 func (UnimplementedPeerServer) Opinion(context.Context, *OpinionRequest) (*OpinionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Opinion not implemented")
+}
+func (UnimplementedPeerServer) TestLeader(context.Context, *TestLeaderRequest) (*TestLeaderResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TestLeader not implemented")
 }
 func (UnimplementedPeerServer) ProbeDisk(context.Context, *ProbeDiskRequest) (*ProbeDiskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ProbeDisk not implemented")
@@ -326,6 +344,24 @@ func _Peer_Opinion_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_TestLeader_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TestLeaderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).TestLeader(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_TestLeader_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).TestLeader(ctx, req.(*TestLeaderRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_ProbeDisk_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ProbeDiskRequest)
 	if err := dec(in); err != nil {
@@ -392,6 +428,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Opinion",
 			Handler:    _Peer_Opinion_Handler,
+		},
+		{
+			MethodName: "TestLeader",
+			Handler:    _Peer_TestLeader_Handler,
 		},
 		{
 			MethodName: "ProbeDisk",

@@ -16,7 +16,7 @@ type Failover struct {
 	group    *Group
 	detector *failover.Detector
 	handover *failover.Handover
-	watchdog *failover.Watchdog
+	stalls   *failover.StallMeter
 	config   failover.Config
 }
 
@@ -26,18 +26,17 @@ func newFailover(g *Group, writes *failover.WriteTimer) *Failover {
 		Server: g.config.Server, Election: g.config.Timing.Election, Voters: f.voters, Transport: g.trans, Peers: g.config.Peers, Logger: g.config.Logger,
 	}
 	f.detector, f.handover = failover.NewDetector(c), failover.NewHandover(c, writes, g.config.Stores.Probe)
-	f.watchdog, f.config = failover.NewWatchdog(c, writes), c
+	f.stalls, f.config = failover.NewStallMeter(c, writes), c
 	return f
 }
 
 // Failover returns the group's part in replacing a failed or slow leader.
 func (g *Group) Failover() *Failover { return g.failover }
 
-// start starts monitoring each leader, including this server.
+// start starts monitoring each leader.
 func (f *Failover) start() {
 	if g := f.group; g.config.Peers != nil {
 		g.tasks.Go(func() { f.detector.Run(g.ctx) })
-		g.tasks.Go(func() { f.watchdog.Run(g.ctx) })
 		g.tasks.Go(func() { failover.KeepConnected(g.ctx, f.config) })
 	}
 }
@@ -80,6 +79,9 @@ func (f *Failover) Opinion(ctx context.Context, term uint64) (failover.Opinion, 
 	return f.detector.Opinion(ctx, term)
 }
 
+// MeasureStall returns for how long this server has led without committing the entries that it has written.
+func (f *Failover) MeasureStall() time.Duration { return f.stalls.Measure() }
+
 // ProbeDisk makes a few synced writes, for a leader that compares the servers' disks.
 func (f *Failover) ProbeDisk(ctx context.Context) error {
 	g := f.group
@@ -95,9 +97,9 @@ func (f *Failover) ProbeDisk(ctx context.Context) error {
 // Problem describes a slow disk because of which this server has resigned, or returns "".
 func (f *Failover) Problem() string { return f.handover.Problem() }
 
-// CouldNotReplicate reports whether this server has stepped down in the past ten minutes because its
+// CouldNotReplicate reports whether this server was replaced in the past ten minutes because its
 // entries did not reach the followers.
-func (f *Failover) CouldNotReplicate() bool { return f.watchdog.FiredWithin(10 * time.Minute) }
+func (f *Failover) CouldNotReplicate() bool { return f.stalls.FailedWithin(10 * time.Minute) }
 
 // resign makes a follower a candidate and ends t. Unlike [Group.Transfer], it does not wait for the
 // entries in flight, whose outcome may therefore be unknown.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +28,15 @@ func (p *directPeers) Opinion(ctx context.Context, server string, term uint64) (
 	}
 	return g.(*raftgroup.Group).Failover().Opinion(ctx, term)
 }
+
+func (p *directPeers) TestLeader(_ context.Context, server string) (time.Duration, error) {
+	if g, ok := p.groups.Load(server); ok {
+		return g.(*raftgroup.Group).Failover().MeasureStall(), nil
+	}
+	return 0, nil
+}
+
+func (p *directPeers) Accepts(context.Context, string) bool { return true }
 
 func (p *directPeers) ProbeDisk(context.Context, string) error { return errUnsupported }
 
@@ -101,4 +111,43 @@ func TestFailover_BusyFollowerDoesNotSuspect(t *testing.T) {
 			cancel()
 		}
 	})
+}
+
+// mixedPeers is one server's view of a cluster in which the server named old does not test its leader.
+type mixedPeers struct {
+	*directPeers
+	self string
+	old  *atomic.Value
+}
+
+func (p mixedPeers) Opinion(ctx context.Context, server string, term uint64) (detection.Opinion, error) {
+	o, err := p.directPeers.Opinion(ctx, server, term)
+	o.Tests = p.old.Load() != server
+	return o, err
+}
+
+func (p mixedPeers) TestLeader(ctx context.Context, server string) (time.Duration, error) {
+	if p.old.Load() == p.self {
+		return 0, nil
+	}
+	return p.directPeers.TestLeader(ctx, server)
+}
+
+func TestFailover_StalledLeaderWithOldFollower(t *testing.T) {
+	var old atomic.Value
+	peers := &directPeers{}
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		first := c.Leader(nil)
+		c.Agree()
+		peers.support(c.Nodes...)
+		followers := c.Others(first)
+		old.Store(followers[0].Name) // it would win a tie
+		c.Rules.Add(&grouptest.Rule{From: first.Name, Kinds: []raftgroup.Message{"append"}, Drop: true})
+		if _, err := first.Propose(grouptest.Join("m1")); err == nil {
+			t.Fatal("setup: the leader still commits")
+		}
+		if got, want := c.Leader(first).Name, followers[1].Name; got != want {
+			t.Errorf("got leader %s, want %s", got, want)
+		}
+	}, grouptest.WithConfig(func(c *raftgroup.Config) { c.Peers = mixedPeers{peers, c.Server, &old} }))
 }

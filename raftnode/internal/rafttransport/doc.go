@@ -25,7 +25,7 @@
 //     heartbeats. Appends are held while the peer's heartbeats fail.
 //   - A lagging peer gets 64 entries per message, which can time out forever on a slow link. The
 //     count halves after a failure and grows by one after a success.
-//   - A leader whose heartbeats arrive stays, even if its entries do not. See [Transport.StepDown].
+//   - A leader whose heartbeats arrive stays, even if its entries do not. See [Transport.Ignore].
 //   - An idle leader repeats its commit index every 10 ms. An identical empty append is suppressed
 //     for a fifth of the election timeout.
 //

@@ -24,9 +24,6 @@ func (t *Transport) retryPooled(f func() error) error {
 
 // RequestPreVote implements [raft.WithPreVote].
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.yieldsElection() {
-		return errSteppedDown
-	}
 	return t.call(id, PreVote, func() error {
 		return t.retryPooled(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
 	})

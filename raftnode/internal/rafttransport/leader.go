@@ -28,10 +28,14 @@ type Contact struct {
 type contactTracker struct {
 	mu     sync.Mutex
 	latest Contact
+	// The leader of ignoredTerm is ignored until ignoredUntil.
+	ignoredTerm  uint64
+	ignoredUntil time.Time
 }
 
-// record records a request if it comes from a leader that is not known to be deposed.
-func (k *contactTracker) record(command any) {
+// admit records a request if it comes from a leader that is not known to be deposed. It returns false
+// if that leader is ignored.
+func (k *contactTracker) admit(command any) bool {
 	var leader []byte
 	var term uint64
 	switch req := command.(type) {
@@ -40,18 +44,46 @@ func (k *contactTracker) record(command any) {
 	case *raft.InstallSnapshotRequest:
 		leader, term = req.ID, req.Term
 	default:
-		return
+		return true
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	c := &k.latest
 	if term < c.Term || term == 0 {
-		return
+		return true
+	}
+	if _, isAppend := command.(*raft.AppendEntriesRequest); isAppend && term == k.ignoredTerm && time.Now().Before(k.ignoredUntil) {
+		return false
 	}
 	if c.Leader != string(leader) { // the comparison does not allocate
 		c.Leader = string(leader)
 	}
 	c.Term, c.At, c.serial = term, time.Now(), c.serial+1
+	return true
+}
+
+var errIgnored = errors.New("this leader has failed its followers' test, and they are replacing it")
+
+// Ignore rejects the entries and heartbeats of the leader of term for d, so that this server's log
+// stays as it is until the vote. To Raft that is a loss of messages, so it cannot affect safety.
+func (t *Transport) Ignore(term uint64, d time.Duration) {
+	t.contacts.mu.Lock()
+	defer t.contacts.mu.Unlock()
+	t.contacts.ignoredTerm, t.contacts.ignoredUntil = term, time.Now().Add(d)
+}
+
+// Commit is a leader's term and commit index.
+type Commit struct{ Term, Index uint64 }
+
+// LastCommit returns this server's commit index, or zero if it does not lead. pending reports whether
+// it has entries after that index.
+func (t *Transport) LastCommit() (c Commit, pending bool) {
+	r := t.raft.Load()
+	c = Commit{Term: r.CurrentTerm(), Index: r.CommitIndex()}
+	if !t.isLeader(c.Term) {
+		return Commit{}, false
+	}
+	return c, r.LastIndex() > c.Index
 }
 
 // Contact returns the latest request from a leader. current reports whether this server is still in

@@ -19,8 +19,11 @@ func (t *Transport) consume() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
-			t.contacts.record(rpc.Command)
-			handle(rpc)
+			if t.contacts.admit(rpc.Command) {
+				handle(rpc)
+			} else {
+				rpc.Respond(&raft.AppendEntriesResponse{}, errIgnored)
+			}
 		case <-finished:
 			due := held
 			held, finished = nil, nil

@@ -90,7 +90,6 @@ type Transport struct {
 	votes        voteStore
 	earlyVotes   atomic.Pointer[map[raft.ServerID]*earlyVote] // of the latest candidacy, or nil
 	timerMu      sync.Mutex                                   // serializes changes of Raft's election timeout
-	steppedDown  atomic.Pointer[stepDown]                     // the latest, or nil
 	inbound      atomic.Pointer[inboundSnapshot]              // nil unless Raft is receiving a snapshot
 	senders      *worker.Pool                                 // runs the AppendEntries RPCs, including abandoned ones, and the leader's syncs
 	tasks        sync.WaitGroup                               // all other goroutines
@@ -235,9 +234,6 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 // sendHeartbeat sends a heartbeat. Raft must count a peer that is receiving a snapshot as reachable.
 // If the majority depends on that peer, the leader would otherwise step down during every transfer.
 func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.hasSteppedDown(req.Term) {
-		return errSteppedDown
-	}
 	err := t.call(id, Heartbeat, func() error { return t.heartbeats.AppendEntries(id, to, req, resp) })
 	t.peers.recordHeartbeat(id, err == nil)
 	if err != nil && err.Error() == errReceiving.Error() && resp.Term == req.Term {
@@ -283,7 +279,7 @@ const pollInterval = 50 * time.Millisecond
 // isLeader reports whether this server is the leader of term.
 func (t *Transport) isLeader(term uint64) bool {
 	r := t.raft.Load()
-	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term && !t.hasSteppedDown(term)
+	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
 // deposed reports whether this server is no longer the leader of term, or the peer was removed.
