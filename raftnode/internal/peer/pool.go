@@ -162,8 +162,10 @@ func (p *Pool) connect(key clientKey) (*grpc.ClientConn, error) {
 			return c.conn, nil
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 200 * time.Millisecond},
-			MinConnectTimeout: p.config.ElectionTimeout,
+			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 200 * time.Millisecond},
+			// A connection takes four round trips. If it had less time than the followers' test, a leader
+			// behind a slow link would fail that.
+			MinConnectTimeout: p.config.ElectionTimeout + probeTimeout,
 		}),
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			slow := time.AfterFunc(p.config.ElectionTimeout, func() { p.probeLiveness(c) })
