@@ -26,8 +26,8 @@
 //   - A lagging peer gets 64 entries per message, which can time out forever on a slow link. The
 //     count halves after a failure and grows by one after a success.
 //   - A leader whose heartbeats arrive stays, even if its entries do not. See [Transport.Ignore].
-//   - An idle leader repeats its commit index every 10 ms. An identical empty append is suppressed
-//     for a fifth of the election timeout.
+//   - An idle leader repeats its commit index every 10 ms. An identical empty append is held until
+//     there is a new entry, or a heartbeat is late or fails.
 //
 // # Defects in elections
 //

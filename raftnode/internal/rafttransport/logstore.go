@@ -26,9 +26,10 @@ const cachedEntries = 512
 // the leader would resend the same snapshot forever.
 type logStore struct {
 	*raft.LogCache
-	snapshots SnapshotStore
-	raft      *atomic.Pointer[raft.Raft] // holds nil until Raft has started
-	retention *logRetention
+	snapshots    SnapshotStore
+	raft         *atomic.Pointer[raft.Raft] // holds nil until Raft has started
+	retention    *logRetention
+	emptyAppends *emptyAppendCache
 }
 
 // GetLog reads an entry. For the last entry of the newest snapshot, it returns the index and term
@@ -59,6 +60,9 @@ func (l logStore) StoreLogs(list []*raft.Log) error {
 		return err
 	} else if last == 0 && len(list) > 0 && list[0].Index <= l.snapshots.Newest().Load() {
 		return errRedundant
+	}
+	if len(list) > 0 {
+		l.emptyAppends.recordWrite(list[len(list)-1].Index)
 	}
 	return l.LogCache.StoreLogs(list)
 }

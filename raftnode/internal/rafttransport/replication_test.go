@@ -382,7 +382,7 @@ func TestIdle_SendsFewMessages(t *testing.T) {
 		c.Agree()
 		time.Sleep(time.Second)
 		for _, n := range c.Others(l) {
-			const seconds, limit = 10, 30
+			const seconds, limit = 10, 16
 			before := c.Rules.SentTo(n.Name)
 			time.Sleep(seconds * time.Second)
 			if sent := c.Rules.SentTo(n.Name) - before; sent > seconds*limit {
@@ -407,7 +407,11 @@ func TestIdle_FollowersLearnCommitIndex(t *testing.T) {
 		}
 		for range 20 {
 			time.Sleep(333 * time.Millisecond)
+			begin := time.Now()
 			r := l.MustPropose(grouptest.Place("a"))
+			if took := time.Since(begin); took >= c.Timing.Commit {
+				t.Errorf("a commit on an idle leader took %v, want no wait for a timer", took)
+			}
 			for _, n := range c.Others(l) {
 				soon(n, r.Index, 2*c.Timing.Commit)
 			}

@@ -83,7 +83,7 @@ type Transport struct {
 	logs         raft.LogStore // as Raft sees it
 	async        *asyncLog     // below logs and its cache
 	window       appendWindow
-	emptyAppends emptyAppendCache
+	emptyAppends *emptyAppendCache
 	retention    *logRetention
 	timeoutNows  atomic.Uint64
 	candidacy    candidacyGuard
@@ -121,6 +121,7 @@ func New(c Config) *Transport {
 
 	r := new(atomic.Pointer[raft.Raft])
 	retention := &logRetention{raft: r}
+	emptyAppends := &emptyAppendCache{election: c.ElectionTimeout, peers: map[raft.ServerID]*cachedAppend{}}
 	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&config),
 		heartbeats:       raft.NewNetworkTransportWithConfig(&heartbeats),
@@ -129,6 +130,7 @@ func New(c Config) *Transport {
 		consumer:         make(chan raft.RPC),
 		exclusive:        make(chan func()),
 		raft:             r,
+		emptyAppends:     emptyAppends,
 		retention:        retention,
 		peers:            newReachability(),
 		quit:             make(chan struct{}),
@@ -136,8 +138,8 @@ func New(c Config) *Transport {
 	t.senders = worker.NewPool(t.quit)
 	t.async = &asyncLog{store: c.Log, allowed: t.leadsOtherVoters, workers: t.senders}
 	cache, _ := raft.NewLogCache(cachedEntries, t.async) // fails only without a capacity
-	t.logs = logStore{cache, c.Snapshots, r, retention}
 	t.votes = voteStore{transport: t, sem: make(chan struct{}, 1)}
+	t.logs = logStore{cache, c.Snapshots, r, retention, emptyAppends}
 	t.TimeoutScale = snapshotScale
 	t.tasks.Go(t.consume)
 	return t
@@ -146,6 +148,7 @@ func New(c Config) *Transport {
 // SetRaft tells the transport which Raft instance uses it. Until then it sends no entries.
 func (t *Transport) SetRaft(r *raft.Raft) {
 	r.RegisterObserver(raft.NewObserver(nil, false, t.observeLeader))
+	r.RegisterObserver(raft.NewObserver(nil, false, t.emptyAppends.observe))
 	t.raft.Store(r)
 }
 
@@ -200,6 +203,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	if isHeartbeat(req) {
 		return t.sendHeartbeat(id, to, req, resp)
 	}
+	if t.emptyAppends.serve(id, req, resp, func() bool { return t.deposed(id, req.Term) }) {
+		return nil
+	}
 	// hashicorp/raft keeps replicating briefly after it steps down, and may read entries that the
 	// new leader wrote.
 	if !t.isLeader(req.Term) {
@@ -216,17 +222,13 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 			t.retention.acknowledged(id, req.PrevLogEntry+uint64(len(req.Entries)))
 		}
 	}()
-	if t.emptyAppends.lookup(id, req, resp, t.config.ElectionTimeout/5) {
-		return nil
-	}
-	begin := time.Now()
 	err := t.call(id, Append, func() error { return t.sendEntries(id, to, req, resp) })
 	t.window.record(id, len(req.Entries), err)
 	if err == nil && resp.Success {
 		err = t.async.awaitSync(req.PrevLogEntry + uint64(len(req.Entries)))
 	}
 	if err == nil {
-		t.emptyAppends.record(id, begin, req, resp)
+		t.emptyAppends.record(id, req, resp)
 	}
 	return err
 }
@@ -236,6 +238,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.call(id, Heartbeat, func() error { return t.heartbeats.AppendEntries(id, to, req, resp) })
 	t.peers.recordHeartbeat(id, err == nil)
+	t.emptyAppends.recordHeartbeat(id, err == nil && resp.Success) // Raft ignores a newer term in this response
 	if err != nil && err.Error() == errReceiving.Error() && resp.Term == req.Term {
 		return nil
 	}
