@@ -59,6 +59,27 @@ func (v *View) Scan(f Filter, from Cursor, limit int, take func(Placement) bool)
 	})
 }
 
+// ScanOwned is like [View.Scan], but calls take for the Settled placements of some incarnations. It
+// skips other records without decoding them.
+func (v *View) ScanOwned(owners []placement.Incarnation, from Cursor, limit int, take func(Placement) bool) (next Cursor, done bool) {
+	var wanted []bool // by slot
+	for _, inc := range owners {
+		if slot, ok := v.incarnations.get(incarnationKey(inc)); ok {
+			wanted = append(wanted, make([]bool, max(0, int(slot)+1-len(wanted)))...)
+			wanted[slot] = true
+		}
+	}
+	return v.scan(from, limit, func(r record) bool {
+		s := r.value()
+		if s.phase() != placement.Settled || int(s.slot()) >= len(wanted) || !wanted[s.slot()] {
+			return true
+		}
+		var e placement.Entry
+		owner := v.resolve(s, &e)
+		return owner == nil || take(Placement{v.identity(r.key()), e, owner})
+	})
+}
+
 // scan is like Scan, but yields every stored record, including garbage.
 func (v *View) scan(from Cursor, limit int, take func(record) bool) (next Cursor, done bool) {
 	record := int(from & (1<<cursorRecordBits - 1))

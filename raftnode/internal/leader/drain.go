@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -21,18 +22,15 @@ const (
 	drainWindow = 256
 	// drainWindowMax is how far that window can grow.
 	drainWindowMax = placement.BatchCommandsMax
-	// drainScan is how many placements one step scans for draining owners. That takes a few
-	// milliseconds.
-	drainScan = 1 << 15
 )
 
 // drainer tracks the eviction of placements from draining and blocked members. The next tenure
 // does not need it, because every eviction is recorded in the replicated state.
 type drainer struct {
 	changed atomic.Bool // the members may have changed
-	task    serialTask  // proposes the evictions
+	task    serialTask  // finds and proposes the evictions
 
-	// Only the timer goroutine uses these.
+	// These belong to the task while it runs, and otherwise to the timer goroutine. Both read leaving.
 	leaving map[placement.Incarnation]bool
 	windows map[placement.Incarnation]*stopWindow
 	pacers  map[placement.Incarnation]*drainPacer // for members with a drain rate
@@ -80,8 +78,9 @@ func updatePacers(v *snapshot.View, leaving map[placement.Incarnation]bool, old 
 // drainStep evicts more placements from leaving members, and ends blocked members that have
 // released everything.
 func (d *Driver) drainStep(ctx context.Context) {
+	idle := d.drain.task.idle()
 	// before loading the view, which may miss a change that is flagged later
-	changed := d.drain.changed.Swap(false)
+	changed := idle && d.drain.changed.Swap(false)
 	v, now := d.group.View(), d.config.Now()
 	if changed {
 		d.drain.updateMembers(v, now)
@@ -94,16 +93,20 @@ func (d *Driver) drainStep(ctx context.Context) {
 			d.proposeEnds(ctx, free, func(inc placement.Incarnation) fsm.Body { return &fsm.Leave{Incarnation: inc} })
 		})
 	}
-	if !d.drain.task.idle() {
-		return
+	if idle {
+		d.drain.task.start(&d.tasks, func() { d.evictNext(ctx, v, now) })
 	}
+}
+
+// evictNext proposes one step's evictions. It may scan the whole index.
+func (d *Driver) evictNext(ctx context.Context, v *snapshot.View, now lease.Instant) {
 	evict := d.drain.nextEvictions(v, now, func(inc placement.Incarnation) int {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return d.mu.orders.Stopping(inc)
 	})
 	if len(evict) > 0 { // a later step retries any eviction that is rejected or has an unknown outcome
-		d.drain.task.start(&d.tasks, func() { proposeAll(ctx, d.Offers, evict...) })
+		proposeAll(ctx, d.Offers, evict...)
 	}
 }
 
@@ -162,18 +165,19 @@ func (w *stopWindow) adapt(stopping int) {
 	*w = stopWindow{size: min(max(w.size, drainWindow), drainWindowMax)}
 }
 
-// nextEvictions returns the evictions to propose now. It continues the previous step's scan.
+// nextEvictions returns the evictions to propose now. It continues the previous step's scan until
+// it has as many as the members may stop, or reaches the end of the index.
 // stoppingOn returns how many placements a member was asked to stop and has not released.
 func (r *drainer) nextEvictions(v *snapshot.View, now lease.Instant, stoppingOn func(placement.Incarnation) int) (list []fsm.Body) {
 	quota := map[placement.Incarnation]int{}
 	for inc := range r.leaving {
-		if v.MemberLoad(inc).Settled > 0 {
+		if settled := int(v.MemberLoad(inc).Settled); settled > 0 {
 			stopping := stoppingOn(inc)
 			if r.windows[inc] == nil {
 				r.windows[inc] = &stopWindow{}
 			}
 			r.windows[inc].adapt(stopping)
-			quota[inc] = max(0, r.windows[inc].size-stopping)
+			quota[inc] = max(0, min(r.windows[inc].size, settled)-stopping)
 		}
 	}
 	for inc, p := range r.pacers {
@@ -187,12 +191,15 @@ func (r *drainer) nextEvictions(v *snapshot.View, now lease.Instant, stoppingOn 
 	if len(quota) == 0 {
 		return nil
 	}
-	next, complete := v.Scan(snapshot.Filter{Phase: placement.Settled}, r.cursor, drainScan, func(p snapshot.Placement) bool {
-		if len(list) == placement.BatchCommandsMax {
+	next, complete := v.ScanOwned(slices.Collect(maps.Keys(quota)), r.cursor, math.MaxInt, func(p snapshot.Placement) bool {
+		if len(list) == placement.BatchCommandsMax || len(quota) == 0 {
 			return false
 		}
 		if e := &p.Entry; !e.Draining && quota[e.Owner] > 0 {
 			quota[e.Owner]--
+			if quota[e.Owner] == 0 {
+				delete(quota, e.Owner)
+			}
 			list = append(list, &fsm.Evict{Identity: p.Identity, Epoch: e.Epoch, Drain: true})
 			r.windows[e.Owner].requested++
 			if pace := r.pacers[e.Owner]; pace != nil {

@@ -452,3 +452,30 @@ func TestDrain_RespectsRate(t *testing.T) {
 		t.Errorf("after a block: got %d evictions, want %d", got, drainWindow-asked)
 	}
 }
+
+// One step finds a small member's placements, however many others there are.
+func TestScans_SkipOtherMembers(t *testing.T) {
+	const own, others = 100, 50_000
+	var a placement.Incarnation
+	s, d := begun(t, func(s *state) {
+		s.do(&fsm.SetKind{Kind: "file", Settings: placement.KindSettings{Settle: placement.SettleOnPlace}})
+		a = s.join("a")
+		s.settle(0, own)
+		s.join("b")
+		s.do(&fsm.Drain{Incarnation: a})
+		s.doAll(others, func(i int) fsm.Body { return &fsm.Place{Identity: id(own + i)} })
+	})
+	session, err := d.Attach(a)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.SendOwned(session, map[string]time.Duration{"file": time.Minute})
+	d.owned.step(s.view, s.now)
+	if got := len(queued(t, session)); got != own {
+		t.Errorf("the member was sent %d of its placements, want %d", got, own)
+	}
+	s.step(d)
+	if asked, _ := s.owns(a); asked != own {
+		t.Errorf("got %d evictions, want %d", asked, own)
+	}
+}

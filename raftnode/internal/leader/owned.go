@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// ownedScan is how many records one step examines. That takes about a millisecond.
-	ownedScan = 8192
+	// One step examines ownedBatch placements of the members that are due, and skips up to ownedScan
+	// other records. That takes a few milliseconds. Passes repeat without end, so their cost needs a limit.
+	ownedBatch, ownedScan = 8192, 1 << 18
 	// ownedCheck is how often the scanner checks whether a pass is due.
 	ownedCheck = 500 * time.Millisecond
 )
@@ -73,8 +74,16 @@ func (s *ownedScanner) step(v *snapshot.View, now lease.Instant) {
 		return
 	}
 	found := map[placement.Incarnation][]orders.Order{}
-	var done bool
-	s.cursor, done = v.Scan(snapshot.Filter{Phase: placement.Settled}, s.cursor, ownedScan, func(p snapshot.Placement) bool {
+	var owners []placement.Incarnation
+	for due := range s.due { // any order
+		owners = append(owners, due.owner)
+	}
+	examined, done := 0, false
+	s.cursor, done = v.ScanOwned(owners, s.cursor, ownedScan, func(p snapshot.Placement) bool {
+		if examined == ownedBatch {
+			return false
+		}
+		examined++
 		if e := &p.Entry; !e.Draining && s.due[ownerKind{e.Owner, p.Identity.Kind}] {
 			if _, kept := v.Kept(p.Identity); !kept {
 				found[e.Owner] = append(found[e.Owner], orders.Order{Identity: p.Identity, Epoch: e.Epoch, Action: orders.Adopt})

@@ -189,13 +189,19 @@ func TestBalancer_FailingShortRounds(t *testing.T) {
 	}
 }
 
-// A small kind is found in an index that takes several searches.
+// A small kind is found in an index that is larger than scanMax.
 func TestBalancer_SparseKind(t *testing.T) {
 	w := newWorld(t, "cart")
 	w.do(&fsm.SetKind{Kind: "room", Settings: placement.KindSettings{Settle: placement.SettleOnPlace}})
 	w.join(0, "a")
 	w.place("room", 3*scanMax)
 	w.place("cart", 10)
+	k := &kind{}
+	k.status.Name = "cart"
+	k.status.Members = []MemberStatus{{Member: w.view.Roster.Find("a"), Owned: 10}}
+	if got := len(new(round).search(&Input{View: w.view}, k, 10)); got != 10 {
+		t.Errorf("one search found %d candidates for 10 moves, want 10", got)
+	}
 	w.join(0, "b")
 	w.run(20 * time.Second)
 	w.wantOwned("b", 4, 5)

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// scanMax is how many records one search for movable identities examines. That takes a few
-	// milliseconds.
+	// scanMax is how many records one search for movable identities examines to have a choice. That
+	// takes a few milliseconds. A search continues beyond it until it has a candidate for each move.
 	scanMax = 1 << 15
 	// A search stops at candidatesPerMove candidates for each move, but at no fewer than
 	// candidatesMin. With a choice, the planner can follow the kind's strategy.
@@ -42,7 +42,7 @@ func newRound(members []MemberStatus) *round {
 func (b *Balancer) nextMoves(in *Input, balance *fsm.Balance, k *kind, n int) []fsm.RebalancedMove {
 	r, name := k.round, k.status.Name
 	n = min(n, r.left)
-	movable := r.search(in, k, max(candidatesMin, candidatesPerMove*n))
+	movable := r.search(in, k, n)
 	// Oldest first: an identity that has just moved, perhaps a hot one, is the last to move again.
 	slices.SortFunc(movable, func(a, b placement.OwnedIdentity) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	moves := balance.Plan(name, b.roundTolerance(), movable, n)
@@ -53,9 +53,10 @@ func (b *Balancer) nextMoves(in *Input, balance *fsm.Balance, k *kind, n int) []
 	return moves
 }
 
-// search returns up to n identities of the kind on members that are above their share. It continues
-// where the previous search stopped, and wraps around once.
-func (r *round) search(in *Input, k *kind, n int) (found []placement.OwnedIdentity) {
+// search returns candidates for some moves: identities of the kind on members that are above their
+// share. It continues where the previous search stopped, and wraps around once.
+func (r *round) search(in *Input, k *kind, moves int) (found []placement.OwnedIdentity) {
+	n := max(candidatesMin, candidatesPerMove*moves)
 	above := map[placement.Incarnation]bool{}
 	for _, m := range k.status.Members {
 		above[m.Member.Incarnation] = m.Owned > m.Share
@@ -73,6 +74,9 @@ func (r *round) search(in *Input, k *kind, n int) (found []placement.OwnedIdenti
 	filter := snapshot.Filter{Kind: k.status.Name, Phase: placement.Settled}
 	var done bool
 	r.cursor, done = in.View.Scan(filter, r.cursor, scanMax, take)
+	for !done && len(found) < moves {
+		r.cursor, done = in.View.Scan(filter, r.cursor, scanMax, take)
+	}
 	if done {
 		r.idleSweeps++
 		r.cursor, _ = in.View.Scan(filter, 0, scanMax, take)
