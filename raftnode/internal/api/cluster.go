@@ -201,8 +201,7 @@ func (s *clusterService) ServerStatus(ctx context.Context, req *apiv1.ServerStat
 		if age, ok := g.Age(v); ok {
 			resp.Age = durationpb.New(age)
 		}
-		if left := g.LeaseLeft(); left > 0 {
-			l := g.ReadLease()
+		if left, l := g.LeaseLeft(), g.ReadLease(); left > 0 && l != nil {
 			resp.ReadLease, resp.Floor, resp.GrantedBy, resp.GrantedTerm = leaseMessage(left), l.Floor, l.By, l.Term
 		}
 		if req.GetListServers() {

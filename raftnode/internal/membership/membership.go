@@ -32,6 +32,8 @@ const (
 	// reconcileInterval is how often the leader looks for servers to promote and removals to
 	// finish.
 	reconcileInterval = 200 * time.Millisecond
+	// reconcileIdle is the longest sleep without work. A change can take effect after its call has timed out.
+	reconcileIdle = 5 * time.Second
 	// promoteLagMax is how many entries a server may lag behind the leader and still be promoted.
 	// That many replicate almost immediately.
 	promoteLagMax = 100
@@ -59,13 +61,14 @@ type Config struct {
 type Manager struct {
 	config       Config
 	changing     chan struct{} // semaphore of size one, held during a change
+	changed      chan struct{} // wakes Reconcile after a change
 	warnings     *throttle.Limiter[string]
 	bootstrapped atomic.Bool // see MarkBootstrapServer
 }
 
 // New returns a Manager.
 func New(c Config) *Manager {
-	return &Manager{config: c, changing: make(chan struct{}, 1), warnings: throttle.New[string](time.Minute)}
+	return &Manager{config: c, changing: make(chan struct{}, 1), changed: make(chan struct{}, 1), warnings: throttle.New[string](time.Minute)}
 }
 
 // InConfiguration reports whether Raft's configuration includes a server.
@@ -85,9 +88,17 @@ func WasRemoved(g *raftgroup.Group, s snapshot.Server) bool {
 func (m *Manager) lock(ctx context.Context) (unlock func(), err error) {
 	select {
 	case m.changing <- struct{}{}:
-		return func() { <-m.changing }, nil
+		return m.unlock, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
+	}
+}
+
+func (m *Manager) unlock() {
+	<-m.changing
+	select {
+	case m.changed <- struct{}{}:
+	default:
 	}
 }
 
@@ -165,6 +176,13 @@ func propose(ctx context.Context, g *raftgroup.Group, bodies ...fsm.Body) (resul
 // canceled. The leader runs it for each tenure.
 func (m *Manager) Reconcile(ctx context.Context, g *raftgroup.Group) {
 	for {
+		if isReconciled(g) {
+			select {
+			case <-m.changed:
+			case <-time.After(reconcileIdle):
+			case <-ctx.Done():
+			}
+		}
 		select {
 		case <-time.After(reconcileInterval):
 		case <-ctx.Done():
@@ -190,6 +208,16 @@ func (m *Manager) Reconcile(ctx context.Context, g *raftgroup.Group) {
 			}
 		}
 	}
+}
+
+// isReconciled reports whether all servers are voters, and no removal is unfinished.
+func isReconciled(g *raftgroup.Group) bool {
+	for s := range g.View().Servers() {
+		if !s.Removed && !InConfiguration(g, s.Name) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(g.Servers(), func(s raftgroup.Server) bool { return !s.Voter })
 }
 
 // finishRemovals retires the names of servers that are in the state but not in Raft's

@@ -16,8 +16,8 @@ const (
 	// leaseIdleTimeout is how long a server keeps renewing its lease after the last read. Without a
 	// lease the server delays no removal, and an idle cluster writes no entries for it.
 	leaseIdleTimeout = time.Minute
-	// leaseCheckInterval is how often the renewer reads the clock. It is a small fraction of a
-	// lease.
+	// leaseCheckInterval is how often the renewer reads the clock while the server gets reads.
+	// It is a small fraction of a lease.
 	leaseCheckInterval = 50 * time.Millisecond
 	// leaseBackoff is the wait after a failed request, however many reads need a lease.
 	leaseBackoff = 100 * time.Millisecond
@@ -58,12 +58,21 @@ func (r *LeaseRenewer) RecordMiss() {
 
 // Run requests and renews the lease until ctx is canceled.
 func (r *LeaseRenewer) Run(ctx context.Context, g *raftgroup.Group) {
-	tick := time.NewTicker(leaseCheckInterval)
-	defer tick.Stop()
 	last := r.config.Now()
 	for {
+		var tick <-chan time.Time
+		_, newTerm := g.CommittedTerm()
+		switch leader, _ := g.Leader(); {
+		case r.isWanted(last):
+			tick = time.After(leaseCheckInterval)
+		case leader == r.config.Name || g.Tenure() != nil || g.Awaited():
+			tick = time.After(max(leaseCheckInterval, g.LeaseLeft()/8)) // half of the clock-drift margin
+		default:
+			g.Drop() // it has expired, and a clock that goes backwards unobserved must not revive it
+		}
 		select {
-		case <-tick.C:
+		case <-tick:
+		case <-newTerm: // this server may lead, and then gets a lease without a request
 		case <-r.wake:
 		case <-ctx.Done():
 			return
@@ -84,11 +93,16 @@ func (r *LeaseRenewer) Run(ctx context.Context, g *raftgroup.Group) {
 	}
 }
 
+// isWanted reports whether a recent read could have used a lease.
+func (r *LeaseRenewer) isWanted(now lease.Instant) bool {
+	lastRead := lease.Instant(r.lastRead.Load())
+	return lastRead != 0 && now.Sub(lastRead) <= leaseIdleTimeout
+}
+
 // renewalDue reports whether it is time to request a lease.
 func (r *LeaseRenewer) renewalDue() bool {
-	lastRead := lease.Instant(r.lastRead.Load())
 	now := r.config.Now()
-	if lastRead == 0 || now.Sub(lastRead) > leaseIdleTimeout {
+	if !r.isWanted(now) {
 		return false
 	}
 	r.mu.Lock()

@@ -14,8 +14,9 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// pollInterval is less than the time in which a busy server replaces all events in memory.
-const pollInterval = 50 * time.Millisecond
+// batchDelay is how long events wait to share a write. It is less than the time in which a busy server
+// replaces all events in memory.
+const batchDelay = 50 * time.Millisecond
 
 var errGap = errors.New("the server has installed a snapshot, or the events came faster than it could write them")
 
@@ -34,9 +35,14 @@ func (l *Log) Follow(ctx context.Context, ring *events.Ring, onLoss func(error))
 	f := &follower{log: l, ring: ring, onLoss: onLoss}
 	f.at, _ = ring.After(0)
 	for running := true; running; {
-		running = ctxtime.Wait(ctx, pollInterval)
+		running = ctxtime.Wait(ctx, batchDelay)
+		changed := ring.Changed()
 		f.catchUp()
 		f.flush()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
 	}
 }
 
