@@ -26,7 +26,7 @@ func TestRunDir_LiveProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	bubble(t, 1, func(t *testing.T, w *world) {
-		reaper := &runrecord.Reaper{Dir: dir, Declare: func(_ context.Context, _ string, name placement.MemberID, _ placement.Incarnation) error {
+		reaper := &runrecord.Reaper{Dir: dir, Poll: true, Declare: func(_ context.Context, _ string, name placement.MemberID, _ placement.Incarnation) error {
 			t.Errorf("%s was declared stopped", name)
 			return nil
 		}}

@@ -277,10 +277,59 @@ func TestReaper(t *testing.T) {
 		}}
 		ctx, cancel := context.WithTimeout(t.Context(), retryInterval+time.Second)
 		defer cancel()
-		reaper.Run(ctx)
+		reaper.run(ctx, cannotWatch)
 		for text, want := range map[string]int{"member=dead": 1, "member=agent": 0, "member=upgraded": 2, "error=denied": 1, "WARN": 2} {
 			f.wantLogged(text, want)
 		}
 		f.wantDead("afterwards", 3)
 	})
+}
+
+// An idle reaper rarely scans, and still finds a lock that is released just after its file is closed.
+func TestReaper_SleepsUntilClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, closes := newFixture(t), make(chan struct{})
+		var scans, declared atomic.Int64
+		reaper := &Reaper{Dir: f.dir, Declare: func(context.Context, string, placement.MemberID, placement.Incarnation) error {
+			declared.Add(1)
+			return nil
+		}}
+		go reaper.run(t.Context(), func(timeout time.Duration) (bool, error) {
+			scans.Add(1)
+			select {
+			case <-closes:
+				return true, nil
+			case <-time.After(timeout):
+			case <-t.Context().Done():
+			}
+			return false, nil
+		})
+		time.Sleep(time.Minute)
+		if got := scans.Load(); got > 25 {
+			t.Errorf("got %d scans in an idle minute, want at most 25", got)
+		}
+		closes <- struct{}{}
+		time.Sleep(20 * time.Millisecond)
+		f.writeDead(Record{"c", "dead", 1, false})
+		time.Sleep(30 * time.Millisecond)
+		if got := declared.Load(); got != 1 {
+			t.Errorf("got %d declarations 50ms after the close, want 1", got)
+		}
+	})
+}
+
+func TestWatchCloses(t *testing.T) {
+	f := newFixture(t)
+	f.writeDead(Record{"c", "first", 1, false})
+	awaitClose := watchCloses(t.Context(), f.dir.path)
+	for range 2 {
+		if closed, err := awaitClose(10 * time.Millisecond); closed || err != nil {
+			t.Fatalf("without a writer: got %v, %v, want false", closed, err)
+		}
+		f.dir.scan() // must not wake the reaper
+	}
+	f.writeDead(Record{"c", "second", 1, false})
+	if closed, err := awaitClose(time.Minute); !closed || err != nil {
+		t.Errorf("after a close: got %v, %v, want true", closed, err)
+	}
 }
