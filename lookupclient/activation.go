@@ -74,6 +74,7 @@ type Activation struct {
 	stopRequested bool          // a stop was requested, possibly before it became active
 	running       bool          // Kind.Run has not returned
 	superseded    bool          // the cluster has abandoned its epoch
+	settled       bool          // it needs no confirmation: see leaderLookup
 	activeSince   time.Duration // when it was confirmed, by the member's clock
 	call          *activateCall // nil unless the loop waits for the result of Kind.Activate
 	span          trace.Span    // covers the startup; nil afterwards, or without tracing

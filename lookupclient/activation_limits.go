@@ -87,6 +87,33 @@ func (r *recencyList) expireIfUnused(a *Activation) {
 	}
 }
 
+// untilIdle returns the time until an activation that has been unused for some time is to stop.
+//
+// No caller waits for an idle release, so it is delayed by up to a tenth of the timeout, and at most a
+// second, to a multiple of that period on the wall clock. The releases of all members then share log
+// entries and invalidations. A wrong clock only loses that sharing.
+func (k *Kind) untilIdle(now time.Time, unused time.Duration) time.Duration {
+	left, period := k.IdleTimeout-unused, min(k.IdleTimeout/10, time.Second).Truncate(loopTick)
+	if period == 0 {
+		return left
+	}
+	return roundUp(now, left, period)
+}
+
+// untilExcess returns how long takeExcess would return nothing, unless an activation is added.
+func (r *recencyList) untilExcess(k *Kind) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch n := r.entries.Len(); {
+	case k.MaxResident != 0 && n > k.MaxResident:
+		return 0
+	case k.IdleTimeout == 0 || n == 0:
+		return sleepMax
+	}
+	now := time.Now()
+	return k.untilIdle(now, now.Sub(r.entries.Front().Value.(*recency).at))
+}
+
 // takeExcess closes the gates of up to limit activations that are idle or above the maximum, and
 // returns them. None is idle unless the member is connected, because it could not be placed again.
 func (r *recencyList) takeExcess(k *Kind, limit int, connected bool) (excess []*Activation) {
@@ -103,7 +130,7 @@ func (r *recencyList) takeExcess(k *Kind, limit int, connected bool) (excess []*
 		x := e.Value.(*recency)
 		var cause error
 		switch unused := now.Sub(x.at); {
-		case connected && k.IdleTimeout != 0 && unused >= k.IdleTimeout:
+		case connected && k.IdleTimeout != 0 && k.untilIdle(now, unused) <= 0:
 			cause = ErrIdle
 		case k.MaxResident != 0 && r.entries.Len() > k.MaxResident && (x.used || unused >= firstRequestWait):
 			cause = ErrEvicted

@@ -18,6 +18,7 @@ import (
 //	starting      Kind.Activate fails                  onStartAborted      stopped
 //	starting      it succeeds after a stop             onStartAborted      stopping, as an orphan
 //	confirming    the cluster accepts                  onConfirmed         active
+//	confirming    a leaderLookup has confirmed it      onConfirmed         active
 //	confirming    the cluster accepts after a stop     onConfirmed         stopping
 //	confirming    the cluster rejects                  discard             stopping, as an orphan
 //	active        a graceful stop begins               stopActivation      stopping
@@ -62,6 +63,8 @@ func (t *activationTable) onActivateReturned(a *Activation, err error) {
 		t.discard(a, ErrNotOwner)
 	case err != nil:
 		t.onStartAborted(a, err)
+	case a.settled:
+		t.onConfirmed(a)
 	default:
 		t.reports.Add(keyOf(a), reports.Ready, "")
 	}

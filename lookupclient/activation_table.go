@@ -161,7 +161,10 @@ func keyOf(a *Activation) reports.Key { return reports.Key{Identity: a.Identity,
 
 // activate starts an activation that the cluster ordered or a local caller requested. It ignores
 // duplicates: the leader resends all open orders on each new stream.
-func (t *activationTable) activate(h *apiv1.Held) {
+func (t *activationTable) activate(h *apiv1.Held) { t.start(h, false) }
+
+// start is like activate. If settled is set, an activation that starts now needs no confirmation.
+func (t *activationTable) start(h *apiv1.Held, settled bool) {
 	p := reports.KeyOf(h)
 	id, epoch := p.Identity, p.Epoch
 	if t.reports.Ends(p) {
@@ -199,6 +202,7 @@ func (t *activationTable) activate(h *apiv1.Held) {
 	}
 	a := &Activation{Identity: id, Epoch: epoch, scope: leaseclock.Scope{Lease: t.incarnation}, kind: kind}
 	a.kept.Store(h.Kept)
+	a.settled = settled && kind.Alarm == nil // a confirmation also brings the time of the alarm
 	a.span = t.m.client.conn.tracing.startActivation(id, epoch)
 	t.mu.Lock()
 	t.activations[id] = a
@@ -243,6 +247,7 @@ func (t *activationTable) handleOutcome(o *apiv1.HeldOutcome) {
 	switch {
 	case kind != reports.Ready:
 		// The epoch has ended, whatever the response. Waiters retry with a new placement.
+		t.m.endedEpochs.Add(1)
 		if a == nil && t.deferred[p.Identity] == nil {
 			t.notifyWaiters(p.Identity, activationResult{err: errPlacementEnded})
 		}
@@ -318,12 +323,20 @@ type activationResult struct {
 	err        error
 }
 
-// activateOnDemand activates a placement that names this member, and sends the result to w. The
-// response to the confirmation decides whether the current incarnation is really the owner.
+// leaderLookup is the member's state before a lookup in which its leader reported a placement as settled
+// on it. Only the owner ends a settled placement, and that leader has applied every release that was
+// acknowledged before. So while this state lasts, a confirmation could only repeat the lookup.
+type leaderLookup struct {
+	incarnation placement.Incarnation
+	endedEpochs uint64
+}
+
+// activateOnDemand activates a placement that names this member, and sends the result to w. Either
+// proof or the response to the confirmation decides whether the current incarnation is really the owner.
 //
 // Invariant: every waiter is notified. While an identity has waiters, it also has an activation, a
 // deferred order or an unacknowledged release. Whichever of these finishes last notifies them.
-func (t *activationTable) activateOnDemand(p Placement, w waiter) {
+func (t *activationTable) activateOnDemand(p Placement, w waiter, proof *leaderLookup) {
 	if a := t.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state() == stateActive && a.stopCause() == nil {
 		a.kind.recent.touch(a)
 		w.result <- activationResult{activation: a}
@@ -338,7 +351,8 @@ func (t *activationTable) activateOnDemand(p Placement, w waiter) {
 		return
 	}
 	t.waiters[p.Identity] = append(t.waiters[p.Identity], w)
-	t.activate(&apiv1.Held{Kind: p.Identity.Kind, Key: p.Identity.Key, Epoch: uint64(p.Epoch)})
+	settled := proof != nil && *proof == leaderLookup{t.incarnation.Incarnation(), t.m.endedEpochs.Load()}
+	t.start(&apiv1.Held{Kind: p.Identity.Kind, Key: p.Identity.Key, Epoch: uint64(p.Epoch)}, settled)
 	if key := (reports.Key{Identity: p.Identity, Epoch: p.Epoch}); t.reports.Ends(key) {
 		t.rejectRequests(key)
 	}

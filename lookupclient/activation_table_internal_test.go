@@ -43,8 +43,13 @@ type tableModel struct {
 	// The member's application.
 	activating chan chan error // supplies the results of Kind.Activate
 	running    map[placement.Epoch]chan error
-	found      []Placement // found by Member.Activate, but not yet posted to the loop
+	found      []modelLookup // found by a request, but not yet posted to the loop
 	waits      []chan activationResult
+}
+
+type modelLookup struct {
+	Placement
+	proof *leaderLookup
 }
 
 type modelOrder struct {
@@ -264,7 +269,7 @@ func (h *tableModel) deliver(inOrder bool) bool {
 			if isRequest {
 				x.requestEpoch = p.Epoch
 			}
-			h.table.activateOnDemand(p, x)
+			h.table.activateOnDemand(p.Placement, x, p.proof)
 			if isRequest && len(w) == 0 && h.table.reports.Ends(reports.Key{Identity: hosted, Epoch: p.Epoch}) {
 				h.t.Fatalf("a request waits for the outcome of a release:\n%s", strings.Join(h.log, "\n"))
 			}
@@ -302,7 +307,11 @@ func (h *tableModel) step() {
 		}
 	case x < 15:
 		if e := h.entry; e.Phase == placement.Settled && e.Owner == 1 && len(h.found) < 3 {
-			h.found = append(h.found, Placement{Identity: hosted, Phase: e.Phase, Epoch: e.Epoch, Member: "m"})
+			found := modelLookup{Placement: Placement{Identity: hosted, Phase: e.Phase, Epoch: e.Epoch, Member: "m"}}
+			if !e.Draining && h.rng.IntN(2) == 0 {
+				found.proof = &leaderLookup{1, h.table.m.endedEpochs.Load()}
+			}
+			h.found = append(h.found, found)
 		}
 	case x < 16:
 		h.logf("resend interval passes")

@@ -21,6 +21,9 @@ func looksUpFirst(args any) bool {
 	return ok && req.GetLookupFirst()
 }
 
+// atLeaderKey marks the context of a lookup that should go to the leader.
+type atLeaderKey struct{}
+
 // prefersNear reports whether a call should go to a near server.
 func (c *Conn) prefersNear(method string, args any) bool {
 	return rpcinfo.Of(method).Hedged || looksUpFirst(args) && !c.reachPlaces.Load()
@@ -44,8 +47,9 @@ func (c *Conn) attempt(ctx context.Context, rpc *call) (metadata.MD, error) {
 		defer c.batchWindow.Release(n)
 		c.advanceKnownIndex(batch)
 	}
-	near := c.prefersNear(method, args)
-	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && rpcinfo.Of(method).Direct, Explore: first.explore}
+	atLeader := ctx.Value(atLeaderKey{}) != nil
+	near := !atLeader && c.prefersNear(method, args)
+	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && (atLeader || rpcinfo.Of(method).Direct), Explore: first.explore}
 	if first.call != nil {
 		route.SentTo(first.call.Server())
 	}

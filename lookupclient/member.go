@@ -121,6 +121,7 @@ type Member struct {
 	firstLeave         atomic.Pointer[leaveOp] // nil before Leave is called
 	endLingerRequested atomic.Bool             // see EndLinger
 	relayed            atomic.Int64            // streams that its routers relay to other members
+	endedEpochs        atomic.Uint64           // counts acknowledged reports that end an epoch; see leaderLookup
 	busy               busiest.Keys            // counts the calls of Do
 	deadlocks          *deadlock.Reporter
 

@@ -134,6 +134,7 @@ func (x *memberAlarms) run(incarnation *leaseclock.Lease, key reports.Key) {
 	// Otherwise a burst of alarms would occupy the member for a whole idle timeout.
 	if capacity := x.m.config.Capacity; capacity > 0 && x.m.State().Held > int(capacity/2) {
 		a.kind.recent.expireIfUnused(a)
+		x.m.post(func() {}) // a tick follows
 	}
 }
 

@@ -197,16 +197,17 @@ func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch
 		return m.awaitConfirmation(ctx, a, epoch)
 	}
 	var err error
+	var proof *leaderLookup
 	p := Placement{Identity: id}
 	if a != nil && epoch <= a.Epoch {
 		p.Epoch = a.Epoch // Kind.Activate is running
-	} else if p.Epoch, err = m.lookUpOwnEpoch(ctx, id); err != nil {
+	} else if p.Epoch, proof, err = m.lookUpOwnEpoch(ctx, id); err != nil {
 		return nil, m.gone(id, err)
 	}
 	if epoch != 0 && p.Epoch != epoch {
 		return nil, m.wrongEpoch(id, p.Epoch, epoch)
 	}
-	a, err = m.activatePlacement(ctx, p, p.Epoch)
+	a, err = m.activatePlacement(ctx, p, p.Epoch, proof)
 	if errors.Is(err, ErrNoSuchIdentity) {
 		return nil, err
 	}
@@ -219,25 +220,32 @@ func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch
 // errNotActive is why a member that does not own an identity rejects its requests.
 var errNotActive = errors.New("it is not active there")
 
-// lookUpOwnEpoch returns the epoch under which id is settled on the current incarnation.
-func (m *Member) lookUpOwnEpoch(ctx context.Context, id placement.Identity) (placement.Epoch, error) {
+// lookUpOwnEpoch returns the epoch under which id is settled on the current incarnation. It prefers
+// the leader, because a follower may not know yet that a new placement is committed. proof is nil if
+// another server has responded.
+func (m *Member) lookUpOwnEpoch(ctx context.Context, id placement.Identity) (_ placement.Epoch, proof *leaderLookup, _ error) {
+	ends := m.endedEpochs.Load()
 	s := m.State()
 	if _, hosted := m.config.Kinds[id.Kind]; !hosted || s.LeaseLeft <= 0 || id.Validate() != nil {
-		return 0, errNotActive
+		return 0, nil, errNotActive
 	}
 	ctx, cancel := context.WithTimeoutCause(withoutMetadata(ctx), ownerLookupTimeout, errCallTimeout)
 	defer cancel()
+	ctx = context.WithValue(ctx, atLeaderKey{}, true)
 	// Unlike Lookup, BatchLookup does not wait for a placement that is pending elsewhere.
 	resp, err := m.client.api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}})
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	for _, r := range resp.Results {
 		if p := r.Placement; r.Error == nil && p.GetIncarnation() == uint64(s.Incarnation) && !p.GetDraining() {
-			return placement.Epoch(p.GetEpoch()), nil
+			if s.Server != "" && resp.Read.GetServedBy() == s.Server {
+				proof = &leaderLookup{s.Incarnation, ends}
+			}
+			return placement.Epoch(p.GetEpoch()), proof, nil
 		}
 	}
-	return 0, errNotActive
+	return 0, nil, errNotActive
 }
 
 // ErrOwnedElsewhere is returned by [Member.Activate] if another member owns the identity.
@@ -333,7 +341,7 @@ func (m *Member) Activate(ctx context.Context, id placement.Identity) (*Activati
 		if p.Member != m.config.Name {
 			return nil, ErrOwnedElsewhere
 		}
-		if a, err := m.activatePlacement(ctx, p, 0); !errors.Is(err, errPlacementEnded) {
+		if a, err := m.activatePlacement(ctx, p, 0, nil); !errors.Is(err, errPlacementEnded) {
 			return a, err
 		}
 	}
@@ -345,10 +353,10 @@ func (m *Member) Activate(ctx context.Context, id placement.Identity) (*Activati
 var errPlacementEnded = errors.New("the placement has ended")
 
 // activatePlacement returns the activation for a placement that names this member, and starts it if
-// necessary. See waiter for requestEpoch.
-func (m *Member) activatePlacement(ctx context.Context, p Placement, requestEpoch placement.Epoch) (*Activation, error) {
+// necessary. See waiter for requestEpoch. proof may be nil.
+func (m *Member) activatePlacement(ctx context.Context, p Placement, requestEpoch placement.Epoch, proof *leaderLookup) (*Activation, error) {
 	w := make(chan activationResult, 1)
-	m.post(func() { m.table.activateOnDemand(p, waiter{w, requestEpoch}) })
+	m.post(func() { m.table.activateOnDemand(p, waiter{w, requestEpoch}, proof) })
 	select {
 	case x := <-w:
 		return x.activation, x.err

@@ -70,7 +70,8 @@ type Kind struct {
 	// IdleTimeout stops an activation gracefully if it has had no request for this long. Calls of
 	// [Member.Do], [Member.Activation] and [Member.Activate] count as requests; Run does not. Zero
 	// means never. If the kind settles on placement, the member also releases a placement that has had
-	// no request, after one to one and a half times this long.
+	// no request, after one to one and a half times this long. Idle activations stop in batches, so a
+	// stop can be late by a tenth of the timeout, and by at most a second.
 	IdleTimeout time.Duration
 	// MaxResident is how many activations of the kind the member keeps. Above it, the member
 	// gracefully stops the least recently used ones that have no handler running. It gives a new

@@ -63,13 +63,8 @@ func newMemberLoop(m *Member) *memberLoop {
 	return l
 }
 
-const (
-	// loopTick is the interval of the loop's periodic work.
-	loopTick = 50 * time.Millisecond
-	// reconnectDelayMax is the maximum delay between searches for the leader, including up to 50%
-	// jitter.
-	reconnectDelayMax = time.Second
-)
+// reconnectDelayMax is the maximum delay between searches for the leader, including up to 50% jitter.
+const reconnectDelayMax = time.Second
 
 // alwaysReady is a closed channel.
 var alwaysReady = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
@@ -79,9 +74,9 @@ func (l *memberLoop) run() {
 	defer close(l.m.done)
 	defer l.m.tasks.Wait()
 	defer close(l.m.eventsDone)
-	ticker := time.NewTicker(loopTick)
+	ticker := tickTimer{Timer: time.NewTimer(loopTick)}
 	defer ticker.Stop()
-	defer l.awaitOrphans(ticker.C)
+	defer l.awaitOrphans()
 	l.connect()
 	for {
 		l.publish()
@@ -94,6 +89,7 @@ func (l *memberLoop) run() {
 		if l.state.isStopping() && l.leave.more {
 			more = alwaysReady
 		}
+		ticked := false
 		select {
 		case <-more: // leaveStep continues below
 		case f := <-l.m.events:
@@ -109,6 +105,7 @@ func (l *memberLoop) run() {
 			l.onLeaseExpired()
 		case <-ticker.C:
 			l.tick()
+			ticked = true
 		case x := <-l.searchDone:
 			l.connecting = false
 			l.handleSearchResult(x.stream, x.err, x.incarnation)
@@ -132,6 +129,11 @@ func (l *memberLoop) run() {
 		if l.stream != nil {
 			l.alarms.flush(l.send)
 			l.table.flushReports()
+		}
+		if ticked {
+			ticker.schedule(time.Now(), l.untilTick())
+		} else {
+			ticker.wake()
 		}
 	}
 }

@@ -219,7 +219,8 @@ func (l *memberLoop) close() {
 }
 
 // awaitOrphans handles events until all activations of a closed member have stopped.
-func (l *memberLoop) awaitOrphans(tick <-chan time.Time) {
+func (l *memberLoop) awaitOrphans() {
+	tick := time.Tick(loopTick)
 	for l.table.counts().orphans > 0 {
 		select {
 		case f := <-l.m.events:

@@ -177,6 +177,9 @@ func (tr *Tracker) NextReports(clock func() time.Duration) []*apiv1.AlarmReport 
 	return tr.outbox.take(clock)
 }
 
+// AwaitsOutcomes reports whether a report was sent and has no outcome.
+func (tr *Tracker) AwaitsOutcomes() bool { return len(tr.outbox.sent) > 0 }
+
 // RequeueIfSentBy queues the reports again that were sent at or before a time, and have no outcome.
 func (tr *Tracker) RequeueIfSentBy(at time.Duration) { tr.outbox.requeueIfSentBy(at) }
 
