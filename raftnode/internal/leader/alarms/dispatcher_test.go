@@ -214,6 +214,9 @@ func TestDeletedIdentitiesDelayNoOthers(t *testing.T) {
 	w.placed = 0
 	w.run(10*time.Second, nil)
 	w.want("placements of deleted carts in 10 s", w.placed, 400)
+	w.add("room", 20, startMs+dayMs) // so that the next keys are new
+	w.add("cart", 20, startMs)
+	w.want("orders among the retries", w.run(time.Second, w.end), 20)
 	w.lastDeleted = "" // it was a bad release
 	w.want("orders after the rollback", w.run(15*time.Second, w.end), 1200)
 }
