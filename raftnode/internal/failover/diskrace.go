@@ -28,8 +28,8 @@ func ProbeDisk(ctx context.Context, write func() error) error {
 }
 
 // diskRace compares the leader's disk with those of its followers, by probing all of them at the
-// same time. Past writes cannot be compared: a follower writes an entry only after the leader has, so
-// if all disks stall together, the followers' last writes were fast.
+// same time. Past writes cannot be compared: if all disks stall together, the followers' last
+// finished writes were fast.
 type diskRace struct {
 	// probe probes one server's disk.
 	probe     func(ctx context.Context, server string) error

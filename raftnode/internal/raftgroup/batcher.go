@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// batchesInFlight is two, so that one batch is written while the other is replicated. More
+	// batchesInFlight is two, so that one batch is written while the other is applied. More
 	// would only make each batch smaller.
 	batchesInFlight = 2
 	// batchBytes is the size limit of a batch, though a single command may exceed it. Entries of 64

@@ -21,10 +21,12 @@ import (
 //     [Transport.filterAndDeliver] withholds the request. A write that begins after that wait has
 //     entries that did not exist when the request was sent.
 type asyncLog struct {
-	store   raft.LogStore
-	allowed func(term uint64) bool // reports whether commands of term may be written asynchronously
-	workers *worker.Pool
-	latest  atomic.Pointer[asyncWrite] // nil before the first
+	store      raft.LogStore
+	allowed    func(term uint64) bool // reports whether commands of term may be written asynchronously
+	workers    *worker.Pool
+	latest     atomic.Pointer[asyncWrite] // nil before the first
+	blocksRaft atomic.Bool                // a synchronous write is in flight
+	failed     atomic.Bool                // an asynchronous write has failed
 }
 
 // asyncWrite is a write for which StoreLogs has not waited. All earlier writes have succeeded.
@@ -55,12 +57,15 @@ func (l *asyncLog) StoreLogs(list []*raft.Log) error {
 		return err
 	}
 	if len(list) == 0 || !l.allowed(list[0].Term) || slices.ContainsFunc(list, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
+		l.blocksRaft.Store(true)
+		defer l.blocksRaft.Store(false)
 		return l.store.StoreLogs(list)
 	}
 	w := &asyncWrite{first: list[0].Index, done: make(chan struct{})}
 	l.latest.Store(w)
 	l.workers.Go(func() {
 		w.err = l.store.StoreLogs(list)
+		l.failed.Store(w.err != nil)
 		close(w.done)
 	})
 	return nil

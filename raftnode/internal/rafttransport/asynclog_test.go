@@ -1,6 +1,8 @@
 package rafttransport_test
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -96,8 +98,8 @@ func TestAsyncLog_LeaderLosesEntry(t *testing.T) {
 		ahead, behind := c.Others(l)[0], c.Others(l)[1]
 		dropAppends(c, behind)
 		l.Disk.Fail(1)
-		if err := <-startPlace(l); err == nil {
-			t.Error("the leader acknowledged an entry whose sync has failed")
+		if err := <-startPlace(l); err == nil || errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("an entry whose sync has failed: got %v, want the loss of leadership", err)
 		}
 		if stopped, _ := l.Stops(); len(stopped) == 0 || synced(ahead) <= synced(l) {
 			t.Fatalf("the leader stopped with %v at entry %d, and a follower has %d; want an error and a longer log", stopped, synced(l), synced(ahead))
@@ -175,4 +177,71 @@ func TestAsyncLog_SnapshotDuringSync(t *testing.T) {
 		c.Rules.Clear()
 		c.Agree()
 	}, grouptest.WithConfig(func(c *raftgroup.Config) { c.TrailingLogs = 1 }))
+}
+
+func TestAsyncLog_FollowersSyncFirst(t *testing.T) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := settledLeader(c)
+		for _, n := range c.Others(l) {
+			n.Disk.Slow(300 * time.Millisecond)
+		}
+		result := startPlace(l)
+		checkDurable(t, c.Nodes...)
+		<-result
+	})
+}
+
+// Raft installs a configuration even if its write fails. It must then not commit with its own copies.
+func TestAsyncLog_NoWriteFollowsUnsyncedOne(t *testing.T) {
+	for _, fails := range []bool{false, true} {
+		grouptest.Run(t, 2, func(t *testing.T, c *grouptest.Cluster) {
+			l := settledLeader(c)
+			before := l.Disk.Writes()
+			if l.Disk.Stall(true); fails {
+				l.Disk.Fail(1)
+			}
+			result := startPlace(l)
+			removed := make(chan error, 1)
+			go func() { removed <- l.Group.RemoveServer(t.Context(), c.Others(l)[0].Name) }()
+			time.Sleep(100 * time.Millisecond)
+			if writes := l.Disk.Writes() - before; writes != 1 {
+				t.Errorf("fails=%v: got %d writes, want 1", fails, writes)
+			}
+			checkDurable(t, l)
+			l.Disk.Stall(false)
+			<-result
+			if err := <-removed; (err != nil) != fails {
+				t.Errorf("fails=%v: RemoveServer = %v", fails, err)
+			}
+		})
+	}
+}
+
+func TestAsyncLog_ReadDuringCompaction(t *testing.T) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := settledLeader(c)
+		l.Disk.Slow(300 * time.Millisecond)
+		result := startPlace(l)
+		if err := l.Group.Transport().UncachedLog().GetLog(synced(l)+1, &raft.Log{}); err != nil {
+			t.Errorf("read the entry in flight: %v", err)
+		}
+		<-result
+	})
+}
+
+func TestAsyncLog_SharedStallKeepsLeader(t *testing.T) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := settledLeader(c)
+		tenure := l.Group.Tenure()
+		for _, stall := range []time.Duration{700 * time.Millisecond, 1500 * time.Millisecond, 2500 * time.Millisecond} {
+			for _, n := range c.Nodes {
+				n.Disk.Stall(true)
+				time.AfterFunc(stall, func() { n.Disk.Stall(false) })
+			}
+			_, err := l.Propose(grouptest.Place("a"))
+			if time.Sleep(3 * time.Second); err != nil || l.Group.Tenure() != tenure {
+				t.Fatalf("a stall of %v has ended the tenure; Propose = %v", stall, err)
+			}
+		}
+	})
 }

@@ -10,7 +10,7 @@ import (
 // its leader is another setting of hashicorp/raft, and never changes.
 
 // allowForVote is called after a vote that started at begin: a write of this server, or a request to
-// another. Until there is a leader, a candidate then waits at least twice as long as that took, up to
+// another. Until there is a leader, each later election then waits at least twice as long as that took, up to
 // the timeout of an RPC. If votes are fast, a split vote therefore does not delay the next election.
 func (t *Transport) allowForVote(begin time.Time) {
 	t.adjustElectionTimeout(min(2*time.Since(begin), t.config.Timeout))

@@ -1,6 +1,10 @@
 package rafttransport
 
-import "github.com/hashicorp/raft"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
 
 // consume handles incoming requests. Raft takes none while it receives a snapshot, so consume holds
 // them back, and stays free to respond to heartbeats.
@@ -46,7 +50,11 @@ func (t *Transport) filterAndDeliver(rpc raft.RPC) {
 	}
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		if !isHeartbeat(req) && t.config.OnAppend != nil {
+		if isHeartbeat(req) {
+			t.deliverHeartbeat(rpc, req)
+			return
+		}
+		if t.config.OnAppend != nil {
 			t.config.OnAppend(req)
 		}
 	case *raft.RequestVoteRequest:
@@ -73,6 +81,24 @@ func (t *Transport) deliver(rpc raft.RPC) bool {
 		return true
 	case <-t.quit:
 		return false
+	}
+}
+
+// deliverHeartbeat passes a heartbeat to Raft, or responds for it during a long write. Otherwise a stall
+// of all disks would depose the leader. The response acknowledges no entry and renews no lease.
+func (t *Transport) deliverHeartbeat(rpc raft.RPC, req *raft.AppendEntriesRequest) {
+	for {
+		select {
+		case t.consumer <- rpc:
+			return
+		case <-t.quit:
+			return
+		case <-time.After(t.config.ElectionTimeout / 5):
+			if r := t.raft.Load(); r != nil && r.CurrentTerm() == req.Term && t.async.blocksRaft.Load() {
+				rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: headerOf(t.config.Server), Term: req.Term, Success: true}, nil)
+				return
+			}
+		}
 	}
 }
 

@@ -108,39 +108,30 @@ func sameLogs(t *testing.T, c *grouptest.Cluster) {
 	}
 }
 
-// Heartbeats are handled on Raft's main goroutine, so none gets a response while it waits for the
-// disk.
+// Heartbeats are handled on Raft's main goroutine, so none changes the term while that waits for the disk.
 func TestFault695_NoHeartbeatFastPath(t *testing.T) {
-	var to atomic.Pointer[string]
-	var answers atomic.Int64
 	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
-		l := c.Leader(nil)
-		l.MustPropose(grouptest.Join("m1"))
+		l := settledLeader(c)
 		busy := c.Others(l)[0]
-		c.Await(busy, l.Group.View().Index)
 		busy.Disk.Stall(true)
 		l.MustPropose(grouptest.Place("1")) // committed by the other follower
 		synctest.Wait()
-		to.Store(&busy.Name)
+		_, term := busy.Group.Leader()
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: l.Header(), Term: term + 1}
+		result := make(chan error, 1)
+		go func() {
+			result <- l.Group.Transport().NetworkTransport.AppendEntries(raft.ServerID(busy.Name), raft.ServerAddress(busy.Name), heartbeat, &raft.AppendEntriesResponse{})
+		}()
 		time.Sleep(c.Timing.Election * 9 / 10)
-		if n := answers.Load(); n != 0 {
-			t.Errorf("got %d heartbeat responses while Raft's goroutine was blocked, want 0", n)
+		if _, got := busy.Group.Leader(); got != term || len(result) > 0 {
+			t.Errorf("got term %d and %d responses while Raft's goroutine was blocked, want %d and none", got, len(result), term)
 		}
 		busy.Disk.Stall(false)
-		time.Sleep(c.Timing.Election * 9 / 10)
-		if answers.Load() == 0 {
-			t.Error("got no heartbeat response after the disk resumed, want some")
+		err := <-result
+		if _, got := busy.Group.Leader(); err != nil || got == term {
+			t.Errorf("got %v and term %d after the disk resumed, want a newer term", err, got)
 		}
-		c.Agree()
-	}, grouptest.WithConfig(func(c *raftgroup.Config) {
-		inner := c.Intercept
-		c.Intercept = func(name string, m raftgroup.Message, answered bool) error {
-			if busy := to.Load(); busy != nil && name == *busy && m == rafttransport.Heartbeat && answered {
-				answers.Add(1)
-			}
-			return inner(name, m, answered)
-		}
-	}))
+	})
 }
 
 func stockDiffers695(t *testing.T) (differ bool) {

@@ -236,6 +236,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 // sendHeartbeat sends a heartbeat. Raft must count a peer that is receiving a snapshot as reachable.
 // If the majority depends on that peer, the leader would otherwise step down during every transfer.
 func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if t.async.failed.Load() { // Raft would notice only at its next write
+		return errDeposed
+	}
 	err := t.call(id, Heartbeat, func() error { return t.heartbeats.AppendEntries(id, to, req, resp) })
 	t.peers.recordHeartbeat(id, err == nil)
 	t.emptyAppends.recordHeartbeat(id, err == nil && resp.Success) // Raft ignores a newer term in this response
