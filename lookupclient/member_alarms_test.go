@@ -325,18 +325,31 @@ func TestWakeBy_Errors(t *testing.T) {
 
 // An activation knows the alarm of its predecessor, and the one that its callback has returned.
 func TestAlarm_KnownAlarmNeedsNoLeader(t *testing.T) {
+	for _, settle := range []string{"on-confirm", "on-place"} {
+		t.Run(settle, func(t *testing.T) { testKnownAlarmNeedsNoLeader(t, settle) })
+	}
+}
+
+func testKnownAlarmNeedsNoLeader(t *testing.T, settle string) {
 	runAlarmLab(t, 1, func(l *alarmLab) {
+		request := &apiv1.SetKindRequest{Name: "cart", Settle: settle}
+		if _, err := apiv1.NewKindsClient(l.cluster.Client().Conn()).SetKind(l.Context(), request); err != nil {
+			l.Fatal(err)
+		}
 		calls := l.joinCounting(func(context.Context, *lookupclient.Activation) (time.Time, error) {
 			return time.Now().Add(time.Hour), nil
 		})
 		l.wakeIn("cart", "called", 0)
 		l.wakeIn("cart", "reloaded", time.Hour)
-		if err := l.cluster.Client().Remove(l.Context(), placement.Identity{Kind: "cart", Key: "reloaded"}, 0, nil); err != nil {
-			l.Fatal(err)
+		l.wakeIn("cart", "woken", time.Second)
+		for _, key := range []string{"reloaded", "woken"} {
+			if err := l.cluster.Client().Remove(l.Context(), placement.Identity{Kind: "cart", Key: key}, 0, nil); err != nil {
+				l.Fatal(err)
+			}
 		}
-		l.wantAfter(time.Second, calls, 1)
+		l.wantAfter(2*time.Second, calls, 2)
 		var carts []*lookupclient.Activation
-		for _, key := range []string{"called", "reloaded"} {
+		for _, key := range []string{"called", "reloaded", "woken"} {
 			l.do("cart", key, func(_ context.Context, a *lookupclient.Activation) error {
 				carts = append(carts, a)
 				return nil

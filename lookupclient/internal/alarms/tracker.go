@@ -93,7 +93,11 @@ func (tr *Tracker) Remove(s *Set) {
 
 // Confirmed records the time of the alarm, or zero, that came with an activation's confirmation.
 func (tr *Tracker) Confirmed(key reports.Key, bound *Bound, atMs int64) {
-	if bound.calls == 0 && tr.calls[key] == nil { // W2: an order can overtake the confirmation
+	switch c := tr.calls[key]; {
+	case bound.calls > 0: // W2: an order can overtake the confirmation
+	case c != nil: // the order has started the activation
+		tr.bind(key, c, bound)
+	default:
 		bound.lower(atMs)
 	}
 }
@@ -107,13 +111,18 @@ func (tr *Tracker) Begin(key reports.Key, version uint64, bound *Bound) bool {
 	c := &call{version: version}
 	tr.calls[key] = c
 	if bound != nil {
-		bound.atMs.Store(0) // W2
-		bound.calls++
-		if !tr.HasOpenResult(key) { // which could still postpone the alarm
-			c.bound, c.number = bound, bound.calls
-		}
+		tr.bind(key, c, bound)
 	}
 	return true
+}
+
+// bind clears a bound until the outcome of a callback.
+func (tr *Tracker) bind(key reports.Key, c *call, bound *Bound) {
+	bound.atMs.Store(0) // W2
+	bound.calls++
+	if !tr.HasOpenResult(key) { // which could still postpone the alarm
+		c.bound, c.number = bound, bound.calls
+	}
 }
 
 // End queues the result of a callback that has succeeded. nextMs is zero if no deadline remains.
