@@ -1,6 +1,6 @@
 # Run `make` to list the targets.
 #
-# `make demo` and `make test` need only Go, git, make and a C compiler. docs/testing.md explains the test targets.
+# `make demo` and `make test` need only Go, git, make and a C compiler. docs/internals/contributing.md explains the test targets.
 
 GO       ?= go
 FUZZTIME ?= 10s
@@ -61,7 +61,7 @@ help:
 		awk -F ":.*## $$group: " '/^[a-z0-9-]+:/ && NF == 2 { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST); \
 		echo; \
 	done
-	@echo "docs/contributing.md says which to run before a commit."
+	@echo "docs/internals/contributing.md says which to run before a commit."
 
 build: ## Daily: build bin/berth
 	$(GO) build $(TOOLS) -o bin/berth ./cmd/berth
@@ -122,7 +122,7 @@ test-differential: # the part of test-system that compares applications with and
 test-etcd: ## Tests: run the part of test-system that tests the etcd store against a real etcd, which it builds
 	$(call strict,$(ETCD)) -tags system -parallel 8 -timeout 20m .
 
-test-deploy: ## Tests: test the installations and the Helm chart: over ten minutes, root, Linux; see docs/testing.md
+test-deploy: ## Tests: test the installations and the Helm chart: over ten minutes, root, Linux; see docs/internals/contributing.md#testing
 	@$(NEED_ROOT)
 	@$(INSTALL) deploy helm
 	$(GO) -C deploy/tools test -count=1 ./dist
@@ -232,7 +232,7 @@ gencheck: ## Tests: check that the generated code and pages are up to date
 fuzz: ## Tests: run each fuzz target for FUZZTIME
 	@$(SCRIPTS)/fuzz $(FUZZTIME)
 
-model: ## Faults: model-check the lease protocol within the bounds in docs/leases.md: 30 minutes, 6 GB
+model: ## Faults: model-check the lease protocol within the bounds in docs/internals/leases.md: 30 minutes, 6 GB
 	TEST_LONG=1 $(GO) test ./raftnode/lease -count=1 -v -timeout 4h -run TestModel_ -model
 
 bench: ## Benchmarks: run all benchmarks

@@ -18,7 +18,7 @@
 //
 // # Rules
 //
-// The machine implements rules F1 to F5 of the lease protocol (see docs/leases.md). The barrier is
+// The machine implements rules F1 to F5 of the lease protocol (see docs/internals/leases.md). The barrier is
 // the log index up to which removals are visible to all readers. Each batch carries its current
 // value.
 //
@@ -109,5 +109,5 @@
 // changes, so that the driver can send activation requests and wake waiting calls. The machine
 // itself has no side effects.
 //
-// The encoding is defined in commandpb/command.proto. See docs/state-machine.md for the design.
+// The encoding is defined in commandpb/command.proto. See docs/internals/state-machine.md for the design.
 package fsm

@@ -10,7 +10,7 @@ import (
 )
 
 // Offer is an owner and an epoch that the leader has chosen for an absent identity, and has sent to
-// that owner before anything was committed. The leader must follow rules O1, O2 and O4 of docs/leases.md.
+// that owner before anything was committed. The leader must follow rules O1, O2 and O4 of docs/internals/leases.md.
 //
 // A [Place] accepts the offer if it would place the identity, and the owner is still eligible (O3).
 // Otherwise it has the effect that it has without an offer. An owner that has become unhealthy keeps its

@@ -45,8 +45,8 @@
 //
 // # Packages
 //
-// This package wires the following ones together and shuts them down in order. docs/architecture.md
-// has an overview, and docs/raft.md explains how hashicorp/raft is hosted.
+// This package wires the following ones together and shuts them down in order. docs/internals/architecture.md
+// has an overview, and docs/internals/raft.md explains how hashicorp/raft is hosted.
 //
 //	lease                   the lease protocol, as pure functions
 //	raftnodetest            an in-memory network and disks, for tests in virtual time

@@ -72,7 +72,7 @@
 // # Files
 //
 // FORMAT.md specifies the file format. Decode validates all input and verifies the digest of the
-// decoded state. docs/storage.md explains the design.
+// decoded state. docs/internals/storage.md explains the design.
 //
 // The package is pure. It reads no clock, starts no goroutine, does I/O only through the
 // [io.Reader] and [io.Writer] passed to it, and returns no result that depends on map iteration

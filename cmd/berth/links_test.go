@@ -17,22 +17,24 @@ var (
 	markdownLink  = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading       = regexp.MustCompile(`(?m)^#+ +(.+)$`)
 	notInAnchor   = regexp.MustCompile(`[^\pL\pN _-]`)
-	pageReference = regexp.MustCompile(`\bdocs/[\w-]+\.md(#[\w-]+)?`)
+	pageReference = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
 )
 
 // untrackedDirs may hold other versions of the source, or files that only root can read.
 var untrackedDirs = []string{".git", ".ci/cache", ".ci/failed", ".ci/faults", "berth-faults", "out"}
 
 // TestReadme_Links checks the relative links of the manual, and the pages that source files cite.
-// It also checks that the README links to every page.
+// It also checks that the index links to every page.
 func TestReadme_Links(t *testing.T) {
 	repo := os.DirFS("../..")
 	for _, broken := range brokenLinks(t, repo) {
 		t.Error(broken)
 	}
+	const index = "docs/README.md"
+	links := readProse(t, repo, index)
 	for _, page := range manualPages(t, repo) {
-		if !strings.Contains(readme(t), "("+page+")") {
-			t.Errorf("README.md does not link to %s", page)
+		if page != index && !strings.Contains(links, "("+strings.TrimPrefix(page, "docs/")+")") {
+			t.Errorf("%s does not link to %s", index, page)
 		}
 	}
 }
@@ -112,7 +114,11 @@ func manualPages(t *testing.T, repo fs.FS) []string {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("found %d pages: %v", len(pages), err)
 	}
-	return pages
+	nested, err := fs.Glob(repo, "docs/*/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return append(pages, nested...)
 }
 
 // readProse returns a Markdown file without its code blocks.

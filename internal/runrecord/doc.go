@@ -1,7 +1,7 @@
 // Package runrecord proves that a member's process has exited. Each incarnation holds a lock on a
 // record in a run directory, and the kernel releases the lock when the process is gone.
 //
-// These are the rules of docs/takeover.md that the package implements:
+// These are the rules of docs/internals/leases.md#takeover that the package implements:
 //
 //   - T2. The holder locks a record before it writes it, and empties it before it unlocks it. So
 //     only the end of the process leaves a record complete and unlocked.

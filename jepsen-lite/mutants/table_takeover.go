@@ -1,6 +1,6 @@
 package mutants
 
-// takeoverMutants returns the mutants that break the rules in docs/takeover.md.
+// takeoverMutants returns the mutants that break the rules in docs/internals/leases.md#takeover.
 func takeoverMutants() []Mutant {
 	const (
 		agent, records = "cmd/internal/agent", "internal/runrecord"

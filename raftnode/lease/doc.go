@@ -2,7 +2,7 @@
 // network. It decides which leases may be granted and when they expire. The caller passes in the
 // time and acts on the decisions: package raftnode in a server, package lookupclient in a member.
 //
-// docs/leases.md defines the protocol's rules. This package enforces those of the leader (S1, S3 to
+// docs/internals/leases.md defines the protocol's rules. This package enforces those of the leader (S1, S3 to
 // S6, S8, M2 to M4), of servers that hold a read lease (H1 to H5), and of members and sessions (M2,
 // M5). The caller must enforce S2, S7 and M6.
 //
@@ -68,7 +68,7 @@
 // disables one rule at a time patches the source at build time, so shipped code has no switch that
 // turns a rule off.
 //
-// No single search uses all the bounds of docs/leases.md. Most large searches merge steps whose delay
+// No single search uses all the bounds of docs/internals/leases.md. Most large searches merge steps whose delay
 // can only make the protocol safer, and smaller unmerged searches check that assumption. There is no
 // unmerged search of reads over two terms with drift or a second placement, or of members over three
 // terms. A collision of 64-bit fingerprints could hide a state, with a probability below 0.03% for

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// This file models offers (rules O1 to O4 of docs/leases.md) for one identity and one fenced
+// This file models offers (rules O1 to O4 of docs/internals/leases.md) for one identity and one fenced
 // resource. The other models cover leases and the barrier, so this one has neither: a member that
 // has ended no longer serves, though its delayed writes still arrive, and a removal is complete
 // immediately.

@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file checks the rules of docs/takeover.md. No lease expires in these models, so only a
+// This file checks the rules of docs/internals/leases.md#takeover. No lease expires in these models, so only a
 // declaration ends an incarnation, and clock drift does not matter. The tests of package runrecord
 // check what the models assume about the kernel's locks.
 

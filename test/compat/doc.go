@@ -48,5 +48,5 @@
 // Nothing here checks JSON fields that the command lines in testdata do not exercise, or Go
 // declarations for other operating systems.
 //
-// docs/contributing.md#making-a-release describes how to add a release.
+// docs/internals/contributing.md#making-a-release describes how to add a release.
 package compat

@@ -184,7 +184,7 @@ func Lock(writeReport func(context.Context, placement.Epoch) error) error {
 	return writeReport(lock.Context(), lock.Token) // the context is canceled if the lock is lost
 }
 
-// Watch is in docs/watch.md.
+// Watch is in docs/api.md#watching-events.
 func Watch() error {
 	for update, err := range client.Watch(ctx, lookupclient.WatchConfig{Kind: "cart"}) {
 		if err != nil {

@@ -29,7 +29,7 @@ func TestManual_GoCodeIsCompiled(t *testing.T) {
 		code.WriteString(text)
 	}
 	blocks := 0
-	for page, text := range readFiles(t, "README.md", "docs/*.md") {
+	for page, text := range readFiles(t, "README.md", "docs/*.md", "docs/*/*.md") {
 		for _, block := range goBlock.FindAllStringSubmatch(text, -1) {
 			blocks++
 			if !strings.Contains(code.String(), block[1]) {

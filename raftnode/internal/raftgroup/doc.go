@@ -1,6 +1,6 @@
 // Package raftgroup runs hashicorp/raft for one server, from an encoded proposal to the published view.
 // Together with the packages rafttransport and storage, it works around that library's known
-// defects. docs/raft.md has an overview.
+// defects. docs/internals/raft.md has an overview.
 //
 // [Open] starts the server's Raft instance. While the server has a [Tenure] as the leader,
 // [Group.Propose] and [Group.ProposeAll] propose commands, and [Group.CheckLeadership] confirms that it still

@@ -1,6 +1,6 @@
 // Package rafttransport is the network transport that berth gives hashicorp/raft. It wraps
 // [raft.NetworkTransport] and works around that library's defects in replication, elections and
-// snapshot transfer. It knows nothing of berth's state machine. docs/raft.md has an overview.
+// snapshot transfer. It knows nothing of berth's state machine. docs/internals/raft.md has an overview.
 //
 // Some workarounds must also intercept Raft's stores, so the package wraps those too:
 // [Transport.LogStore] retains the entries that a lagging peer needs, and [Transport.VoteStore]

@@ -5,7 +5,7 @@
 // and a commit.
 //
 // [LeaseRenewer] keeps a read lease, under which a follower serves reads locally. The lease rules
-// (H1 to H5) are defined in docs/leases.md.
+// (H1 to H5) are defined in docs/internals/leases.md.
 package read
 
 import (

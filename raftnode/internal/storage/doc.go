@@ -19,7 +19,7 @@
 //
 // # Safeguards
 //
-// Each of the following works around a known weakness of hashicorp/raft or bbolt. docs/storage.md
+// Each of the following works around a known weakness of hashicorp/raft or bbolt. docs/internals/storage.md
 // describes what an operator sees.
 //
 //   - A disk error is fatal, including one in a snapshot. After an error the state on disk is

@@ -1,5 +1,5 @@
 // Package watch serves the Watch RPC: a stream of the cluster's events in log order, from any
-// server. docs/watch.md describes what a client sees.
+// server. docs/api.md#watching-events describes what a client sees.
 //
 // Each watcher reads the server's event ring at its own pace, on the goroutine of its call, so a
 // slow client never delays the cluster. A mark tells the client the log index up to which it has

@@ -5,7 +5,7 @@
 // An offer that fails, loses its member's stream or takes longer than [Timeout] is committed as
 // pending. From then on it is an ordinary placement.
 //
-// A [Tracker] holds the offers of one tenure, and enforces rules O1, O2 and O4 of docs/leases.md. To do
+// A [Tracker] holds the offers of one tenure, and enforces rules O1, O2 and O4 of docs/internals/leases.md. To do
 // that, it must see every command that has a [Subject] ([Tracker.Place] or [Tracker.Propose]), and every
 // report of a member ([Tracker.Report]).
 //
