@@ -1,19 +1,14 @@
 // Package console serves the read-only web console. The pages are embedded ES modules that run in
 // the browser as they are, with no build step. They read the HTTP API and /metrics like any other
 // client. The package adds the one thing that the API lacks: the placements of each member by kind.
-// docs/monitoring.md#the-console describes how to open it.
+// docs/monitoring.md#the-console describes how to open it, its verdict and its limits.
 //
 // The Content-Security-Policy allows only the console's own files, and forbids parsing text as HTML
 // and showing the console in a frame. /console/loads serves only these pages, and is not part of the
 // API. make lint checks the JSDoc types, and make test-console runs the pages in headless Chromium.
 //
-// The verdict is Needs attention if there are warnings. It is Degraded or Unhealthy if berth status
-// finds a problem, a removal has waited for 10s, or this server is shedding calls. Plots of calls
-// cover only this server, for up to five minutes since you opened the page. If requests fail, the
-// console dims its last data and links to the other servers.
-//
-// The console reads the first 10,000 members, and the page of events skips some above 5,000 a
-// second.
+// Plots of calls cover only this server, for up to five minutes since the page was opened. If
+// requests fail, the console dims its last data and links to the other servers.
 package console
 
 import (

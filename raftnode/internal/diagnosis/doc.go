@@ -6,12 +6,6 @@
 // [Monitor.Assess], which adds the warnings. A Monitor also exports the metrics behind the alerts
 // for the same conditions. It has no goroutine, and none of its state is replicated.
 //
-// A kind is in use if a member has hosted it in the past hour, or if its placements have failed in
-// the past five minutes. A server counts failed requests since its start, and members that ended
-// since it joined the cluster.
-//
-// A lookup, placement, removal or lock request fails with NO_LEADER, NO_QUORUM, OVERLOADED,
-// LIMIT_REACHED, NO_ELIGIBLE_MEMBER, TOO_FEW_MEMBERS, TOO_STALE, OUTCOME_UNKNOWN, CORRUPT or
-// INTERNAL, and a placement also with UNSETTLED. Results such as NOT_PLACED and the caller's own
-// mistakes count as served.
+// docs/monitoring.md#warnings defines a kind in use and a failed request. A server counts failed
+// requests since its start, and members that ended since it joined the cluster.
 package diagnosis
