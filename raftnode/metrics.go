@@ -146,7 +146,7 @@ var (
 	descBarrier    = desc("barrier_index", "Log index up to which removals are visible on every server.")
 	descLease      = desc("read_lease_remaining_seconds", "Time left on this server's read lease, or 0 if it has none. An idle server has none.")
 	descHolders    = desc("read_lease_holders", "Outstanding read leases (leader only).")
-	descRemoval    = desc("removal_waiting_seconds", "How long the oldest pending removal has waited for the barrier (leader only).")
+	descRemoval    = desc("removal_waiting_seconds", "How long the oldest pending removal has waited to become visible on every server (leader only).")
 	descPlacements = desc("placements", "Placements, by phase: settled or pending.", "phase")
 	descKept       = desc("kept_identities", "Kept (always-on) identities, by whether they have a settled owner.", "settled")
 	descMembers    = desc("members", "Members, by state.", "state")

@@ -11,7 +11,7 @@ import (
 
 func errorsPage() *page {
 	p := newPage("Errors", "Each error of the [API](api.md#errors) has one of these reasons. `berth explain REASON` prints the same advice.\n"+
-		"*Retry* says whether the same call may succeed later without other intervention. If an HTTP request itself is\n"+
+		"*Retry* says whether a client should repeat the call without first looking at the cause. If an HTTP request itself is\n"+
 		"invalid, `INVALID_ARGUMENT` can have a more specific status, such as 404, 405, 408 or 413.")
 	var rows [][]string
 	for _, r := range apiv1.Reasons() {

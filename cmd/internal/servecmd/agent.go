@@ -124,7 +124,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.StringToStringVar(&c.Member.Labels, "label", nil, "labels, KEY=VALUE")
 	f.Uint32Var(&c.Member.Weight, "weight", placement.WeightDefault, "share of keys, relative to other members")
 	f.Uint32Var(&c.Member.Capacity, "capacity", 0, "maximum number of keys (0: no limit)")
-	f.Uint32Var(&c.Member.LeaveRate, "leave-rate", 0, "maximum keys released per second while leaving (0: no limit)")
+	f.Uint32Var(&c.Member.LeaveRate, "leave-rate", 0, "maximum keys released per second while leaving (0: no limit); without --hooks, any other value also releases the keys before the service gets SIGTERM and can save")
 	f.DurationVar(&c.StartTimeout, "start-timeout", time.Minute, "time for the service to become ready")
 	f.DurationVar(&c.HealthInterval, "health-interval", 2*time.Second, "time between health checks, and the timeout of each; three failures restart the service, unless it is busy")
 	f.DurationVar(&c.HookTimeout, "hook-timeout", 10*time.Second, "timeout of the activate, start and alarm hooks")

@@ -99,7 +99,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	f.StringVar(&s.config.Timing, "timing", "lan", "timeout profile: lan, local or wan; use the same value on all servers")
 	cli.SetEnum(f, "timing", "lan", "local", "wan")
 	f.DurationVar(&s.config.MemberTTL, "member-ttl", 0, "duration of a member's lease (default 5s, or 10s with --timing wan)")
-	f.DurationVar(&s.config.ActivationTimeout, "activation-timeout", raftnode.ActivationTimeoutDefault, "time for a member to confirm an activation")
+	f.DurationVar(&s.config.ActivationTimeout, "activation-timeout", raftnode.ActivationTimeoutDefault, "confirmation timeout: time for a member to confirm an activation, unless its kind has --confirm-within")
 	f.IntVar(&s.config.PlacementsMax, "max-placements", raftnode.PlacementsMaxDefault, "maximum number of placements, enforced by the leader; use the same value on all servers")
 	f.IntVar(&s.config.AlarmsMax, "max-alarms", raftnode.AlarmsMaxDefault, "maximum number of alarms, enforced by the leader; use the same value on all servers")
 	f.DurationVar(&s.config.BackupAgeMax, "max-backup-age", 36*time.Hour, "age at which the status and the alerts report the newest backup as too old; 0 for never")
