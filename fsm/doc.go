@@ -6,9 +6,9 @@
 //
 // Every server applies the same entries in the same order, and must reach the same state on any
 // processor, whether it replays the whole log or starts from a snapshot. A [Machine] therefore
-// reads no clock, uses no random numbers, starts no goroutine and does no I/O, and no result
-// depends on map iteration order. Each batch carries the time, and choices that look random are
-// hashes.
+// reads no clock, uses no random numbers or floating point, starts no goroutine and does no I/O,
+// and no result depends on map iteration order. Each batch carries the time, and choices that look
+// random are hashes.
 //
 // A command that cannot be applied is rejected: it gets a [placement.Verdict] and changes nothing.
 // An entry that cannot be decoded or that violates an invariant makes Apply return an error. The
