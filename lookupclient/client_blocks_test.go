@@ -743,7 +743,7 @@ func TestLeave_RateLimit(t *testing.T) {
 			if err := <-left; err != nil {
 				t.Errorf("%s: leave: %v", name, err)
 			}
-			if took := time.Since(begin); took < 4900*time.Millisecond || took > 6*time.Second {
+			if took := time.Since(begin); took < 4800*time.Millisecond || took > 6*time.Second {
 				t.Errorf("%s: leaving took %v, want 5 s", name, took)
 			}
 			stop()

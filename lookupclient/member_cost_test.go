@@ -101,6 +101,7 @@ func TestFirstRequest_Steps(t *testing.T) {
 	const roundTrip = 10 * time.Millisecond
 	for _, onPlace := range []bool{false, true} {
 		bubble(t, 3, func(t *testing.T, w *world) {
+			time.Sleep(3 * time.Second) // the entries with which servers register must not count
 			m := w.memberOf(w.clientWith("a", func(c *lookupclient.Config) { addLatency(c, roundTrip) }), "a", nil)
 			c, index := w.client("client"), w.logIndex(t)
 			if onPlace {
