@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
@@ -74,4 +76,36 @@ func (w *world) memberBehind(name, deadEnd string, choose func() *raftnodetest.S
 			return deadEnds[deadEnd](ctx, viaBalancer)
 		}
 	}), name, nil)
+}
+
+// An HTTP/2 proxy accepts connections and streams for a server that does not respond.
+func TestMember_ProxyAcceptsForFrozenServer(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		listener, err := w.c.Network.Host("proxy").Listen("proxy:7420")
+		if err != nil {
+			t.Fatal(err)
+		}
+		proxy := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
+			<-s.Context().Done()
+			return nil
+		}))
+		go func() { _ = proxy.Serve(listener) }()
+		defer proxy.Stop()
+		time.Sleep(3 * time.Second) // all servers register
+		leader, frozen := w.c.Leader(nil), &raftnodetest.Server{Host: "proxy"}
+		var misses atomic.Int64 // how many more connections lead to the frozen server
+		m := w.memberBehind("m", "dropped", func() *raftnodetest.Server {
+			if misses.Add(-1) >= 0 {
+				return frozen
+			}
+			return leader
+		})
+		time.Sleep(2 * time.Second)
+		misses.Store(5)
+		w.c.Network.Break("m")
+		time.Sleep(7 * time.Second) // longer than a lease
+		if s := m.State(); s.Lost != 0 {
+			t.Errorf("%+v, want no lost lease", s)
+		}
+	})
 }

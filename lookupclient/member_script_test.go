@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient"
@@ -43,6 +44,7 @@ const fakeTTL = 4 * time.Second
 // Session passes the stream to the test, and responds to keepalives.
 func (l *fakeLeader) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
 	s := &leaderStream{t: l.t, stream: stream, inbox: make(chan *apiv1.FromMember, 100), reject: make(chan error, 1)}
+	_ = stream.SendHeader(metadata.MD{})
 	select {
 	case l.sessions <- s:
 	case <-stream.Context().Done():

@@ -46,8 +46,9 @@ func (res dialResult) triesAnotherBackend() bool {
 // dialOne opens a stream on one route, and exchanges the first message. The search context limits
 // only this exchange, not the returned stream.
 //
-// If a lease is at stake, it may connect to a load balancer several times concurrently. It sends the
-// message on one connection at a time, because the leader keeps only the stream that arrives last.
+// If a lease is at stake, it may connect to a load balancer several times concurrently, for as long as
+// no server has accepted a stream. It sends the message on one connection at a time, because the leader
+// keeps only the stream that arrives last.
 func (d *Dialer) dialOne(member, search context.Context, r route, turns *semaphore.Weighted, first *apiv1.FromMember) dialResult {
 	search, cancel := context.WithTimeout(search, streamOpenTimeout)
 	defer cancel()
@@ -55,31 +56,48 @@ func (d *Dialer) dialOne(member, search context.Context, r route, turns *semapho
 	if first.GetResume() != nil && d.Endpoints.MayBeBalancer(r.address) {
 		left += spareConnections / max(1, len(d.Endpoints.Configured()))
 	}
-	opened := make(chan dialResult, left)
+	results, sender := make(chan dialResult, left), newSenderSlot()
 	open := func(count int) {
 		for ; count > 0 && left > 0; count-- {
 			left--
 			inFlight++
-			d.Tasks.Go(func() { opened <- d.open(member, search, r) })
+			d.Tasks.Go(func() {
+				res := d.open(member, search, r)
+				if res.stream != nil {
+					res = d.exchangeInTurn(search, res.stream, r, sender, turns, first)
+				}
+				results <- res
+			})
 		}
 	}
-	defer d.Tasks.Go(func() { closeStreams(opened, inFlight) })
+	defer func() { d.Tasks.Go(func() { closeStreams(results, inFlight) }) }()
 
 	var res dialResult
 	for open(1); inFlight > 0; {
 		select {
 		case <-time.After(dialStagger):
-			open(sparesAtOnce)
-		case res = <-opened:
-			inFlight--
-			if res.stream != nil {
-				res = d.exchange(search, res.stream, r, turns, first)
+			if !sender.isAccepted() {
+				open(sparesAtOnce)
 			}
+		case res = <-results:
+			inFlight--
 			if !res.triesAnotherBackend() || search.Err() != nil || d.Stopped() {
 				return res
 			}
 			open(1)
 		}
+	}
+	return res
+}
+
+// exchangeInTurn calls exchange when s has the slot. It keeps the slot if the result ends the attempt.
+func (d *Dialer) exchangeInTurn(search context.Context, s *Stream, r route, sender *senderSlot, turns *semaphore.Weighted, first *apiv1.FromMember) dialResult {
+	if err := sender.acquire(search, s); err != nil {
+		return d.fail(s, r, status.FromContextError(err).Err())
+	}
+	res := d.exchange(search, s, r, turns, first)
+	if res.triesAnotherBackend() {
+		sender.release()
 	}
 	return res
 }
@@ -101,7 +119,7 @@ func (d *Dialer) open(member, search context.Context, r route) dialResult {
 	}
 	s := &Stream{
 		Server: r.address, Address: r.address, Relayed: r.relayTo != "", Inbox: make(chan *apiv1.ToMember), Down: make(chan error, 1),
-		conn: conn, conns: conns, signal: make(chan struct{}, 1), lastSent: map[string]time.Duration{},
+		conn: conn, conns: conns, accepted: make(chan struct{}), signal: make(chan struct{}, 1), lastSent: map[string]time.Duration{},
 	}
 	s.ctx, s.cancel = context.WithCancel(member)
 	defer context.AfterFunc(search, s.cancel)()
@@ -113,6 +131,7 @@ func (d *Dialer) open(member, search context.Context, r route) dialResult {
 	if err != nil {
 		return d.fail(s, r, err)
 	}
+	s.tasks.Go(s.awaitHeader)
 	return dialResult{route: r, stream: s}
 }
 

@@ -55,7 +55,6 @@ type leaderSearch struct {
 	errs          map[string]error        // by address
 	foreignErr    error                   // set if a server of another cluster responded
 	sawOwnCluster bool                    // a server of the member's own cluster responded
-	reached       bool                    // a server responded that is not known to be in another cluster
 
 	relays        []route   // through the followers that have redirected the member; not tried yet
 	relayBy       time.Time // when the first of relays is tried at the latest
@@ -73,12 +72,11 @@ type searchAttempt struct {
 // Dial searches for the leader, and returns the first stream that a server accepts. The stream
 // lasts until it is closed or member is done.
 //
-// It tries the servers in order, moving on when one has responded or after dialStagger, and follows
-// redirects. While any attempt is still in flight, it retries the other servers at doubling
-// intervals, because an election may have finished. Discovered servers are tried only if no
-// configured server has responded or knows a leader. The server at prevAddress comes last in its
-// group, because it may have become unresponsive. If successor is not empty, it is tried first,
-// like a redirect.
+// It tries the configured servers in order, moving on when one has responded or after dialStagger, and
+// follows redirects. If such a round finds no leader, it tries all discovered servers concurrently.
+// While any attempt is still in flight, it repeats the round at doubling intervals, because an election
+// may have finished. The server at prevAddress comes last, because it may have become unresponsive. If
+// successor is not empty, it is tried first, like a redirect.
 //
 // If the direct attempts have failed or are overdue, it requests a relay from a follower.
 //
@@ -101,17 +99,14 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 		return true
 	}
 	d.Endpoints.AwaitNames(ctx)
-	list, others := moveToEnd(d.Endpoints.Configured(), prevAddress), moveToEnd(d.Endpoints.Discovered(), prevAddress)
+	list := moveToEnd(d.Endpoints.Configured(), prevAddress)
 	tryDiscovered := func() {
-		for _, address := range others {
+		for _, address := range d.Endpoints.Discovered() {
 			try(route{address: address}, false)
 		}
 	}
 	next, wait, started, begin := list, dialStagger, try(route{address: successor}, true), time.Now()
 	for {
-		if len(next) == 0 && !x.reached {
-			list, next, others = slices.Concat(list, others), others, nil
-		}
 		for ; !started && len(next) > 0; next = next[1:] {
 			started = try(route{address: next[0]}, false)
 		}
@@ -147,9 +142,7 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 			}
 			x.considerRelay(res)
 			endsRound := len(next) == 0 && slices.Contains(list, res.address)
-			noLeader := res.leaderName == "" && res.leader == "" && len(x.relays) == 0
-			canWiden := len(others) > 0 && x.reached && !x.leaderRefused
-			if endsRound && noLeader && canWiden && time.Since(begin) < streamOpenTimeout {
+			if endsRound && res.leader == "" && !x.foundLeader() && time.Since(begin) < streamOpenTimeout {
 				// The configured servers may be partitioned from the majority. Behind a load balancer
 				// the others hang, so they must not delay the next round.
 				tryDiscovered()
@@ -160,13 +153,16 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 		case <-time.After(wait):
 			if len(next) == 0 && wait < streamOpenTimeout {
 				next, wait = list, 2*wait
-				if !x.reached { // the lease may end before the attempts in flight time out
+				if !x.foundLeader() { // the lease may end before the attempts in flight time out
 					tryDiscovered()
 				}
 			}
 		}
 	}
 }
+
+// foundLeader reports whether the leader has responded, or a relay to it has yet to be tried.
+func (x *leaderSearch) foundLeader() bool { return x.leaderRefused || len(x.relays) > 0 }
 
 // record records the result of an attempt that yielded no stream.
 func (x *leaderSearch) record(res dialResult, endpoints *balancer.EndpointSet) {
@@ -180,7 +176,6 @@ func (x *leaderSearch) record(res dialResult, endpoints *balancer.EndpointSet) {
 		x.errs[res.address] = fmt.Errorf("%s: %w", res.address, res.err)
 	}
 	x.sawOwnCluster = x.sawOwnCluster || res.ownCluster
-	x.reached = x.reached || res.err == nil || res.reason != apiv1.ReasonUnreachable && res.reason != apiv1.ReasonClusterMismatch
 }
 
 // err returns the error of a failed search.

@@ -27,14 +27,33 @@ type Stream struct {
 	conn     *grpc.ClientConn
 	conns    *balancer.ConnTracker
 	rpc      grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember]
+	accepted chan struct{} // closed when the server has sent its header
 	ctx      context.Context
 	cancel   context.CancelFunc       // ends rpc
-	tasks    sync.WaitGroup           // receive and transmit
+	tasks    sync.WaitGroup           // awaitHeader, receive and transmit
 	lastSent map[string]time.Duration // when each periodic message was last sent, by the member's clock
 
 	mu     sync.Mutex
 	outbox []*apiv1.FromMember // queued for transmit
 	signal chan struct{}       // wakes transmit
+}
+
+// awaitHeader closes s.accepted when the response header arrives. Servers of 0.4.0 and earlier send it
+// only with their first message.
+func (s *Stream) awaitHeader() {
+	if header, _ := s.rpc.Header(); header != nil { // the first Recv reports any error
+		close(s.accepted)
+	}
+}
+
+// isAccepted reports whether the response header has arrived.
+func (s *Stream) isAccepted() bool {
+	select {
+	case <-s.accepted:
+		return true
+	default:
+		return false
+	}
 }
 
 // receive forwards the leader's messages to the loop.

@@ -42,6 +42,8 @@ const (
 func Serve(s *serving.Base, stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
+	// Behind an HTTP/2 proxy, only the header shows a member that it has reached a server.
+	_ = stream.SendHeader(nil) // fails only if the stream has ended, which receiveFirst reports
 	first, err := receiveFirst(ctx, stream)
 	if err != nil {
 		return err
