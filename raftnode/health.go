@@ -69,6 +69,9 @@ func (n *Node) readinessChecks(ctx context.Context, exclude func(string) bool) [
 		if name == "" {
 			return false, fmt.Sprintf("none, term %d", term)
 		}
+		if !g.Failover().ReachesLeader(term) {
+			return false, fmt.Sprintf("%s, term %d, but calls to it fail", name, term)
+		}
 		return true, fmt.Sprintf("%s, term %d", name, term)
 	})
 	add("registered", func() (bool, string) {

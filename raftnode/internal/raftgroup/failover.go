@@ -71,6 +71,9 @@ var (
 	errTransferring = errors.New("a leadership transfer is in progress")
 )
 
+// ReachesLeader reports whether this server has reached the leader of term in its last test, if any.
+func (f *Failover) ReachesLeader(term uint64) bool { return f.detector.ReachesLeader(term) }
+
 // Opinion returns this server's opinion of the leader of term.
 func (f *Failover) Opinion(ctx context.Context, term uint64) (failover.Opinion, error) {
 	if f.abstains() {
