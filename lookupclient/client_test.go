@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync"
@@ -385,6 +386,55 @@ func TestClient_GiveUpAfter(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A timeout is no refusal, and the error tells them apart.
+func TestClient_GiveUpOnlyIfRefused(t *testing.T) {
+	fail := func(err error) func(context.Context) (net.Conn, error) {
+		return func(context.Context) (net.Conn, error) { return nil, err }
+	}
+	peer := func(serve func(net.Conn)) func(context.Context) (net.Conn, error) {
+		return func(context.Context) (net.Conn, error) {
+			own, other := net.Pipe()
+			go serve(other)
+			return own, nil
+		}
+	}
+	for _, tt := range []struct {
+		want  string
+		early bool
+		dial  func(context.Context) (net.Conn, error)
+	}{
+		{"connection refused", true, fail(syscall.ECONNREFUSED)},
+		{"host name not found", true, fail(&net.DNSError{IsNotFound: true})},
+		{"DNS lookup failed: server misbehaving", true, fail(&net.DNSError{Err: "server misbehaving"})},
+		{"requires TLS", true, peer(func(c net.Conn) { _ = c.Close() })},
+		{"DNS lookup timed out", false, fail(&net.DNSError{IsTimeout: true})},
+		{"connection timed out", false, func(ctx context.Context) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }},
+		{"is hung", false, peer(func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, err := lookupclient.Open(lookupclient.Config{
+				Servers: []string{"closed:1", "other:1"}, Timeout: 10 * time.Second, GiveUpAfter: time.Second, GiveUpOnlyIfRefused: true,
+				Dial: func(ctx context.Context, address string) (net.Conn, error) {
+					if address == "closed:1" {
+						return nil, syscall.ECONNREFUSED
+					}
+					return tt.dial(ctx)
+				},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = c.Close() }()
+			begin := time.Now()
+			_, err = c.Lookup(t.Context(), cart(1))
+			_, cause, _ := strings.Cut(fmt.Sprint(err), "other:1: ")
+			if took := time.Since(begin); (took < 10*time.Second) != tt.early || !strings.Contains(cause, tt.want) {
+				t.Errorf("got %v after %v; want %q, and before the timeout: %t", err, took, tt.want, tt.early)
+			}
+		})
+	}
 }
 
 func TestClient_ReportsNoQuorum(t *testing.T) {

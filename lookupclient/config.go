@@ -30,7 +30,8 @@ type Config struct {
 	// client is in use, and whenever a connection fails.
 	//
 	// The client discovers the remaining servers from the cluster. It uses them while fewer than
-	// two of Servers are reachable or, if Servers has one entry, while that one is unreachable.
+	// two of Servers work or, if Servers has one entry, while that one does not. A server works if it
+	// responds and can reach a leader.
 	//
 	// An address may have surrounding spaces and an http:// or https:// prefix. Blank entries are
 	// skipped. Only the TLS field turns encryption on, so https:// without TLS is an error.
@@ -51,6 +52,9 @@ type Config struct {
 	// GiveUpAfter makes a call fail with [ErrUnavailable] once no server has been reachable for
 	// this long. By default, the call is retried until its context is done.
 	GiveUpAfter time.Duration
+	// GiveUpOnlyIfRefused limits GiveUpAfter to definite failures, such as a closed port, an unknown host
+	// name or a rejected certificate. If any server or its DNS lookup only times out, the call continues.
+	GiveUpOnlyIfRefused bool
 	// Attempts is the maximum number of attempts per call, up to [AttemptsMax]. The default, 0,
 	// retries until the deadline. It does not apply to keepalives or [Client.Watch].
 	Attempts int

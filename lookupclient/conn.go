@@ -61,17 +61,17 @@ func newConn(c Config) (*Conn, error) {
 		return nil, fmt.Errorf("config: %w", err)
 	}
 	conn := &Conn{
-		config: c, keys: keys, cluster: c.Cluster, dials: dialResults{errs: map[string]error{}},
+		config: c, keys: keys, cluster: c.Cluster, dials: dialResults{results: map[string]dialResult{}},
 		conns: balancer.NewConnTracker(), stats: balancer.NewServerStats(), batchWindow: semaphore.NewWeighted(batchWindow),
 		hedgeBudget: hedgeBudget{refunds: make(chan struct{})},
 		warnings:    newWarnings(c.Logger), tracing: newTracing(c.TracerProvider),
 	}
-	r := conn.initEndpoints()
+	r, update := conn.initEndpoints()
 	opts := append(conn.dialOptions(conn.conns), grpc.WithResolvers(r), grpc.WithDefaultServiceConfig(balancer.ServiceConfig))
 	if conn.cc, err = grpc.NewClient("berth:///servers", opts...); err != nil {
 		return nil, err
 	}
-	conn.prober = balancer.NewProber(conn.cc, conn.stats, conn.conns)
+	conn.prober = balancer.NewProber(conn.cc, conn.stats, conn.conns, update)
 	conn.leaders = &leaderWatcher{conn: conn, leaders: map[string]*watchedLeader{}}
 	conn.pipelines = pipeline.NewPool(pipeline.Config{Open: conn.openPipeline, Observe: conn.observeResults, Untraced: conn.tracing != nil})
 	conn.ctx, conn.cancel = context.WithCancel(context.Background())

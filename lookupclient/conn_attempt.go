@@ -89,16 +89,19 @@ func (c *Conn) invokeOnce(ctx context.Context, rpc *call, r *balancer.Route) (he
 	if r.PreferLeader {
 		c.observeLeader(r.Server(), reply, err)
 	}
+	if at := r.Server(); at != "" && suggestsBadServer(err) {
+		c.prober.ProbeFailed(at)
+	}
 	if reason, _, _ := apiv1.ReasonOf(err); reason == "" && err != nil { // the error did not come from the server
 		if at := r.Server(); watched.FailedOver() {
 			err = errNotReady
 		} else if at != "" && balancer.MaybeSent(err) && status.Code(err) == codes.DeadlineExceeded {
-			err = status.Error(codes.DeadlineExceeded, at+" did not respond: "+status.Convert(err).Message())
+			err = status.Error(codes.DeadlineExceeded, balancer.AddressOf(at)+" did not respond: "+status.Convert(err).Message())
 		}
 		return header, err
 	}
 	if !r.PreferNear || !isDefinitive(err) {
-		c.stats.ObserveResponse(r.Server(), false)
+		c.stats.ObserveResponse(r.Server())
 		return header, err
 	}
 	took := time.Duration(0)
@@ -107,6 +110,12 @@ func (c *Conn) invokeOnce(ctx context.Context, rpc *call, r *balancer.Route) (he
 	}
 	c.stats.ObserveLookup(r.Server(), took)
 	return header, err
+}
+
+// suggestsBadServer reports whether a call has timed out, or its server has found no leader.
+func suggestsBadServer(err error) bool {
+	code := status.Code(err)
+	return code == codes.DeadlineExceeded || code == codes.Unavailable
 }
 
 // observeLeader infers from the result of a leader-only call whether the server that received it is

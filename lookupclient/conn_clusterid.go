@@ -56,6 +56,7 @@ func (c *Conn) checkClusterID(header metadata.MD) (own bool, err error) {
 // mismatch at any other address is returned unchanged, because that is a configuration error that
 // the caller can fix.
 func (c *Conn) skipForeignCluster(server string, err error) error {
+	server = balancer.AddressOf(server)
 	if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonClusterMismatch || !c.endpoints.SkipForeign(server) {
 		return err
 	}

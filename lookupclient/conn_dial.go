@@ -2,13 +2,8 @@ package lookupclient
 
 import (
 	"context"
-	"errors"
-	"maps"
 	"net"
 	"net/url"
-	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -23,78 +18,14 @@ import (
 	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
-// This file connects to servers, and records why that failed.
+// This file connects to servers.
 
-// dialResults records the result of the last dial to each address. It is used to explain why no
-// server is reachable.
-type dialResults struct {
-	mu   sync.Mutex
-	errs map[string]error
-}
-
-func (d *dialResults) record(address string, err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.errs[address] = err
-}
-
-// connected records a TLS connection on which nothing has been read yet. It keeps an earlier TLS
-// error, because the server may reject the client's certificate again.
-func (d *dialResults) connected(address string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !mtls.Failed(d.errs[address]) {
-		d.errs[address] = nil
-	}
-}
-
-// retain discards the results of all addresses that are not in keep.
-func (d *dialResults) retain(keep []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	maps.DeleteFunc(d.errs, func(address string, _ error) bool { return !slices.Contains(keep, address) })
-}
-
-// describe returns a summary of the last dial result for each server.
-func (d *dialResults) describe(servers []string) string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	var parts []string
-	for _, s := range servers {
-		switch err, tried := d.errs[s]; {
-		case !tried:
-			parts = append(parts, s+": not tried")
-		case err == nil:
-			parts = append(parts, s+": connected, but no gRPC response: the server is hung or requires TLS, or this is not its gRPC port")
-		default:
-			parts = append(parts, s+": "+describeDialError(err))
-		}
-	}
-	return strings.Join(parts, "; ")
-}
-
-// describeDialError returns a short description that distinguishes DNS failures, closed ports,
-// timeouts and rejected certificates.
-func describeDialError(err error) string {
-	var dns *net.DNSError
-	switch {
-	case errors.As(err, &dns):
-		return "host name not found"
-	case strings.Contains(err.Error(), "connection refused"):
-		return "connection refused: nothing is listening on this port"
-	case errors.Is(err, context.DeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
-		return "connection timed out"
-	case strings.Contains(err.Error(), "tls: no application protocol"):
-		return "this is not the server's gRPC port, but probably its HTTP port"
-	case strings.Contains(err.Error(), "remote error: tls: "):
-		return "the server does not trust this certificate (see its log for the reason), or this is its Raft port: " + err.Error()
-	}
-	return err.Error()
-}
+// connectTimeout limits one attempt to connect, up to the server's first HTTP/2 frame.
+const connectTimeout = 2 * time.Second
 
 // dial connects to a server, and records the result.
 func (c *Conn) dial(ctx context.Context, address string) (conn net.Conn, err error) {
-	name, target := dnsname.Split(address)
+	name, target := dnsname.Split(balancer.AddressOf(address))
 	conn, err = c.endpoints.Dial(ctx, target, c.dialTCP)
 	if err == nil {
 		c.warnings.reloadFailed(c.keys.Reload())
@@ -138,11 +69,14 @@ func (b *tlsAlertConn) Read(p []byte) (int, error) {
 // dialOptions returns the options for both the load-balanced connection and connections to a single
 // server.
 func (c *Conn) dialOptions(conns *balancer.ConnTracker) []grpc.DialOption {
-	params := grpc.ConnectParams{MinConnectTimeout: 2 * time.Second,
+	params := grpc.ConnectParams{MinConnectTimeout: connectTimeout,
 		Backoff: grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}}
 	return append(c.tracing.dialOptions(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // dial does the TLS handshake
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			if conns == c.conns { // the attempts of members overlap
+				c.dials.begin(address)
+			}
 			conn, err := c.dial(ctx, address)
 			if err == nil {
 				conns.Add(address, conn)

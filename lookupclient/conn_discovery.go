@@ -41,15 +41,15 @@ func (c *Conn) discoverServers() (*apiv1.Servers, bool) {
 }
 
 // initEndpoints creates the set of server addresses, and returns the resolver through which gRPC
-// learns them.
-func (c *Conn) initEndpoints() resolver.Builder {
+// learns them. update makes gRPC choose its connections again.
+func (c *Conn) initEndpoints() (_ resolver.Builder, update func()) {
 	lookup := c.config.LookupHost
 	if lookup == nil && c.config.Dial == nil {
 		lookup = net.DefaultResolver.LookupHost
 	}
 	r := manual.NewBuilderWithScheme("berth")
 	var mu sync.Mutex // keeps an older state from overtaking a newer one
-	update := func() {
+	update = func() {
 		mu.Lock()
 		defer mu.Unlock()
 		c.retainServers(c.endpoints.All())
@@ -57,10 +57,11 @@ func (c *Conn) initEndpoints() resolver.Builder {
 	}
 	c.endpoints = balancer.NewEndpointSet(balancer.EndpointConfig{
 		Servers: c.config.Servers, ServersOnly: c.config.ServersOnly, Lookup: lookup, Discover: c.discoverServers, OnChange: update,
+		HasLeft: c.stats.HasLeft, OnConnect: func(endpoint string) { c.prober.ProbeNew(endpoint) },
 	})
 	if !c.endpoints.HasNames() {
 		r.InitialState(c.endpoints.ResolverState())
-		return r
+		return r, update
 	}
 	// gRPC builds the resolver on first use, and calls ResolveNow whenever a connection fails.
 	r.BuildCallback = func(resolver.Target, resolver.ClientConn, resolver.BuildOptions) {
@@ -70,7 +71,7 @@ func (c *Conn) initEndpoints() resolver.Builder {
 		}()
 	}
 	r.ResolveNowCallback = func(resolver.ResolveNowOptions) { c.endpoints.Resolve() }
-	return r
+	return r, update
 }
 
 // retainServers discards the state of all servers that are not in keep.

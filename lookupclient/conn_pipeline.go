@@ -45,7 +45,7 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc 
 	} else {
 		address = c.stats.Leader()
 	}
-	if address == "" {
+	if address == "" || balancer.IsSpare(address) { // a pipeline would outlast the spare
 		return first
 	}
 	timeout := deadline.Sub(now)
@@ -119,7 +119,7 @@ func (c *Conn) observeResults(address string, batch *apiv1.ResultBatch) {
 	if batch.Read.GetLevel() == apiv1.Level_LEASED {
 		c.stats.ObserveLookup(address, 0)
 	} else {
-		c.stats.ObserveResponse(address, false)
+		c.stats.ObserveResponse(address)
 	}
 	if batch.Read != nil {
 		c.observeIndex(batch)

@@ -260,7 +260,7 @@ func (x *retrier) recordFailure(ctx context.Context, e *Error) {
 // shouldRetry reports whether to make another attempt after error e.
 func (x *retrier) shouldRetry(ctx context.Context, e *Error) bool {
 	c := x.conn
-	if !e.retryable(x.idempotent, x.isWrite) || ctx.Err() != nil || x.outage.exceeds(c.config.GiveUpAfter) || c.closed.Load() {
+	if !e.retryable(x.idempotent, x.isWrite) || ctx.Err() != nil || c.givesUp(x.outage) || c.closed.Load() {
 		return false
 	}
 	return c.config.Attempts == 0 || x.attempts < c.config.Attempts
@@ -278,9 +278,12 @@ func (o *outage) observe(e *Error) {
 	}
 }
 
-// exceeds reports whether the outage has lasted for limit. Zero means no limit.
-func (o *outage) exceeds(limit time.Duration) bool {
-	return !o.since.IsZero() && limit > 0 && time.Since(o.since) >= limit
+// givesUp reports whether an outage ends the retries, according to [Config.GiveUpAfter].
+func (c *Conn) givesUp(o outage) bool {
+	if limit := c.config.GiveUpAfter; limit == 0 || o.since.IsZero() || time.Since(o.since) < limit {
+		return false
+	}
+	return !c.config.GiveUpOnlyIfRefused || c.dials.allRefused(c.endpoints.All())
 }
 
 func isUnknown(e *Error) bool { return e.Reason == apiv1.ReasonOutcomeUnknown }

@@ -16,8 +16,8 @@ import (
 )
 
 // NewStream opens a stream to any healthy server. Streams are not retried. A stream ends with
-// [io.EOF] or an [*Error]. If a stream of responses does not start because its server is not ready,
-// it fails with [ErrUnavailable], and the next one goes to another server.
+// [io.EOF] or an [*Error]. If the client leaves the server before a stream of responses has started, or
+// at any time during a watch, the stream fails with [ErrUnavailable]. The next goes to another server.
 func (c *Conn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	c.prober.ProbeUnhealthy()
 	r := &balancer.Route{Stats: c.stats}
@@ -27,7 +27,10 @@ func (c *Conn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string,
 		cancel()
 		return nil, c.streamError(ctx, r.WrapError(err))
 	}
-	return &clientStream{ClientStream: s, conn: c, route: r, callerCtx: ctx, cancel: cancel, mayFailOver: !d.ClientStreams}, nil
+	return &clientStream{
+		ClientStream: s, conn: c, route: r, callerCtx: ctx, cancel: cancel,
+		mayFailOver: !d.ClientStreams, resumable: method == apiv1.Placements_Watch_FullMethodName,
+	}, nil
 }
 
 // streamError converts the error of a stream to this package's errors.
@@ -45,7 +48,8 @@ type clientStream struct {
 	route          *balancer.Route
 	callerCtx      context.Context // not the stream's own context, which gRPC cancels on any error
 	cancel         context.CancelFunc
-	mayFailOver    bool // until the first response
+	mayFailOver    bool // until the first response, unless it is resumable
+	resumable      bool // the caller can continue it on another server
 	clusterChecked bool
 }
 
@@ -79,20 +83,25 @@ func markInvalidRequest(request any, err error) error {
 	return err
 }
 
-// receive waits for a response. For the first one, it fails over as a unary call does.
+// receive waits for a response. If the stream may fail over, it does so as a unary call does.
 func (s *clientStream) receive(m any) error {
 	if !s.mayFailOver {
 		return s.ClientStream.RecvMsg(m)
 	}
-	s.mayFailOver = false
+	s.mayFailOver = s.resumable
+	watch := s.conn.prober.Watch
+	if s.clusterChecked {
+		watch = s.conn.prober.WatchMessage
+	}
 	waiting, stop := context.WithCancel(s.callerCtx)
 	defer stop()
-	var decided sync.Once // a late probe must not cancel a stream that has started
-	watched := s.conn.prober.Watch(waiting, s.route, func() { decided.Do(s.cancel) })
+	var decided sync.Once // a late probe must not cancel a stream that has responded
+	failedOver := false
+	watched := watch(waiting, s.route, func() { decided.Do(func() { failedOver = true; s.cancel() }) })
 	defer watched.Stop()
 	err := s.ClientStream.RecvMsg(m)
 	decided.Do(func() {})
-	if watched.FailedOver() {
+	if failedOver {
 		// Not UNREACHABLE, at which a caller with Config.GiveUpAfter may give up.
 		return apiv1.Status(apiv1.ReasonNoLeader, status.Convert(errNotReady).Message(), nil, 0).Err()
 	}
@@ -120,6 +129,7 @@ func (s *clientStream) RecvMsg(m any) error {
 	var e *Error
 	if server := s.route.Server(); server != "" && errors.As(err, &e) && e.Reason == apiv1.ReasonNoLeader {
 		s.conn.stats.MarkUnhealthy(server) // open the next stream on another server
+		s.conn.prober.Probe(server)
 	}
 	return err
 }

@@ -130,7 +130,7 @@ func (w *watcher) request() *apiv1.WatchRequest {
 // historyLost reports whether the events after position are unavailable: every server was tried, or
 // the cluster was restored.
 func (w *watcher) historyLost() bool {
-	return w.restored || w.compacted >= 2*w.client.conn.endpoints.InUse()
+	return w.restored || w.compacted >= 2*len(w.client.conn.endpoints.All())
 }
 
 // readStream opens one stream and yields its updates. It returns nil if the caller's loop exited.
@@ -201,7 +201,7 @@ func (w *watcher) waitToRetry(ctx context.Context, err error) error {
 	if e != nil {
 		conn.warnings.failed(apiv1.Placements_Watch_FullMethodName, e)
 	}
-	if w.outage.exceeds(conn.config.GiveUpAfter) {
+	if conn.givesUp(w.outage) {
 		return err
 	}
 	select {

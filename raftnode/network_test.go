@@ -406,3 +406,19 @@ func TestNetwork_ReplacementDies(t *testing.T) {
 		})
 	})
 }
+
+// The follower gets the leader's heartbeats, but cannot forward a call.
+func TestNetwork_ClientLeavesFollowerWithBadPath(t *testing.T) {
+	withSite(t, 3, "lan", func(s *site) {
+		time.Sleep(3 * time.Second)
+		l := s.Leader(nil)
+		bad := s.Others(l)[0]
+		client := s.join(lookupclient.Config{Servers: []string{bad.Host + ":7420"}, Dial: s.Network.Host("member").Dial})
+		time.Sleep(2 * time.Second) // a keepalive discovers the servers
+		s.firewalls.Store(l.Host, false)
+		s.Network.Break(bad.Host)
+		if _, _, err := client.Place(timeoutContext(s.t, 5*time.Second), nodetest.File("a")); err != nil {
+			s.t.Errorf("Place: %v", err)
+		}
+	})
+}

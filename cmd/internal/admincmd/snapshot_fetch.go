@@ -7,6 +7,8 @@ import (
 	"io"
 	"time"
 
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/cmd/internal/cli"
@@ -35,15 +37,15 @@ func fetchState(ctx context.Context, a *cli.App, c *lookupclient.Client, level a
 const stateRetryInterval = 200 * time.Millisecond
 
 // openStateStream starts to download the whole state, until ctx is canceled. The first bytes must
-// arrive within --timeout, and the rest has no deadline. It calls only Save, because the role backup
-// may call nothing else.
+// arrive within --timeout, and the rest has no deadline. It calls only Save and the health check,
+// because the role backup may call nothing else.
 func openStateStream(ctx context.Context, a *cli.App, c *lookupclient.Client, req *apiv1.SaveRequest) (io.Reader, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	timeout := &lookupclient.Error{Reason: apiv1.ReasonNoLeader, Message: fmt.Sprintf("no server sent the state within %v", a.Timeout)}
 	timer := time.AfterFunc(a.Timeout, func() { cancel(timeout) })
 	defer timer.Stop()
 	var last error = timeout
-	for reached := time.Now(); ; {
+	for {
 		state, err := requestState(ctx, c, req)
 		if err == nil && timer.Stop() {
 			return state, nil
@@ -56,10 +58,10 @@ func openStateStream(ctx context.Context, a *cli.App, c *lookupclient.Client, re
 			return nil, err
 		}
 		last = err
-		if e.Reason != apiv1.ReasonUnreachable {
-			reached = time.Now()
-		} else if time.Since(reached) >= cli.ConnectTimeout {
-			return nil, err
+		if e.Reason == apiv1.ReasonUnreachable { // unlike a stream, a call waits for a connection, or gives up
+			if _, err := healthpb.NewHealthClient(c.Conn()).Check(ctx, &healthpb.HealthCheckRequest{}); errors.Is(err, lookupclient.ErrUnavailable) {
+				return nil, err
+			}
 		}
 		if !ctxtime.Wait(ctx, stateRetryInterval) {
 			return nil, err

@@ -47,13 +47,13 @@ func AddTLSFlags(f *pflag.FlagSet, files *lookupclient.TLSFiles) {
 	f.StringVar(&files.CA, "tls-ca", "", "file with the certificates of the trusted CAs")
 }
 
-// ConnectTimeout is how long a short-lived command keeps retrying if none of its addresses accepts
-// a connection.
+// ConnectTimeout is how long a short-lived command keeps retrying if all of its addresses refuse it.
+// If one only times out, --timeout applies.
 const ConnectTimeout = time.Second
 
 // WithClient calls f with a client that uses only the configured servers, and then closes it.
 func (a *App) WithClient(f func(*lookupclient.Client) error) error {
-	return a.withClient(lookupclient.Config{ServersOnly: true, GiveUpAfter: ConnectTimeout}, f)
+	return a.withClient(lookupclient.Config{ServersOnly: true, GiveUpAfter: ConnectTimeout, GiveUpOnlyIfRefused: true}, f)
 }
 
 // WithLongLivedClient is like [App.WithClient], for commands that keep running. The client

@@ -35,13 +35,13 @@ func (f fallbackBuilder) Build(cc grpcbalancer.ClientConn, o grpcbalancer.BuildO
 }
 
 // fallbackBalancer wraps gRPC's base balancer. It connects to the configured servers, and also to
-// the discovered ones while too few configured servers are reachable. gRPC serializes calls to it.
+// the discovered ones and to spares while too few configured servers work. gRPC serializes calls to it.
 type fallbackBalancer struct {
 	grpcbalancer.Balancer
 	endpoints   *EndpointSet
 	state       grpcbalancer.ClientConnState
 	subConns    map[string]*subConnState // by address
-	useFallback bool                     // too few configured servers are reachable
+	useFallback bool                     // too few configured servers work
 }
 
 // subConnState is the connection state of one server.
@@ -56,7 +56,7 @@ func (b *fallbackBalancer) UpdateClientConnState(s grpcbalancer.ClientConnState)
 	b.endpoints, _ = s.ResolverState.Attributes.Value(endpointsKey{}).(*EndpointSet)
 	if b.endpoints != nil { // DNS may supply new addresses for as long as the client lives
 		known := b.endpoints.All()
-		maps.DeleteFunc(b.subConns, func(address string, _ *subConnState) bool { return !slices.Contains(known, address) })
+		maps.DeleteFunc(b.subConns, func(endpoint string, _ *subConnState) bool { return !slices.Contains(known, AddressOf(endpoint)) })
 	}
 	b.updateFallback()
 	return b.connect()
@@ -67,7 +67,8 @@ func (b *fallbackBalancer) connect() error {
 	s := b.state
 	if b.useFallback && b.endpoints != nil {
 		s.ResolverState.Addresses = slices.Clone(s.ResolverState.Addresses)
-		for _, a := range b.endpoints.Discovered() {
+		left := slices.DeleteFunc(slices.Clone(b.endpoints.usableConfigured()), func(a string) bool { return !b.endpoints.config.HasLeft(a) })
+		for _, a := range slices.Concat(b.endpoints.Discovered(), b.endpoints.Spares(left...)) {
 			s.ResolverState.Addresses = append(s.ResolverState.Addresses, resolverAddress(a))
 		}
 	}
@@ -75,7 +76,7 @@ func (b *fallbackBalancer) connect() error {
 }
 
 // onStateChange handles a state change of one connection.
-func (b *fallbackBalancer) onStateChange(x *subConnState, state connectivity.State) {
+func (b *fallbackBalancer) onStateChange(endpoint string, x *subConnState, state connectivity.State) {
 	before := x.ready
 	switch x.ready = state == connectivity.Ready; state {
 	case connectivity.Ready:
@@ -89,6 +90,9 @@ func (b *fallbackBalancer) onStateChange(x *subConnState, state connectivity.Sta
 	if before && !x.ready && state != connectivity.Shutdown { // Shutdown means that this balancer closed it
 		b.endpoints.connectionLost()
 	}
+	if x.ready {
+		b.endpoints.config.OnConnect(endpoint)
+	}
 	if b.updateFallback() {
 		_ = b.connect() // fails only if there are no addresses
 	}
@@ -101,26 +105,25 @@ func (b *fallbackBalancer) updateFallback() bool {
 	}
 	before := b.useFallback
 	b.useFallback = b.needsFallback()
-	b.endpoints.useFallback.Store(b.useFallback)
 	return b.useFallback != before
 }
 
-// reachableMin is how many configured servers must be reachable for discovered ones to stay unused.
-// If a client's only connected server vanishes, calls stall until that is detected, which can take
-// as long as a lease.
-const reachableMin = 2
+// workingMin is how many configured servers must work for discovered ones to stay unused. With only
+// one connection, a lookup could not be hedged.
+const workingMin = 2
 
-// needsFallback reports whether fewer than reachableMin configured servers are reachable or, if
-// only one is configured, whether it is unreachable. An address whose server was replaced does not
-// count.
+// needsFallback reports whether fewer than workingMin configured servers work or, if only one is
+// configured, whether it does not. An address whose server was replaced does not count.
 func (b *fallbackBalancer) needsFallback() bool {
-	configured, reachable := b.endpoints.Configured(), 0
+	configured, working := b.endpoints.Configured(), 0
 	for _, a := range configured {
-		if x := b.subConns[a]; (x == nil || !x.failed) && !b.endpoints.replaced(a) {
-			reachable++
+		x := b.subConns[a]
+		failed := x != nil && x.failed
+		if !failed && !b.endpoints.config.HasLeft(a) && !b.endpoints.replaced(a) {
+			working++
 		}
 	}
-	return reachable < min(reachableMin, len(configured))
+	return working < min(workingMin, len(configured))
 }
 
 // stateTrackingConn reports the state changes of each SubConn to a fallbackBalancer.
@@ -134,7 +137,7 @@ func (c *stateTrackingConn) NewSubConn(to []resolver.Address, o grpcbalancer.New
 	x, listener := &subConnState{}, o.StateListener
 	o.StateListener = func(s grpcbalancer.SubConnState) {
 		listener(s)
-		c.balancer.onStateChange(x, s.ConnectivityState)
+		c.balancer.onStateChange(to[0].Addr, x, s.ConnectivityState)
 	}
 	c.balancer.subConns[to[0].Addr] = x
 	//lint:ignore SA1019 only passing several addresses is deprecated, and there is one.
@@ -144,6 +147,6 @@ func (c *stateTrackingConn) NewSubConn(to []resolver.Address, o grpcbalancer.New
 // resolverAddress converts a server address for gRPC, which sends ServerName as the :authority of
 // each call. TLS does not depend on ServerName: the dialer verifies the same host.
 func resolverAddress(address string) resolver.Address {
-	name, _ := dnsname.Split(address)
+	name, _ := dnsname.Split(AddressOf(address))
 	return resolver.Address{Addr: address, ServerName: name}
 }

@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -20,17 +21,22 @@ const connLinger = 5 * time.Second
 type ConnTracker struct {
 	mu     sync.Mutex
 	closed bool
-	conns  map[string][]net.Conn // the latest connections by address, oldest first
+	conns  map[string][]trackedConn // the latest connections by address, oldest first
+}
+
+type trackedConn struct {
+	net.Conn
+	openedAt time.Time
 }
 
 // NewConnTracker returns an empty ConnTracker.
-func NewConnTracker() *ConnTracker { return &ConnTracker{conns: map[string][]net.Conn{}} }
+func NewConnTracker() *ConnTracker { return &ConnTracker{conns: map[string][]trackedConn{}} }
 
 // Add tracks conn. It closes conn if CloseAll has been called.
 func (t *ConnTracker) Add(address string, conn net.Conn) {
 	t.mu.Lock()
 	closed, list := t.closed, t.conns[address]
-	t.conns[address] = append(list[max(0, len(list)-connsPerServer+1):], conn)
+	t.conns[address] = append(list[max(0, len(list)-connsPerServer+1):], trackedConn{conn, time.Now()})
 	t.mu.Unlock()
 	if closed {
 		_ = conn.Close()
@@ -42,9 +48,29 @@ func (t *ConnTracker) newest(address string) net.Conn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if list := t.conns[address]; len(list) > 0 {
-		return list[len(list)-1]
+		return list[len(list)-1].Conn
 	}
 	return nil
+}
+
+// addresses returns the servers that have, or once had, a connection.
+func (t *ConnTracker) addresses() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Sorted(maps.Keys(t.conns))
+}
+
+// closeIfOlder closes the latest connection to a server if it has been open for at least age.
+func (t *ConnTracker) closeIfOlder(address string, age time.Duration) {
+	t.mu.Lock()
+	list := t.conns[address]
+	if len(list) == 0 || time.Since(list[len(list)-1].openedAt) < age {
+		t.mu.Unlock()
+		return
+	}
+	conn := list[len(list)-1]
+	t.mu.Unlock()
+	_ = conn.Close()
 }
 
 // Retain closes the connections to all servers that are not in keep, after connLinger. The delay
@@ -54,7 +80,7 @@ func (t *ConnTracker) Retain(keep []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for address, list := range t.conns {
-		if !slices.Contains(keep, address) {
+		if !slices.Contains(keep, AddressOf(address)) {
 			list = slices.Clone(list)
 			time.AfterFunc(connLinger, func() { t.drop(address, list) })
 		}
@@ -62,9 +88,9 @@ func (t *ConnTracker) Retain(keep []string) {
 }
 
 // drop closes the given connections to a server, and stops tracking them.
-func (t *ConnTracker) drop(address string, conns []net.Conn) {
+func (t *ConnTracker) drop(address string, conns []trackedConn) {
 	t.mu.Lock()
-	t.conns[address] = slices.DeleteFunc(t.conns[address], func(c net.Conn) bool { return slices.Contains(conns, c) })
+	t.conns[address] = slices.DeleteFunc(t.conns[address], func(c trackedConn) bool { return slices.Contains(conns, c) })
 	if len(t.conns[address]) == 0 {
 		delete(t.conns, address)
 	}
@@ -78,7 +104,7 @@ func (t *ConnTracker) drop(address string, conns []net.Conn) {
 func (t *ConnTracker) CloseAll() {
 	t.mu.Lock()
 	t.closed = true
-	var all []net.Conn
+	var all []trackedConn
 	for _, list := range t.conns {
 		all = append(all, list...)
 	}

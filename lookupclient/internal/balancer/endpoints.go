@@ -38,11 +38,16 @@ type EndpointConfig struct {
 	// OnChange is called, without locks held, when the usable addresses change. It must pass the
 	// new [EndpointSet.ResolverState] to gRPC.
 	OnChange func()
+	// HasLeft reports whether the client has left the server at an address. Call OnChange when that
+	// changes.
+	HasLeft func(address string) bool
+	// OnConnect is called when a connection has become ready. It must not block.
+	OnConnect func(endpoint string)
 }
 
 // EndpointSet holds the addresses of the cluster's servers: the configured ones, and those
-// discovered from the cluster. Discovered servers are used only while too few configured ones are
-// reachable, because an advertised address may not be reachable from the client. It is safe for
+// discovered from the cluster. Discovered servers are used only while too few configured ones
+// work, because an advertised address may not be reachable from the client. It is safe for
 // concurrent use.
 type EndpointSet struct {
 	config EndpointConfig
@@ -52,7 +57,6 @@ type EndpointSet struct {
 	start       time.Time
 	nextRefresh atomic.Int64 // as time since start
 	nextResolve atomic.Int64 // likewise
-	useFallback atomic.Bool  // too few configured servers are reachable
 	tasks       sync.WaitGroup
 
 	mu         sync.Mutex
@@ -128,14 +132,6 @@ func (e *EndpointSet) All() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Concat(e.configured, e.discovered)
-}
-
-// InUse returns the number of servers that calls can currently go to.
-func (e *EndpointSet) InUse() int {
-	if e.useFallback.Load() {
-		return len(e.Configured()) + len(e.Discovered())
-	}
-	return len(e.Configured())
 }
 
 // MaybeRefresh starts a refresh if one is due. Call it whenever a server responds, so that an idle

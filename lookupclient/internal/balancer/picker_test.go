@@ -128,11 +128,12 @@ func TestPicker_AvoidsUnhealthy(t *testing.T) {
 	if got := d.dueForProbe(); len(got) != 1 || got[0] != "s1" || len(d.dueForProbe()) != 0 {
 		t.Errorf("dueForProbe = %v, want s1, once", got)
 	}
-	d.ObserveResponse("s1", false) // it responds, but is not ready
+	d.markLeft("s1")
+	d.ObserveLookup("s1", 0) // it responds, but is not ready
 	if list := chosen(p, d, 1000); list["s1"] != 0 {
 		t.Errorf("s1 is not ready: lookups = %v, want none for it", list)
 	}
-	d.ObserveResponse("s1", true)
+	d.markReady("s1")
 	if list := chosen(p, d, 1000); list["s1"] == 0 || list["s1"] > 20 {
 		t.Errorf("s1 is on probation: lookups = %v, want 1 to 20 for it", list)
 	}

@@ -9,34 +9,27 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/status"
 )
 
 const (
 	// probeAfter is how long a call may be in flight before its server is probed. It is also the
 	// interval between probes.
 	probeAfter = time.Second
-	// probeTimeout is how long a probe may take before calls fail over to another server. A server
-	// responds to probes from memory, and nearly all round trips are shorter than this.
-	probeTimeout = time.Second
-	// deadConnTimeout is how long a probe may take before the connection is closed. With a shorter
-	// timeout, a temporarily slow link would repeatedly lose its calls in flight.
-	deadConnTimeout = 4 * time.Second
-	// probedService is the health service that reports whether a server is in contact with a
-	// leader.
-	probedService = "ready"
+	// probeStreamAfter is the same for the next message of a stream. While the log advances, a watch
+	// gets one every second.
+	probeStreamAfter = 2 * time.Second
 )
 
-// Prober sends health checks to servers that have slow calls or are marked unhealthy.
+// Prober sends health checks to servers that have slow or failed calls, or are marked unhealthy. It
+// decides when the client leaves a server, and when it returns.
 //
 // A machine that has vanished sends no reset, and gRPC needs ten seconds or more to notice. Without
 // probes, its calls would wait that long.
 type Prober struct {
-	cc    grpc.ClientConnInterface
-	stats *ServerStats
-	conns *ConnTracker
+	cc       grpc.ClientConnInterface
+	stats    *ServerStats
+	conns    *ConnTracker
+	onChange func()
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -60,9 +53,10 @@ type WatchedCall struct {
 }
 
 // NewProber returns a Prober that sends its health checks on cc, which must use this package's
-// balancer. It records the results in stats, and finds the connections to close in conns.
-func NewProber(cc grpc.ClientConnInterface, stats *ServerStats, conns *ConnTracker) *Prober {
-	p := &Prober{cc: cc, stats: stats, conns: conns, probing: map[string]bool{}, waiting: map[string]map[*WatchedCall]bool{}}
+// balancer. It records the results in stats, and finds the connections to close in conns. It calls
+// onChange after [ServerStats.HasLeft] has changed.
+func NewProber(cc grpc.ClientConnInterface, stats *ServerStats, conns *ConnTracker, onChange func()) *Prober {
+	p := &Prober{cc: cc, stats: stats, conns: conns, onChange: onChange, probing: map[string]bool{}, waiting: map[string]map[*WatchedCall]bool{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -162,8 +156,17 @@ func (p *Prober) Close() {
 //
 // When the call has finished, the caller must call [WatchedCall.Stop] and cancel ctx.
 func (p *Prober) Watch(ctx context.Context, r *Route, failOver context.CancelFunc) *WatchedCall {
+	return p.watch(ctx, r, failOver, probeAfter)
+}
+
+// WatchMessage is like [Prober.Watch], for the wait for a later message of a stream.
+func (p *Prober) WatchMessage(ctx context.Context, r *Route, failOver context.CancelFunc) *WatchedCall {
+	return p.watch(ctx, r, failOver, probeStreamAfter)
+}
+
+func (p *Prober) watch(ctx context.Context, r *Route, failOver context.CancelFunc, after time.Duration) *WatchedCall {
 	w := &WatchedCall{ctx: ctx, failOver: failOver}
-	w.timer = time.AfterFunc(probeAfter, func() { p.followCall(w, r) })
+	w.timer = time.AfterFunc(after, func() { p.followCall(w, r) })
 	return w
 }
 
@@ -208,76 +211,23 @@ func (p *Prober) Probe(address string) {
 	}()
 }
 
-// probeOnce sends one health check to a server. If the server is not ready, or sends no response of
-// any kind within probeTimeout, its calls fail over. If it sends none within deadConnTimeout, its
-// connection is closed. gRPC then reconnects, and the waiting calls are retried.
-//
-// A stream's messages also keep the connection open. On a slow link the responses queue behind
-// them, and a watch that is cut off starts its snapshot or log entry again, so it might never finish.
-func (p *Prober) probeOnce(address string) {
-	conn := p.conns.newest(address)
-	responses, messages := p.stats.received(address)
-	type result struct {
-		ready bool
-		err   error
+// ProbeFailed probes a server at which a call has failed, unless it was probed recently.
+func (p *Prober) ProbeFailed(address string) {
+	if p.stats.claimProbe(address) {
+		p.Probe(address)
 	}
-	done := make(chan result, 1)
-	go func() { // runs for at most deadConnTimeout
-		ready, err := p.checkReady(&Route{only: address}, deadConnTimeout)
-		done <- result{ready, err}
-	}()
-	for {
-		select {
-		case x := <-done:
-			switch code := status.Code(x.err); {
-			case code == codes.DeadlineExceeded:
-				if r, m := p.stats.received(address); r == responses && m == messages { // otherwise it is slow, but alive
-					_ = conn.Close()
-				}
-			// the connection or the client is already closed
-			case code == codes.Unavailable, code == codes.Canceled:
-			default:
-				if p.stats.ObserveResponse(address, x.ready); !x.ready {
-					p.avoidServer(address)
-				}
-			}
-			return
-		case <-time.After(probeTimeout):
-			if r, _ := p.stats.received(address); r == responses {
-				p.avoidServer(address)
-			}
-		}
-	}
-}
-
-// avoidServer marks a server as unhealthy, and makes its waiting calls fail over if another server
-// is ready.
-func (p *Prober) avoidServer(address string) {
-	p.stats.MarkUnhealthy(address)
-	if !p.hasWaiters(address) {
-		return
-	}
-	if ready, err := p.checkReady(&Route{Stats: p.stats, Avoid: address}, probeTimeout); ready && err == nil {
-		p.failOver(address)
-	}
-}
-
-// checkReady sends a health check along r. A server counts as ready unless it responds NOT_SERVING.
-// The error is non-nil only if no response arrived.
-func (p *Prober) checkReady(r *Route, timeout time.Duration) (bool, error) {
-	ctx, cancel := context.WithTimeout(r.Context(p.ctx), timeout)
-	defer cancel()
-	resp, err := healthpb.NewHealthClient(p.cc).Check(ctx, &healthpb.HealthCheckRequest{Service: probedService})
-	switch status.Code(err) {
-	case codes.DeadlineExceeded, codes.Unavailable, codes.Canceled:
-		return false, err
-	}
-	return err != nil || resp.Status != healthpb.HealthCheckResponse_NOT_SERVING, nil
 }
 
 // ProbeUnhealthy probes the unhealthy servers that were not probed recently.
 func (p *Prober) ProbeUnhealthy() {
 	for _, address := range p.stats.dueForProbe() {
+		p.Probe(address)
+	}
+}
+
+// ProbeNew probes a new connection if the client has left a server, whose calls may be waiting for it.
+func (p *Prober) ProbeNew(address string) {
+	if len(p.stats.left()) > 0 {
 		p.Probe(address)
 	}
 }

@@ -31,8 +31,9 @@ type ServerStats struct {
 // serverStat is the state of one server.
 type serverStat struct {
 	latency      time.Duration // smoothed; zero until measured
-	unhealthy    bool          // it stalled a lookup or reported not ready, and has not recovered
-	probedAt     time.Time     // time of the last probe while unhealthy
+	unhealthy    bool          // it stalled a lookup or was left, and has not recovered
+	left         bool          // it has failed its last probe; implies unhealthy
+	probedAt     time.Time     // when a probe last became due
 	probation    int           // lookups that it must still serve before it can be near
 	stalls       int           // times that it was marked unhealthy since it last served a lookup
 	servedLookup bool
@@ -47,21 +48,24 @@ func NewServerStats() *ServerStats { return &ServerStats{servers: map[string]*se
 func (st *ServerStats) Retain(keep []string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	maps.DeleteFunc(st.servers, func(address string, _ *serverStat) bool { return !slices.Contains(keep, address) })
+	maps.DeleteFunc(st.servers, func(address string, _ *serverStat) bool { return !slices.Contains(keep, AddressOf(address)) })
 }
 
 // get returns the state of a server, creating it if necessary. The caller holds mu.
 func (st *ServerStats) get(address string) *serverStat {
 	x := st.servers[address]
 	if x == nil {
-		x = &serverStat{}
+		x = &serverStat{unhealthy: IsSpare(address)} // a spare may lead to the server that was left
 		st.servers[address] = x
 	}
 	return x
 }
 
-// healthy narrows fits to the healthy servers, if there are any. The caller holds mu.
+// healthy narrows fits to the healthy servers or, if there are none, to those that the client has not
+// left. A spare that is not healthy comes last, because it may be closed. The caller holds mu.
 func (st *ServerStats) healthy(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
+	fits = narrow(servers, fits, func(s *readyServer) bool { return !IsSpare(s.address) || !st.get(s.address).unhealthy })
+	fits = narrow(servers, fits, func(s *readyServer) bool { return !st.get(s.address).left })
 	return narrow(servers, fits, func(s *readyServer) bool { return !st.get(s.address).unhealthy })
 }
 
@@ -119,7 +123,8 @@ func (st *ServerStats) ObserveLookup(address string, took time.Duration) {
 	if took > 0 || x.unhealthy || x.probation > 0 || !x.servedLookup {
 		st.sticky.valid = false
 	}
-	x.responses, x.unhealthy, x.probation, x.servedLookup = x.responses+1, false, max(0, x.probation-1), true
+	x.responses, x.probation, x.servedLookup = x.responses+1, max(0, x.probation-1), true
+	x.unhealthy = x.left // a partitioned server serves some lookups too
 	x.stalls = 0
 	switch {
 	case took <= 0:
@@ -132,16 +137,58 @@ func (st *ServerStats) ObserveLookup(address string, took time.Duration) {
 	}
 }
 
-// ObserveResponse records any other response from a server. If ready is true, the server becomes
-// healthy.
-func (st *ServerStats) ObserveResponse(address string, ready bool) {
+// ObserveResponse records any other response from a server.
+func (st *ServerStats) ObserveResponse(address string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.get(address).responses++
+}
+
+// markReady records that a server has passed a probe, and reports whether the client had left it.
+func (st *ServerStats) markReady(address string) (hadLeft bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	x := st.get(address)
-	x.responses++
-	if x.unhealthy && ready {
-		x.unhealthy, st.sticky.valid = false, false
+	hadLeft = x.left
+	if x.unhealthy {
+		x.unhealthy, x.left, st.sticky.valid = false, false, false
 	}
+	return hadLeft
+}
+
+// markLeft records that a server has failed a probe, and reports whether it had passed the last one.
+func (st *ServerStats) markLeft(address string) (changed bool) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	x := st.markUnhealthyLocked(address)
+	if x.left {
+		return false
+	}
+	x.left = true
+	// What is known of its spares concerns earlier connections.
+	maps.DeleteFunc(st.servers, func(e string, _ *serverStat) bool { return e != address && AddressOf(e) == address })
+	return true
+}
+
+// HasLeft reports whether a server has failed its last probe.
+func (st *ServerStats) HasLeft(address string) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	x := st.servers[address]
+	return x != nil && x.left
+}
+
+// left returns the servers that have failed their last probe.
+func (st *ServerStats) left() (list []string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for address, x := range st.servers {
+		if x.left {
+			list = append(list, address)
+		}
+	}
+	slices.Sort(list)
+	return list
 }
 
 // ObserveMessage records a message on a stream. It shows that the connection is alive, but not that
@@ -167,10 +214,15 @@ func (st *ServerStats) received(address string) (responses, messages uint64) {
 func (st *ServerStats) MarkUnhealthy(address string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
+	st.markUnhealthyLocked(address)
+}
+
+func (st *ServerStats) markUnhealthyLocked(address string) *serverStat {
 	x := st.get(address)
 	x.unhealthy, x.probation, x.probedAt = true, probationLookups, time.Now()
 	x.stalls++
 	st.sticky.valid = false
+	return x
 }
 
 // Stalls returns how often a server was marked unhealthy since it last served a lookup.
@@ -180,14 +232,28 @@ func (st *ServerStats) Stalls(address string) int {
 	return st.get(address).stalls
 }
 
+// claimProbe reports whether a server was not probed recently, and if so marks it as probed.
+func (st *ServerStats) claimProbe(address string) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.get(address).claimProbe()
+}
+
+func (x *serverStat) claimProbe() bool {
+	if time.Since(x.probedAt) < reprobeInterval {
+		return false
+	}
+	x.probedAt = time.Now()
+	return true
+}
+
 // dueForProbe returns the unhealthy servers that were not probed recently, and marks them as
 // probed.
 func (st *ServerStats) dueForProbe() (list []string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for address, x := range st.servers {
-		if x.unhealthy && time.Since(x.probedAt) >= reprobeInterval {
-			x.probedAt = time.Now()
+		if x.unhealthy && x.claimProbe() {
 			list = append(list, address)
 		}
 	}

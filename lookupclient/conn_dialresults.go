@@ -1,0 +1,126 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/internal/mtls"
+)
+
+// dialResults records the attempts to connect to each address, to explain why no server is reachable.
+type dialResults struct {
+	mu      sync.Mutex
+	results map[string]dialResult
+}
+
+// dialResult is what is known of the attempts to connect to one address.
+type dialResult struct {
+	finished  bool      // a dial has returned
+	err       error     // of the last one that did
+	startedAt time.Time // of the latest attempt
+	refused   bool      // the attempt before that has failed without a timeout
+}
+
+func (d *dialResults) update(address string, change func(*dialResult)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	r := d.results[address]
+	change(&r)
+	d.results[address] = r
+}
+
+// begin records the start of an attempt. gRPC does not report why its handshake on an open connection
+// has failed, but it starts the next attempt sooner than connectTimeout only if the peer has ended it.
+func (d *dialResults) begin(address string) {
+	d.update(address, func(r *dialResult) {
+		r.refused = time.Since(r.startedAt) < connectTimeout && !isTimeout(r.err)
+		r.startedAt = time.Now()
+	})
+}
+
+func (d *dialResults) record(address string, err error) {
+	d.update(address, func(r *dialResult) { r.finished, r.err = true, err })
+}
+
+// connected records a TLS connection on which nothing has been read yet. It keeps an earlier TLS
+// error, because the server may reject the client's certificate again.
+func (d *dialResults) connected(address string) {
+	d.update(address, func(r *dialResult) {
+		if !mtls.Failed(r.err) {
+			r.finished, r.err = true, nil
+		}
+	})
+}
+
+// retain discards the results of all addresses that are not in keep.
+func (d *dialResults) retain(keep []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.results, func(address string, _ dialResult) bool { return !slices.Contains(keep, address) })
+}
+
+// allRefused reports whether the last attempt on each server has failed without a timeout.
+func (d *dialResults) allRefused(servers []string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return !slices.ContainsFunc(servers, func(s string) bool { return !d.results[s].refused })
+}
+
+// describe returns a summary of the last result for each server.
+func (d *dialResults) describe(servers []string) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var parts []string
+	for _, s := range servers {
+		parts = append(parts, s+": "+d.results[s].String())
+	}
+	return strings.Join(parts, "; ")
+}
+
+func (r dialResult) String() string {
+	switch {
+	case r.err != nil:
+		return describeDialError(r.err)
+	case r.finished && r.refused:
+		return "connected, but no gRPC response: the server requires TLS, or this is not its gRPC port"
+	case r.finished:
+		return "connected, but no gRPC response: the server is hung, or this is not its gRPC port"
+	case r.startedAt.IsZero():
+		return "not tried"
+	}
+	return "still connecting"
+}
+
+// describeDialError returns a short description that distinguishes DNS failures, closed ports,
+// timeouts and rejected certificates.
+func describeDialError(err error) string {
+	dns, isDNS := errors.AsType[*net.DNSError](err)
+	switch {
+	case isDNS && dns.IsNotFound:
+		return "host name not found"
+	case isDNS && isTimeout(err):
+		return "DNS lookup timed out"
+	case isDNS:
+		return "DNS lookup failed: " + dns.Err
+	case strings.Contains(err.Error(), "connection refused"):
+		return "connection refused: nothing is listening on this port"
+	case isTimeout(err):
+		return "connection timed out"
+	case strings.Contains(err.Error(), "tls: no application protocol"):
+		return "this is not the server's gRPC port, but probably its HTTP port"
+	case strings.Contains(err.Error(), "remote error: tls: "):
+		return "the server does not trust this certificate (see its log for the reason), or this is its Raft port: " + err.Error()
+	}
+	return err.Error()
+}
+
+func isTimeout(err error) bool {
+	e, isNet := errors.AsType[net.Error](err)
+	return isNet && e.Timeout() || errors.Is(err, context.DeadlineExceeded)
+}
