@@ -267,10 +267,13 @@ churn: ## Benchmarks: measure memory use over 100 million updates of a million i
 overlap: ## Faults: stop and kill members 1,000 times, and check that no identity has two owners: about 10 minutes
 	TEST_LONG=1 $(GO) test -count=1 ./lookupclient -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000
 
-peers: build ## Benchmarks: benchmark berth, etcd, ZooKeeper and Redis: about 25 minutes; root on Debian the first time; ARGS passes flags
+peers: build ## Benchmarks: benchmark berth, its last release (or the commit EARLIER), etcd, ZooKeeper and Redis: about 50 minutes; root on Debian the first time; ARGS passes flags
 	@$(INSTALL) peers
 	$(GO) -C test/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
-	$(GO) -C test/peers run . -built $(CURDIR)/bin $(ARGS)
+	$(GO) build -o bin/peers-member test/peers/member/main.go
+	$(SCRIPTS)/build-earlier bin/earlier $(EARLIER)
+	$(GO) -C test/peers build -o $(CURDIR)/bin/peers .
+	bin/peers -built $(CURDIR)/bin -earlier $(CURDIR)/bin/earlier/berth $(ARGS)
 
 bench-incidents: build ## Benchmarks: measure an application's requests during deployments, crashes and outages: about five minutes, 6 GiB, Linux
 	$(GO) -C test/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3

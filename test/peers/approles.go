@@ -22,7 +22,7 @@ const signalPanic, signalLeak = syscall.SIGUSR1, syscall.SIGUSR2
 // largeHeap is what a process allocates for a request with the parameter "heap".
 const largeHeap = 4 << 30
 
-// runRole runs one of the processes that -incidents starts.
+// runRole runs one of the processes that the benchmark starts.
 func runRole(ctx context.Context, role string, args []string) error {
 	crash := make(chan os.Signal, 1)
 	signal.Notify(crash, signalPanic, signalLeak)
@@ -40,6 +40,10 @@ func runRole(ctx context.Context, role string, args []string) error {
 		return runRoutingMember(ctx, args[0], args[1], args[2], strings.Split(args[3], ","))
 	case role == "etcd-owner" && len(args) > 1:
 		return runEtcdOwner(ctx, args[0], args[1:])
+	case role == "etcd-session" && len(args) > 0:
+		return runEtcdSession(ctx, args)
+	case role == "slow-disk" && len(args) == 0:
+		return delaySyncs(int32(syscall.Stdin))
 	}
 	return fmt.Errorf("invalid -role %q with %d arguments", role, len(args))
 }

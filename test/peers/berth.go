@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/lookupclient"
@@ -29,23 +30,19 @@ type berth struct {
 	servers []string // gRPC addresses
 	flags   []string // of the servers
 	client  *lookupclient.Client
-	session *lookupclient.Session
+	session func() (*lookupclient.Session, error) // opens it on first use, because it writes to the log
 }
 
-// berthWith returns the function that starts a cluster with three such members.
-func berthWith(member memberCommand) func(context.Context, string, int) (system, error) {
+// berthWith returns the function that starts a cluster with three such members. The client is this
+// version's, whichever binary program returns.
+func berthWith(program func() string, member memberCommand) starter {
 	return func(ctx context.Context, dir string, _ int) (system, error) {
-		return startBerth(ctx, binary("berth"), dir, 3, member)
+		return startBerth(ctx, program(), dir, 3, member)
 	}
 }
 
-// startEarlierBerth starts a cluster of the binary of -earlier. The client is still this version's.
-func startEarlierBerth(ctx context.Context, dir string, _ int) (system, error) {
-	if !filepath.IsAbs(*earlier) {
-		return nil, fmt.Errorf("invalid -earlier %q: must be the absolute path of a berth binary", *earlier)
-	}
-	return startBerth(ctx, *earlier, dir, 3, demoMember)
-}
+func currentBerth() string { return binary("berth") }
+func earlierBerth() string { return *earlier }
 
 func startBerth(ctx context.Context, program, dir string, members int, member memberCommand, flags ...string) (*berth, error) {
 	p, err := newProcesses(dir)
@@ -74,7 +71,7 @@ func (b *berth) startAll(ctx context.Context, members int, member memberCommand)
 	if err != nil {
 		return err
 	}
-	if b.client, err = b.open(); err != nil {
+	if err := b.connect(ctx); err != nil {
 		return err
 	}
 	if err := awaitReady(ctx, func(ctx context.Context) error {
@@ -90,8 +87,22 @@ func (b *berth) startAll(ctx context.Context, members int, member memberCommand)
 	if out, err := set.CombinedOutput(); err != nil {
 		return fmt.Errorf("berth kind set: %w: %s", err, out)
 	}
-	b.session, err = b.client.OpenSession(ctx, lookupclient.SessionConfig{Holder: "peers"})
+	return nil
+}
+
+// connect gives b a new client.
+func (b *berth) connect(ctx context.Context) (err error) {
+	b.client, err = b.open()
+	b.session = sync.OnceValues(func() (*lookupclient.Session, error) {
+		return b.client.OpenSession(ctx, lookupclient.SessionConfig{Holder: "peers"})
+	})
 	return err
+}
+
+func (b *berth) NewClient(ctx context.Context) (client, io.Closer, error) {
+	other := *b
+	err := other.connect(ctx)
+	return &other, other.client, err
 }
 
 var serverNames = []string{"s1", "s2", "s3"}
@@ -151,8 +162,34 @@ func (b *berth) Lookup(ctx context.Context, key string) error {
 	return err
 }
 
+func (b *berth) LookupByQuorum(ctx context.Context, key string) error {
+	_, err := b.client.LookupAt(ctx, placement.Identity{Kind: confirmedKind, Key: key}, lookupclient.Read{Level: lookupclient.Leader})
+	return err
+}
+
+// Retire leaves the release to the member's idle timeout.
+func (b *berth) Retire(context.Context, string) error { return nil }
+
+func (b *berth) IsPlaced(ctx context.Context, key string) (bool, error) {
+	err := b.Lookup(ctx, key)
+	if errors.Is(err, lookupclient.ErrNotPlaced) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// LogIndex uses a stale read, because the other levels may write an entry.
+func (b *berth) LogIndex(ctx context.Context) (uint64, error) {
+	resp, err := apiv1.NewPlacementsClient(b.client.Conn()).BatchLookup(ctx, &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE})
+	return resp.GetRead().GetIndex(), err
+}
+
 func (b *berth) Lock(ctx context.Context, caller int) error {
-	l, err := b.session.Acquire(ctx, "lock-"+strconv.Itoa(caller), lookupclient.LockOptions{})
+	session, err := b.session()
+	if err != nil {
+		return err
+	}
+	l, err := session.Acquire(ctx, "lock-"+strconv.Itoa(caller), lookupclient.LockOptions{})
 	if err != nil {
 		return err
 	}

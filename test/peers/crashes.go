@@ -180,12 +180,16 @@ func measureEtcdCrash(ctx context.Context, lease time.Duration) (took time.Durat
 		if err := awaitReady(ctx, e.checkOwner); err != nil {
 			return err
 		}
+		session, err := e.session()
+		if err != nil {
+			return err
+		}
 		ctxtime.Wait(ctx, time.Second) // as berth's members do before an incident
 		begin := time.Now()
 		if err := e.kill("owner"); err != nil {
 			return err
 		}
-		err = concurrency.NewMutex(e.session, etcdOwnerKey).Lock(ctx)
+		err = concurrency.NewMutex(session, etcdOwnerKey).Lock(ctx)
 		took = time.Since(begin)
 		return err
 	})

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -17,7 +19,7 @@ import (
 type etcd struct {
 	*processes
 	client  *clientv3.Client
-	session *concurrency.Session
+	session func() (*concurrency.Session, error) // opens it on first use
 }
 
 // startEtcdAtLeader starts etcd with a client that calls only the leader. By default, the client
@@ -37,6 +39,53 @@ func startEtcdAtLeader(ctx context.Context, dir string, callers int) (system, er
 	return e, nil
 }
 
+// startEtcdWithSessions is startEtcdAtLeader with three more processes, which each keep a session.
+func startEtcdWithSessions(ctx context.Context, dir string, callers int) (system, error) {
+	s, err := startEtcdAtLeader(ctx, dir, callers)
+	if err != nil {
+		return nil, err
+	}
+	const sessions = 3
+	e := s.(*etcd)
+	args := append([]string{"-role", "etcd-session"}, e.client.Endpoints()...)
+	for i := range sessions {
+		err = errors.Join(err, e.start(fmt.Sprint("m", i+1), "/proc/self/exe", args...))
+	}
+	if err == nil {
+		err = awaitReady(ctx, func(ctx context.Context) error {
+			resp, err := e.client.Leases(ctx)
+			if err == nil && len(resp.Leases) < sessions {
+				err = fmt.Errorf("%d of %d sessions are open", len(resp.Leases), sessions)
+			}
+			return err
+		})
+	}
+	if err != nil {
+		e.Close()
+		return nil, err
+	}
+	return e, nil
+}
+
+// runEtcdSession keeps a session until ctx is done.
+func runEtcdSession(ctx context.Context, endpoints []string) error {
+	var e etcd
+	if err := e.connect(endpoints); err != nil {
+		return err
+	}
+	defer e.client.Close()
+	session, err := concurrency.NewSession(e.client, concurrency.WithTTL(int(ownerLease.Seconds())))
+	if err != nil {
+		return err
+	}
+	select {
+	case <-session.Done():
+		return errors.New("the session has expired")
+	case <-ctx.Done():
+		return nil
+	}
+}
+
 func startEtcd(ctx context.Context, dir string, _ int) (system, error) {
 	s, err := newProcesses(dir)
 	if err != nil {
@@ -54,19 +103,29 @@ func startEtcd(ctx context.Context, dir string, _ int) (system, error) {
 			"--listen-peer-urls", "http://"+s.address(i, 1), "--initial-advertise-peer-urls", "http://"+s.address(i, 1)))
 	}
 	if err == nil {
-		e.client, err = clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
+		err = e.connect(endpoints)
 	}
 	if err == nil {
 		err = awaitReady(ctx, func(ctx context.Context) error { return e.Place(ctx, "0") })
-	}
-	if err == nil {
-		e.session, err = concurrency.NewSession(e.client)
 	}
 	if err != nil {
 		e.Close()
 		return nil, err
 	}
 	return e, nil
+}
+
+// connect gives e a new client.
+func (e *etcd) connect(endpoints []string) (err error) {
+	e.client, err = clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
+	e.session = sync.OnceValues(func() (*concurrency.Session, error) { return concurrency.NewSession(e.client) })
+	return err
+}
+
+func (e *etcd) NewClient(context.Context) (client, io.Closer, error) {
+	other := *e
+	err := other.connect(e.client.Endpoints())
+	return &other, other.client, err
 }
 
 func (e *etcd) Place(ctx context.Context, key string) error {
@@ -123,8 +182,34 @@ func (e *etcd) Lookup(ctx context.Context, key string) error {
 	return err
 }
 
+// LookupByQuorum is Lookup, because a linearizable range always asks a majority.
+func (e *etcd) LookupByQuorum(ctx context.Context, key string) error { return e.Lookup(ctx, key) }
+
+// Retire deletes the key, as its owner would.
+func (e *etcd) Retire(ctx context.Context, key string) error {
+	_, err := e.client.Delete(ctx, "/cart/"+key)
+	return err
+}
+
+func (e *etcd) IsPlaced(ctx context.Context, key string) (bool, error) {
+	r, err := e.client.Get(ctx, "/cart/"+key)
+	return err == nil && len(r.Kvs) > 0, err
+}
+
+func (e *etcd) LogIndex(ctx context.Context) (uint64, error) {
+	s, err := e.client.Status(ctx, e.client.Endpoints()[0])
+	if err != nil {
+		return 0, err
+	}
+	return s.RaftIndex, nil
+}
+
 func (e *etcd) Lock(ctx context.Context, caller int) error {
-	l := concurrency.NewMutex(e.session, fmt.Sprint("/lock/", caller))
+	session, err := e.session()
+	if err != nil {
+		return err
+	}
+	l := concurrency.NewMutex(session, fmt.Sprint("/lock/", caller))
 	if err := l.Lock(ctx); err != nil {
 		return err
 	}

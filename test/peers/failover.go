@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,7 +14,7 @@ type leaderFailure struct {
 	inject func(p *processes, name string) error
 }
 
-var leaderFailures = []leaderFailure{{"`kill -9`", (*processes).kill}, {"silent (SIGSTOP)", (*processes).pause}}
+var leaderFailures = []leaderFailure{{"`kill -9`", (*processes).kill}, {"a dead machine (SIGSTOP)", (*processes).pause}}
 
 const (
 	// failoverWriters callers write in a closed loop, from failoverWarmUp before the failure.
@@ -27,27 +25,18 @@ const (
 	failoverTimeout = 30 * time.Second
 )
 
-// failoverRow identifies a system and a leaderFailure by their names.
-type failoverRow struct{ system, failure string }
-
-// failoverTimes holds the outages of all rounds.
-type failoverTimes map[failoverRow][]time.Duration
-
-// measure runs one round for a system. Each failure gets a new cluster.
-func (f failoverTimes) measure(ctx context.Context, of contender) error {
+// measureFailovers runs one round for a system. Each failure gets a new cluster.
+func measureFailovers(ctx context.Context, of contender, record recorder) error {
 	for _, failure := range leaderFailures {
-		err := of.with(ctx, failoverWriters, func(s system) error {
+		err := of.start.with(ctx, failoverWriters, func(s system) error {
 			gap, err := measureOutage(ctx, s.(consensusSystem), failure)
-			if err != nil {
-				return fmt.Errorf("%s: %w", failure.name, err)
+			if err == nil {
+				record(measure{"failover: " + failure.name, "%.0f ms"}, milliseconds(gap))
 			}
-			fmt.Fprintf(os.Stderr, "  %s: %.0f ms\n", failure.name, milliseconds(gap))
-			r := failoverRow{of.name, failure.name}
-			f[r] = append(f[r], gap)
-			return nil
+			return err
 		})
 		if err != nil {
-			return err
+			return fmt.Errorf("%s: %w", failure.name, err)
 		}
 	}
 	return nil
@@ -101,26 +90,6 @@ func measureOutage(ctx context.Context, s consensusSystem, failure leaderFailure
 		case <-ctx.Done():
 			return 0, fmt.Errorf("no placement after the leader failed: %w", ctx.Err())
 		case <-time.After(probeInterval):
-		}
-	}
-}
-
-// print prints a Markdown table with the median and the range of each row.
-func (f failoverTimes) print() {
-	fmt.Println("| failure of the leader | system | to the next placement | range | berth's time |")
-	fmt.Println("|---|---|--:|--:|--:|")
-	for _, failure := range leaderFailures {
-		berth := f[failoverRow{"berth", failure.name}]
-		for _, s := range systems {
-			gaps, ratio := f[failoverRow{s.name, failure.name}], ""
-			if len(gaps) == 0 {
-				continue
-			}
-			if s.name != "berth" && len(berth) > 0 {
-				ratio = fmt.Sprintf("%.2f ×", median(berth, milliseconds)/median(gaps, milliseconds))
-			}
-			fmt.Printf("| %s | %s | %.0f ms | %.0f to %.0f ms | %s |\n", failure.name, s.name,
-				median(gaps, milliseconds), milliseconds(slices.Min(gaps)), milliseconds(slices.Max(gaps)), ratio)
 		}
 	}
 }

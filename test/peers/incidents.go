@@ -44,7 +44,6 @@ var incidents = []incident{
 	{"A dead leader", 0, (*app).killLeader},
 	{"A move just after a follower's death", 0, (*app).moveWithoutFollower},
 	{"30 s without a majority", 0, (*app).loseMajority},
-	{"A crashed process", 0, (*app).crash},
 }
 
 // measureIncidents prints what an application's callers notice of each incident, and of crashes.
@@ -179,11 +178,6 @@ func (a *app) deploy(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func (a *app) crash(ctx context.Context) error {
-	_, err := a.timeCrash(ctx, crashCause{signal: syscall.SIGKILL})
-	return err
 }
 
 // loseMachine freezes a copy, which then closes no connection and gives no proof of its death.

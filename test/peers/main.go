@@ -1,5 +1,5 @@
 // Command peers benchmarks berth on real processes. By default it runs the same operations on berth,
-// etcd, ZooKeeper and Redis, one system after the other, and prints a Markdown table. Each system
+// etcd, ZooKeeper and Redis, one system after the other, and prints Markdown tables. Each system
 // has three servers on the loopback interface that write to the same disk, and one client process.
 //
 // With -growth or -overload it measures berth only. With -incidents it measures what an application's
@@ -20,32 +20,29 @@ import (
 )
 
 var (
-	built   = flag.String("built", "", "directory with the berth and etcd binaries")
-	earlier = flag.String("earlier", "", "another berth binary, for the servers and members of the system "+earlierName)
+	built   = flag.String("built", "", "directory with the binaries berth, etcd and "+memberProgram)
+	earlier = flag.String("earlier", "", "another berth binary, for the servers and members of the system "+earlierName+
+		"; a "+memberProgram+" in its directory is used too")
 )
 
 func main() {
 	var c comparison
 	callers := flag.String("callers", "1,16,64,512", "numbers of concurrent callers, comma-separated")
-	flag.DurationVar(&c.duration, "for", 5*time.Second, "duration of each measurement")
+	flag.DurationVar(&c.duration, "for", 5*time.Second, "duration of each closed loop")
 	flag.IntVar(&c.rounds, "rounds", 3, "number of rounds; the table shows their median")
 	flag.StringVar(&c.systems, "only", "", "systems to compare, comma-separated: "+strings.Join(systemNames(), ", ")+" (default all)")
-	flag.StringVar(&c.operations, "operations", "", "operations to measure, comma-separated: "+strings.Join(operationNames, ", ")+
-		", failover; with -growth: "+strings.Join(growthNames, ", ")+" (default all)")
+	flag.StringVar(&c.operations, "operations", "", "operations to measure, comma-separated: "+strings.Join(allOperations, ", ")+
+		"; with -growth: "+strings.Join(growthNames, ", ")+" (default all)")
 	growth := flag.Int("growth", 0, "measure how berth grows up to this many identities")
 	members := flag.String("members", "3,100,1000", "with -growth, numbers of members, comma-separated")
-	host := flag.String("host", "", "run as the member with this name; the benchmark starts these processes itself")
-	servers := flag.String("servers", "", "with -host, the servers' addresses, comma-separated")
 	overload := flag.Bool("overload", false, "measure berth under ten times the load that it can serve")
 	withIncidents := flag.Bool("incidents", false, "measure an application's requests during deployments, crashes and outages")
-	role := flag.String("role", "", "run as a member, service or etcd-owner; -incidents starts these processes itself")
+	role := flag.String("role", "", "run as one of the processes that the benchmark starts itself")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var err error
 	switch {
-	case *host != "":
-		err = runMember(ctx, *host, strings.Split(*servers, ","))
 	case *role != "":
 		err = runRole(ctx, *role, flag.Args())
 	case *withIncidents:

@@ -1,11 +1,14 @@
 package main
 
 import (
-	"context"
-
-	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/placement"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
 )
+
+// memberProgram is the name of the binary of ./member.
+const memberProgram = "peers-member"
 
 // memberCommand returns the command line of a member process. berth is the servers' binary, and
 // servers is comma-separated.
@@ -16,30 +19,15 @@ func demoMember(berth, name, servers string) (string, []string) {
 	return berth, []string{"host", "--name", name, "--kinds", confirmedKind + "," + onPlaceKind, "--server", servers}
 }
 
-// activatingMember is this program, which then calls runMember.
-func activatingMember(_, name, servers string) (string, []string) {
-	return "/proc/self/exe", []string{"-host", name, "-servers", servers}
-}
-
-// runMember hosts kinds with an empty Activate function, until ctx is done.
-func runMember(ctx context.Context, name string, servers []string) error {
-	c, err := lookupclient.Open(lookupclient.Config{Servers: servers})
-	if err != nil {
-		return err
+// activatingMember is the memberProgram in the directory of the servers' binary. If there is none, it
+// is this version's. With an idleTimeout of zero, it keeps its keys.
+func activatingMember(idleTimeout time.Duration) memberCommand {
+	return func(berth, name, servers string) (string, []string) {
+		program := filepath.Join(filepath.Dir(berth), memberProgram)
+		if _, err := os.Stat(program); err != nil {
+			fmt.Fprintf(os.Stderr, "  %s uses this version's library: %v\n", name, err)
+			program = binary(memberProgram)
+		}
+		return program, []string{"-name", name, "-servers", servers, "-kind", confirmedKind, "-idle-timeout", idleTimeout.String()}
 	}
-	defer c.Close()
-	kind := lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return nil }}
-	m, err := c.Join(ctx, lookupclient.MemberConfig{
-		Name: placement.MemberID(name), Address: name + ".invalid:1",
-		Kinds: map[string]lookupclient.Kind{confirmedKind: kind, onPlaceKind: kind},
-	})
-	if err != nil {
-		return err
-	}
-	defer m.Close()
-	select {
-	case <-ctx.Done():
-	case <-m.Done():
-	}
-	return m.Err()
 }

@@ -7,9 +7,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/ctxtime"
@@ -83,19 +86,51 @@ func (p *processes) Close() {
 	p.ports.Close()
 }
 
+// checkRunning returns an error if a process has exited by itself.
+func (p *processes) checkRunning() error {
+	for name, c := range p.running {
+		if c.Exited() {
+			return fmt.Errorf("%s has exited: %v", name, c.State())
+		}
+	}
+	return nil
+}
+
 // cpu returns the CPU time that this process and its running children have used.
-func (p *processes) cpu() time.Duration {
-	sum := cpuOf(os.Getpid())
+func (p *processes) cpu() time.Duration { return cpuOf(os.Getpid()) + p.childCPU() }
+
+// childCPU returns the CPU time that the running children have used.
+func (p *processes) childCPU() (sum time.Duration) {
 	for _, c := range p.running {
 		sum += cpuOf(c.PID())
 	}
 	return sum
 }
 
-// cpuOf returns the CPU time that a process has used.
+// cpuOf returns the CPU time that a process has used, or zero if it has exited. It reads the clock of
+// clock_getcpuclockid(3), because the 10 ms steps of /proc are too coarse for an idle process.
 func cpuOf(pid int) time.Duration {
-	const userTime, systemTime, tick = 14, 15, 10 * time.Millisecond
-	return time.Duration(stat(pid, userTime, systemTime)) * tick
+	const schedulerClock = 2
+	var t unix.Timespec
+	_ = unix.ClockGettime(int32(^pid<<3|schedulerClock), &t)
+	return time.Duration(t.Nano())
+}
+
+var voluntarySwitches = regexp.MustCompile(`(?m)^voluntary_ctxt_switches:\s*(\d+)`)
+
+// wakeUps returns how often the threads of the running children have slept.
+func (p *processes) wakeUps() (sum int) {
+	for _, c := range p.running {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", c.PID())) // the pattern is valid
+		for _, path := range threads {
+			status, _ := os.ReadFile(path) // the thread may have exited
+			if match := voluntarySwitches.FindSubmatch(status); match != nil {
+				n, _ := strconv.Atoi(string(match[1]))
+				sum += n
+			}
+		}
+	}
+	return sum
 }
 
 // resident returns the resident memory of a process in bytes.
@@ -104,19 +139,16 @@ func (p *processes) resident(name string) int64 {
 	return stat(p.running[name].PID(), residentPages) * int64(os.Getpagesize())
 }
 
-// stat returns the sum of some fields of /proc/pid/stat, numbered as in proc(5). It returns zero
-// if the process has exited.
-func stat(pid int, numbers ...int) (sum int64) {
+// stat returns a field of /proc/pid/stat, numbered as in proc(5). It returns zero if the process has
+// exited.
+func stat(pid, number int) int64 {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0
 	}
 	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:]) // the second field may contain spaces
-	for _, number := range numbers {
-		n, _ := strconv.ParseInt(string(fields[number-3]), 10, 64)
-		sum += n
-	}
-	return sum
+	n, _ := strconv.ParseInt(string(fields[number-3]), 10, 64)
+	return n
 }
 
 // binary returns the path of a program that make peers has built.
