@@ -114,7 +114,7 @@ var reasons = []ReasonInfo{
 	{ReasonIdentityBlocked, codes.FailedPrecondition, false,
 		"The identity is on the block list, so it is not placed. Either an operator blocked it, or berth blocked it temporarily after repeated crashes. Nothing was changed.",
 		"The error has the block's reason, author (berth, for a crash loop) and expiry. See berth block list and berth lookup KIND/KEY --history.",
-		"A block by berth expires by itself: fix the cause of the crashes, and retry after the expiry. berth unblock KIND/KEY ends any block immediately and resets the crash count."},
+		"berth unblock KIND/KEY takes it off the block list and resets its crash count. A block after crashes also expires by itself, so fix their cause, and retry."},
 	{ReasonNoSuchIdentity, codes.NotFound, false,
 		"The chosen member's application reported that the identity does not exist. No other member was tried, and no crash was counted.",
 		"Check the spelling of the key, and whether the application's database has it.",
