@@ -7,10 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/health"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/bootstrap"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
@@ -179,25 +175,4 @@ func (n *Node) serveReadyz(w http.ResponseWriter, r *http.Request) {
 		b.WriteString("readyz check failed\n")
 	}
 	_, _ = w.Write([]byte(b.String()))
-}
-
-// reportHealth updates the gRPC health service until ctx is canceled. The service name "" reports
-// liveness. "ready" and the name of the Placements service report the checks of /readyz, except the
-// lookup, which would cost one log entry a second.
-func (n *Node) reportHealth(ctx context.Context, service *health.Server) {
-	const interval = time.Second
-	for {
-		state := healthpb.HealthCheckResponse_NOT_SERVING
-		if allOK(n.readinessChecks(ctx, func(name string) bool { return name == "lookup" })) {
-			state = healthpb.HealthCheckResponse_SERVING
-		}
-		for _, name := range []string{"ready", apiv1.Placements_ServiceDesc.ServiceName} {
-			service.SetServingStatus(name, state)
-		}
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
-			return
-		}
-	}
 }

@@ -2,6 +2,7 @@ package raftnode_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -419,6 +420,44 @@ func TestNetwork_ClientLeavesFollowerWithBadPath(t *testing.T) {
 		s.Network.Break(bad.Host)
 		if _, _, err := client.Place(timeoutContext(s.t, 5*time.Second), nodetest.File("a")); err != nil {
 			s.t.Errorf("Place: %v", err)
+		}
+	})
+}
+
+// The server gets heartbeats and reaches the leader, but its log does not advance.
+func TestNetwork_ClientLeavesServerThatCannotReplicate(t *testing.T) {
+	for _, leads := range []bool{false, true} {
+		withSite(t, 3, "lan", func(s *site) {
+			time.Sleep(3 * time.Second)
+			l := s.Leader(nil)
+			bad := l
+			if !leads {
+				bad = s.Others(l)[0]
+			}
+			client := s.join(lookupclient.Config{Servers: []string{bad.Host + ":7420"}, Dial: s.Network.Host("member").Dial})
+			time.Sleep(2 * time.Second) // a keepalive discovers the servers
+			s.smallMTU.Store(bad.Name)
+			nodetest.Must(l.Node.Group().ProposeAll(timeoutContext(s.t, time.Second), largeEntry(s.t)))
+			for range 2 { // a new leader's log has no large entry at first
+				if _, err := client.Lookup(timeoutContext(s.t, 5*time.Second), nodetest.File("a")); !errors.Is(err, lookupclient.ErrNotPlaced) {
+					s.t.Errorf("the server was the leader: %t; Lookup = %v, want ErrNotPlaced", leads, err)
+				}
+				nodetest.Must(s.Leader(nil).Node.Group().ProposeAll(timeoutContext(s.t, time.Second), largeEntry(s.t)))
+			}
+		})
+	}
+}
+
+func TestNetwork_IdleServersDoNotLag(t *testing.T) {
+	withSite(t, 3, "lan", func(s *site) {
+		nodetest.DelayLinks(s.Cluster, 20*time.Millisecond)
+		for range 100 {
+			time.Sleep(100 * time.Millisecond)
+			for _, server := range s.Servers {
+				if lag := server.Node.Group().Lag(); lag > 200*time.Millisecond {
+					s.t.Fatalf("%s lags by %v, want at most a few round trips", server.Name, lag)
+				}
+			}
 		}
 	})
 }

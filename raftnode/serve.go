@@ -56,7 +56,7 @@ type servers struct {
 	http       *http.Server      // serves the JSON API, metrics, probes and the console
 	inner      *bufconn.Listener // in memory
 	gateway    *grpc.ClientConn  // the JSON gateway's connection to inner
-	health     *health.Server    // the gRPC health service
+	health     healthService     // the gRPC health service
 	calls      callCounter       // calls in flight on public
 	unused     unusedConns       // connections that have made no call
 	drained    sync.Once
@@ -97,7 +97,7 @@ func (n *Node) listen() error {
 	}
 	n.grpcAddress = n.config.advertisedAddress(n.config.GRPCAddress, grpcListener.Addr())
 	n.httpAddress = n.config.advertisedAddress(n.config.HTTPAddress, webListener.Addr())
-	s := &servers{inner: bufconn.Listen(1 << 20), health: health.NewServer(), unused: unusedConns{table: conns}}
+	s := &servers{inner: bufconn.Listen(1 << 20), health: healthService{health.NewServer(), n}, unused: unusedConns{table: conns}}
 	relayed := access.Relayed(n.keys != nil)
 	s.public = n.newAPIServer(n.connOrigin, s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
 	s.forGateway = n.newAPIServer(relayed)
@@ -126,7 +126,7 @@ func (n *Node) listen() error {
 			}
 		})
 	}
-	n.tasks.Go(func() { n.reportHealth(n.ctx, s.health) })
+	n.tasks.Go(func() { s.health.run(n.ctx) })
 	return nil
 }
 

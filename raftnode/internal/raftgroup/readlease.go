@@ -140,6 +140,9 @@ func (g *Group) Age(v *snapshot.View) (age time.Duration, ok bool) {
 	return g.staleness.age(v.Index, g.config.Now())
 }
 
+// Lag returns how long this server has been waiting for an entry that it knows to be committed.
+func (g *Group) Lag() time.Duration { return g.staleness.lag(g.View().Index, g.config.Now()) }
+
 // Prove records that a view at index includes every write acknowledged before at, by this server's
 // clock.
 func (g *Group) Prove(index uint64, at lease.Instant) { g.staleness.record(index, at) }

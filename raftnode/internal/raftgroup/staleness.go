@@ -65,3 +65,15 @@ func (f *stalenessTracker) age(published uint64, now lease.Instant) (time.Durati
 	}
 	return max(0, now.Sub(f.points[n-1].at)), true
 }
+
+// lag returns the age of the oldest point beyond the index published, or zero if there is none.
+func (f *stalenessTracker) lag(published uint64, now lease.Instant) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, p := range f.points {
+		if p.index > published {
+			return max(0, now.Sub(p.at))
+		}
+	}
+	return 0
+}
