@@ -96,7 +96,7 @@ SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -name node_modules -p
 
 test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
 	@$(NEED_ROOT)
-	@$(INSTALL) system helm
+	@$(INSTALL) system helm balancers
 	@$(MAKE) --no-print-directory testdrivers
 	@$(MAKE) --no-print-directory test-console
 	@$(MAKE) --no-print-directory -j 1 test-differential test-node test-etcd test-protoactor agenttools
@@ -291,7 +291,7 @@ both = trap 'exit 130' INT; set -x; failed=0; $(1) || failed=1; $(2) || failed=1
 jepsen: build ## Faults: run all fault scenarios on simulated and real clusters, and check the histories: under 20 minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --seed $(SEED) --store .ci/faults)
 
-sites: build ## Faults: check that members keep their leases, in every site and cluster size: 19 runs, root, Linux; SITES=region SIZES=3 runs fewer
+sites: build ## Faults: check that leases and locks last and calls resume, in every site and cluster size: 19 runs, root, Linux; SITES=region SIZES=3 runs fewer
 	./bin/berth fault run failovers glitches planned-steps --site $(SITES) --cluster-size $(SIZES) --at-once 2 --duration 2s --seed $(SEED) --store .ci/faults
 	./bin/berth fault run slow-failover --duration 2s --seed $(SEED) --store .ci/faults
 
