@@ -56,6 +56,9 @@ const (
 	// WorkAvailability marks a run with the default leases, in which a majority of the servers can
 	// always work together, and every member is healthy and can reach one of them.
 	WorkAvailability = "availability"
+	// WorkRoutes marks a run with [WorkAvailability] that also has callers which test routes to the
+	// servers (see [history.RouteOf]). Each keeps a lock with the default TTL, and keeps calling.
+	WorkRoutes = "routes"
 	// WorkLog marks a run that retains its complete log, so the history must be checked against
 	// that log (see judge.Timeline).
 	WorkLog = "log"
@@ -101,6 +104,8 @@ var checkers = []checker{
 	{"recovery", WorkIncident, checkRecoveries},
 	{"leases", WorkAvailability, checkLeases},
 	{"elections", WorkAvailability, checkElections},
+	{"sessions", WorkRoutes, checkSessions},
+	{"calls", WorkRoutes, checkCalls},
 }
 
 // Names returns the names of the checkers, in the order in which they run.

@@ -91,7 +91,7 @@ func TestRun_SingleCheckIsNoOverlap(t *testing.T) {
 // needsOtherWorkload reports whether a checker is idle on generated histories, which have no
 // counters, timers, streams or incidents.
 func needsOtherWorkload(x Result) bool {
-	return slices.Contains([]string{"updates", "passivation", "alarms", "streams", "recovery", "leases", "elections"}, x.Checker)
+	return slices.Contains([]string{"updates", "passivation", "alarms", "streams", "recovery", "leases", "elections", "sessions", "calls"}, x.Checker)
 }
 
 // Every checker accepts valid histories, with and without the log.

@@ -34,9 +34,12 @@
 //	recovery     after an incident, every identity that is not at fault is served in time
 //	leases       no member that can reach a working majority loses its lease
 //	elections    a planned step costs at most one election, and a working leader stays
+//	sessions     no caller that can reach a working majority loses a lock
+//	calls        each type of call of such a caller succeeds again within the bound
 //
-// The last two apply only to runs with [WorkAvailability]. They, progress and recovery assume a
-// responsive machine: if it was too slow at the time of a finding, their verdict is unknown.
+// The last four apply only to runs with [WorkAvailability], and the last two also need [WorkRoutes].
+// All four, progress and recovery assume a responsive machine: if it was too slow at the time of a
+// finding, their verdict is unknown.
 //
 // The checkers are themselves tested on generated valid histories, and on corruptions of one. They
 // have these blind spots:

@@ -28,7 +28,7 @@ func everything() []Event {
 			Format: 11, Scenario: "partition", Workload: []string{"lookup", "lock"}, Faults: []string{"cut", "pause"}, Seed: 42, Tier: 3,
 			Started: time.Date(2026, 11, 21, 12, 0, 0, 5, time.UTC), Version: "v0.1.0", Commit: "abc", Go: "go1.26", Kernel: "6.18", Mutant: "no-fence",
 			Command: "berth fault run partition --seed 42", Servers: []string{"s1", "s2", "s3"}, Members: []string{"m1"},
-			Bounds: Bounds{Progress: 5e9, Gap: 3e9, Goroutines: 7, Descriptors: 8}, ExpectedToFail: true, Breaks: []string{"owner"},
+			Bounds: Bounds{Progress: 5e9, Gap: 3e9, Outage: 4e9, Goroutines: 7, Descriptors: 8}, ExpectedToFail: true, Breaks: []string{"owner"},
 		}},
 		{At: 1, Phase: &Phase{Name: PhaseSteady}},
 		{At: 2, Process: &Process{Name: "s1", Kind: "server", What: ProcessStart, PID: 7, Status: "exit status 1"}},
@@ -124,6 +124,9 @@ func TestRead_OldFormats(t *testing.T) {
 			return e.Restored != nil && format < 2 || e.Usage != nil && format < 4 || blocks && format < 5 || (e.Reply != nil || e.Recovery != nil) && format < 9
 		})
 		want[0].Run.Format = format
+		if format < 11 {
+			want[0].Run.Bounds.Outage = 0
+		}
 		if format < 4 {
 			want[0].Run.Bounds.Goroutines, want[0].Run.Bounds.Descriptors = 0, 0
 		}

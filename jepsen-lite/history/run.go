@@ -51,6 +51,9 @@ type Bounds struct {
 	// Gap is the longest allowed time between two successful changes. It applies until the first
 	// fault that is not [Fault.Orderly].
 	Gap int64 `json:"gap_ns,omitempty"`
+	// Outage is the time within which the calls on each route (see [RouteOf]) must succeed again, even
+	// during a fault. Since format 11.
+	Outage int64 `json:"outage_ns,omitempty"`
 	// Goroutines and Descriptors limit leaks: how many more a server may have after the clients
 	// have left than any server had before they arrived. Since format 4.
 	Goroutines  int `json:"goroutines,omitempty"`
@@ -61,7 +64,7 @@ func (r *Run) validate() error {
 	if r.Format < 1 {
 		return fmt.Errorf("invalid format version %d", r.Format)
 	}
-	if min(r.Bounds.Progress, r.Bounds.Gap, int64(r.Bounds.Goroutines), int64(r.Bounds.Descriptors)) < 0 {
+	if min(r.Bounds.Progress, r.Bounds.Gap, r.Bounds.Outage, int64(r.Bounds.Goroutines), int64(r.Bounds.Descriptors)) < 0 {
 		return fmt.Errorf("bounds must not be negative")
 	}
 	return cmp.Or(checkRequired("scenario", r.Scenario), checkList("workload", r.Workload), checkList("faults", r.Faults), checkList("servers", r.Servers), checkList("members", r.Members), checkList("breaks", r.Breaks),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/nemesis"
+	"github.com/berth/berth/lookupclient"
 )
 
 // This file has the scenarios in which the cluster must stay available (see [Scenario.Available]).
@@ -16,6 +17,9 @@ import (
 func lasting(kind nemesis.Kind, target nemesis.Target) nemesis.Fault {
 	return nemesis.Fault{Kind: kind, Target: target}
 }
+
+// pastSessions outlasts a lock session with the default TTL.
+const pastSessions = lookupclient.SessionTTLDefault + 500*ms
 
 var (
 	// failovers take the leader away, and may cost any number of elections.
@@ -34,6 +38,7 @@ var (
 		fault(nemesis.RestartProxy, nemesis.None, 5*time.Second, 5500*ms),
 		fault(nemesis.CutPath, nemesis.Follower, 4*time.Second, 5*time.Second),
 		fault(nemesis.ClosePorts, nemesis.Follower, 2*time.Second, 2500*ms),
+		fault(nemesis.CutPeers, nemesis.Follower, pastSessions, pastSessions),
 		lasting(nemesis.CutPath, nemesis.Member),
 		lasting(nemesis.CutPath, nemesis.None),
 	}

@@ -26,11 +26,12 @@ import (
 // concurrent use.
 type cluster struct {
 	*hosts
-	config *Config
-	dir    rundir.Dir        // the run directory
-	rec    *history.Recorder // the test process's own history
-	start  int64             // start of the run, from history.Now
-	certs  certificates
+	config   *Config
+	dir      rundir.Dir        // the run directory
+	rec      *history.Recorder // the test process's own history
+	start    int64             // start of the run, from history.Now
+	certs    certificates
+	balancer *proxy // in front of the servers' gRPC ports, or nil
 	// resourceSocket is the path of the fenced resource's socket.
 	resourceSocket string
 	// identities returns some of the identities that clients are using. It is set before faults
@@ -95,6 +96,11 @@ func newCluster(r *run) (*cluster, error) {
 			return k, err
 		}
 		k.mu.servers = append(k.mu.servers, s)
+	}
+	if k.balanced {
+		if err := k.startBalancer(); err != nil {
+			return k, err
+		}
 	}
 	var first []string // clients discover the servers that are added later
 	for _, x := range k.mu.servers {
@@ -184,13 +190,17 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 	serve := child.Server{Name: name, DataDir: s.data, Raft: k.resolve(s.raft), GRPC: k.resolve(s.grpc), HTTP: k.resolve(s.http), Join: joined, Expect: expect}
 	if k.config.Scenario.proxied() {
 		serve.Raft = proxiedRaft
-		s.proxy = &proxy{host: k.site(name)}
+		s.proxy = newSidecar(k.site(name))
 	}
 	args := append([]string{k.config.Binary}, serve.Args(k.config.Scenario.timingArgs()...)...)
 	if k.named {
 		args = append(args, "--advertise", k.publicName(name))
 	}
-	security, err := k.certs.serverArgs(name, k.publicName(name))
+	hosts := []string{k.publicName(name)}
+	if k.balanced {
+		hosts = append(hosts, k.publicName(balancerHost))
+	}
+	security, err := k.certs.serverArgs(name, hosts)
 	if err != nil {
 		return nil, err
 	}
@@ -293,11 +303,7 @@ func (k *cluster) updateServerList(w *worker) {
 	if !slices.Contains(k.nonServers(), w) {
 		return
 	}
-	var servers []string
-	for _, s := range k.currentServers() {
-		servers = append(servers, s.grpc)
-	}
-	w.Args[slices.Index(w.Args, "--servers")+1] = strings.Join(servers, ",")
+	w.Args[slices.Index(w.Args, "--servers")+1] = strings.Join(k.serverAddresses(w.Name), ",")
 }
 
 // logTailBytes is how much of the end of a log is searched for the reason of an exit.
@@ -412,6 +418,7 @@ func (k *cluster) shutdown() error {
 		servers = append(servers, s.worker)
 	}
 	err = errors.Join(err, stopAll(servers))
+	k.balancer.stop()
 	k.exitWatchers.Wait()
 	err = errors.Join(err, k.copyLogs())
 	for _, s := range all {

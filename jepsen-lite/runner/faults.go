@@ -47,6 +47,9 @@ func (r *run) injectFaults(ctx context.Context) error {
 		if err := r.step(ctx, number, s); err != nil || !sequential {
 			return err
 		}
+		if r.config.Scenario.Available && number == uint64(len(r.report.Steps)) {
+			return nil // no fault follows that would need the redundancy
+		}
 		return r.awaitRecovery(ctx, "after "+s.Fault.String())
 	})
 	if err != nil || !r.config.everyFault {

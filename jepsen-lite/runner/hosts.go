@@ -26,6 +26,8 @@ type hosts struct {
 	ports      *freeport.Ports    // tier 2 only
 	namespaces map[string]string  // host name by namespace ID, as shown in /proc
 	named      bool               // the hosts have DNS names
+	balanced   bool               // there is a load balancer
+	servers    []string           // the hosts to which it forwards
 
 	mu         sync.Mutex
 	linkFaults []*linkFault  // active faults, oldest first
@@ -46,7 +48,11 @@ const (
 
 // openHosts creates a host for each name. The first servers names are those of servers.
 func openHosts(c *Config, names []string, servers int) (*hosts, error) {
-	h := &hosts{named: c.Scenario.inSite()}
+	h := &hosts{named: c.Scenario.inSite(), balanced: c.Scenario.Available}
+	if h.balanced {
+		h.servers = names[:servers]
+		names = append(slices.Clone(names), balancerHost, balancedHost)
+	}
 	if h.named {
 		names = append(slices.Clone(names), nemesis.DNSHost)
 	}
@@ -127,6 +133,7 @@ func (h *hosts) applyLinksLocked() error {
 		if from != nemesis.DNSHost && to != nemesis.DNSHost { // a resolver is always near
 			l.Delay = h.roundTrip / 2
 		}
+		h.applyBalancer(from, to, l)
 		for _, c := range h.linkFaults {
 			c.do(from, to, l)
 		}

@@ -35,7 +35,7 @@ func (r *run) runPhases(ctx context.Context) error {
 		return fmt.Errorf("%w: %.0f operations per second, need at least %.0f", ErrNoLoad, r.report.SteadyRate, rateMin)
 	}
 	if !r.clients.Kept() {
-		return fmt.Errorf("%w: not every member owns its pinned identity after %v", ErrNoLoad, steadyTries*steadyWindow)
+		return fmt.Errorf("%w: not every member owns its pinned identity, or not every caller its lock, after %v", ErrNoLoad, steadyTries*steadyWindow)
 	}
 	if out := nemesis.LeftOut(r.config.Scenario.Faults, r.report.Steps); len(out) > 0 && !r.config.Scenario.Available {
 		names := make([]string, len(out))
@@ -85,7 +85,8 @@ func (r *run) awaitActivity(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, healedDuration)
 	defer cancel()
 	ctxtime.Sleep(waiting, healedDurationMin)
-	r.await(waiting, func() bool { return r.config.Duration >= defaultDuration && tracker.complete() })
+	long := r.config.Duration >= defaultDuration || r.config.Scenario.Available // which completes its round
+	r.await(waiting, func() bool { return long && tracker.complete() })
 	return ctx.Err()
 }
 
@@ -126,7 +127,7 @@ func (r *run) missingProgress(before map[string]int) (list []string) {
 		list = append(list, "every kind of operation succeeds")
 	}
 	if !r.clients.Kept() {
-		list = append(list, "every member owns its pinned identity")
+		list = append(list, "every member owns its pinned identity, and every caller its lock")
 	}
 	return list
 }

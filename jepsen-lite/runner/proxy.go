@@ -22,19 +22,25 @@ func (s *Scenario) proxied() bool {
 	return slices.ContainsFunc(s.Faults, func(f nemesis.Fault) bool { return f.Kind == nemesis.RestartProxy })
 }
 
-// proxy forwards the connections to a host's Raft port, as a sidecar does. It is not safe for
-// concurrent use.
+// proxy forwards the connections to a port of a host. It is not safe for concurrent use.
 type proxy struct {
-	host   procs.Site
-	cancel context.CancelFunc // nil before the first start
-	tasks  sync.WaitGroup
+	host    procs.Site
+	port    int
+	connect func(context.Context) (net.Conn, error) // to a server
+	cancel  context.CancelFunc                      // nil before the first start
+	tasks   sync.WaitGroup
+}
+
+// newSidecar returns a proxy in front of the Raft port of the server on host.
+func newSidecar(host procs.Site) *proxy {
+	return &proxy{host: host, port: raftPort, connect: func(ctx context.Context) (net.Conn, error) { return host.Dial(ctx, "tcp", proxiedRaft) }}
 }
 
 // start opens the port.
 func (p *proxy) start() error {
 	var listener net.Listener
 	err := p.host.Do(func() (err error) {
-		listener, err = net.Listen("tcp", net.JoinHostPort(p.host.Address(), strconv.Itoa(raftPort)))
+		listener, err = net.Listen("tcp", net.JoinHostPort(p.host.Address(), strconv.Itoa(p.port)))
 		return err
 	})
 	if err != nil {
@@ -60,7 +66,7 @@ func (p *proxy) start() error {
 // forward connects a client to the server, until either closes its connection or ctx is done.
 func (p *proxy) forward(ctx context.Context, client net.Conn) {
 	defer client.Close()
-	server, err := p.host.Dial(ctx, "tcp", proxiedRaft)
+	server, err := p.connect(ctx)
 	if err != nil {
 		return
 	}

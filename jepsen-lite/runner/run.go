@@ -303,7 +303,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	r.clients = workload.NewClients(workload.ClientsConfig{
 		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: identities, Summoned: c.Scenario.summoned(), Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
 		Counters: c.counters, Chats: c.Scenario.Streams, Common: history.Clock(r.start), Dial: r.dial(nemesis.ClientsHost), Recorder: r.rec,
-		TimersUntil: timersUntil, TLS: r.certs.own, Arrivals: c.Scenario.hasArrivals(), RoundTrip: c.Scenario.Site.RoundTrip,
+		TimersUntil: timersUntil, TLS: r.certs.own, Arrivals: c.Scenario.hasArrivals(), Routes: r.routes(), RoundTrip: c.Scenario.Site.RoundTrip,
 	})
 	r.identities = func() (list []string) {
 		for _, key := range r.clients.Current() {
@@ -355,7 +355,8 @@ func (r *run) header() *history.Run {
 		h.Bounds.Gap = int64(gapMax)
 	}
 	if c.Scenario.Available {
-		h.Workload = []string{check.WorkLookup, check.WorkActivation, check.WorkWatch, check.WorkExport, check.WorkAvailability}
+		h.Workload = []string{check.WorkLookup, check.WorkActivation, check.WorkWatch, check.WorkExport, check.WorkAvailability, check.WorkLock, check.WorkRoutes}
+		h.Bounds.Outage = int64(c.Scenario.Site.Lease)
 	}
 	if c.everyFault {
 		h.Workload = append(h.Workload, check.WorkEveryFault)

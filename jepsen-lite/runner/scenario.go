@@ -54,9 +54,10 @@ type Scenario struct {
 	// Site is the network in which the scenario runs, if any.
 	Site Site
 	// Available declares that every fault leaves a majority of the servers working together, and every
-	// member healthy and able to reach one of them. No member may then lose its lease. Such a scenario
-	// needs a site, uses the default leases, and injects all its faults, one at a time. Its load is light,
-	// so that the machine stays responsive: it has no locks, counters or activations on demand.
+	// caller healthy and able to reach one of them. Leases and locks must then last, and calls must
+	// succeed again within [Site.Lease]. Such a scenario needs a site, uses the default leases, and injects
+	// all its faults, one at a time. Its callers have every address, one address, or only a load balancer.
+	// Its load is light, so that the machine stays responsive: it has no counters or activations on demand.
 	Available bool
 
 	agents []string // the names of its agents, if any
@@ -324,13 +325,13 @@ func Scenarios() []Scenario {
 		{Name: "updates-unclaimed", About: "members load state without raising its fence, and release it while they write; the checkers must find the lost updates", Servers: 3,
 			Unclaimed: true, Breaks: []string{"updates"}},
 		{Name: "turmoil", About: "crashes and pauses, two at a time", Servers: 3, Together: true, Faults: concatFaults(crashes, pauses)},
-		{Name: "failovers", About: "the leader is killed, drops large packets, has its ports closed, or is lost with its zone; no member may lose its lease",
+		{Name: "failovers", About: "the leader is killed, drops large packets, has its ports closed, or is lost with its zone; leases and locks must last, and calls resume",
 			Servers: 5, Site: regions, Available: true, Faults: failovers},
-		{Name: "slow-failover", About: "the leader is killed while all disks are slow; no member may lose its lease",
+		{Name: "slow-failover", About: "the leader is killed while all disks are slow; leases and locks must last, and calls resume",
 			Servers: 3, Site: region, Available: true, Faults: slowFailovers},
-		{Name: "glitches", About: "links stall, a proxy restarts, or one path is lost; no member may lose its lease, and the leader must not change",
+		{Name: "glitches", About: "links stall, a proxy restarts, one path is lost, or a follower loses its peers; leases and locks must last, calls resume, and the leader must not change",
 			Servers: 3, Site: region, Available: true, Faults: glitches},
-		{Name: "planned-steps", About: "servers hand over and restart, also while DNS is down; no member may lose its lease, and a step may cost one election",
+		{Name: "planned-steps", About: "servers hand over and restart, also while DNS is down; leases and locks must last, calls resume, and a step may cost one election",
 			Servers: 3, Site: zone, Available: true, Faults: plannedSteps},
 	}
 }

@@ -34,12 +34,12 @@ func newCertificates(dir string) (c certificates, err error) {
 	return c, err
 }
 
-// serverArgs returns the security flags of the server that listens on host.
-func (c certificates) serverArgs(name, host string) ([]string, error) {
+// serverArgs returns the security flags of the server that clients reach at hosts.
+func (c certificates) serverArgs(name string, hosts []string) ([]string, error) {
 	if c.authority == nil {
 		return []string{"--insecure"}, nil
 	}
-	args, err := c.args(name, mtls.Profile{Hosts: []string{host}, Role: role.Server})
+	args, err := c.args(name, mtls.Profile{Hosts: hosts, Role: role.Server})
 	return append(args, "--require-roles"), err
 }
 

@@ -46,6 +46,8 @@ type ClientsConfig struct {
 	// Arrivals adds calls at a fixed rate, which does not fall if the cluster slows down. The members
 	// must host [FloodKind].
 	Arrivals bool
+	// Routes adds a caller for each route. The members must host [FloodKind].
+	Routes []Route
 	// RoundTrip is the latency between the clients and the servers.
 	RoundTrip time.Duration
 	// Stale sets [Caller.Stale] for all clients.
@@ -72,6 +74,8 @@ type Clients struct {
 	pools   []keyPool // one for each group of clients, and one for bursts
 	journal *Coverage
 	streams atomic.Uint64 // number of watch streams opened
+
+	routesHolding atomic.Int64 // number of routes whose caller holds the lock that it keeps
 
 	mu    sync.Mutex      // guards the fields below
 	kept  map[string]bool // by member: whether it owned its pinned identity at the last check
@@ -105,8 +109,12 @@ func (w *Clients) StartRound() { w.journal.StartRound() }
 // Covered reports whether each operation type has succeeded since the last call to StartRound.
 func (w *Clients) Covered() bool { return len(w.journal.Pending()) == 0 }
 
-// Kept reports whether every member owned its pinned identity at the last check.
+// Kept reports whether every member owned its pinned identity at the last check, and the
+// caller of every route holds its lock.
 func (w *Clients) Kept() bool {
+	if int(w.routesHolding.Load()) < len(w.config.Routes) {
+		return false
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return !slices.ContainsFunc(w.config.Members, func(m string) bool { return !w.kept[m] })
@@ -207,6 +215,14 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 		if c := client(w.config.Servers...); c != nil {
 			all = append(all, func() { runArrivals(ctx, c) })
 		}
+	}
+	for i, r := range w.config.Routes {
+		c, err := w.config.openRoute(r)
+		if err != nil {
+			return err
+		}
+		opened = append(opened, c)
+		all = append(all, func() { w.runRoute(ctx, i, c) })
 	}
 	if w.config.Counters {
 		all = append(all, func() { w.shuffleLoop(ctx, shared, w.random(7*seedStride)) })

@@ -71,3 +71,12 @@ func (b *holdTracker) end(why string) {
 	b.hold.Ended, b.hold.Why = true, why
 	b.record()
 }
+
+// endLock records the end of the hold of a lock that has not been released yet.
+func (b *holdTracker) endLock(l *Holding) {
+	if l.Context().Err() != nil {
+		b.end(history.Lost)
+		return
+	}
+	b.end(history.Released)
+}

@@ -150,11 +150,7 @@ func (h *holder) useLock(ctx context.Context, l *Holding) {
 			_, _ = h.writer.Write(l.Wish.Name, l.By, uint64(l.Token))
 		}
 	})
-	if l.Context().Err() != nil {
-		b.end(history.Lost)
-		return
-	}
-	b.end("released")
+	b.endLock(l)
 }
 
 func (h *holder) sleepBetweenLocks(ctx context.Context) {

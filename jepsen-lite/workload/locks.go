@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -109,6 +110,8 @@ type Contender struct {
 	Use func(ctx context.Context, h *Holding)
 	// Rest runs between two locks.
 	Rest func(ctx context.Context)
+
+	timeout time.Duration // if set, it replaces acquireTimeout and releaseTimeout for locks
 }
 
 // Timeouts for acquiring a lock, releasing it, and closing a session.
@@ -139,14 +142,14 @@ func (c *Contender) Run(ctx context.Context) {
 // holdOnce acquires, uses and releases one lock. It returns false if the session may still hold a
 // lock and must be closed: if Acquire failed with ErrLockHeld, or if Release failed.
 func (c *Contender) holdOnce(ctx context.Context, s *lookupclient.Session) bool {
-	callCtx, cancel := context.WithTimeout(ctx, acquireTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, cmp.Or(c.timeout, acquireTimeout))
 	h, err := c.Acquire(callCtx, s, c.Want())
 	cancel()
 	if err != nil {
 		return !errors.Is(err, lookupclient.ErrLockHeld)
 	}
 	c.Use(ctx, h)
-	releaseCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	releaseCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(c.timeout, releaseTimeout))
 	defer cancel()
 	err = c.Release(releaseCtx, h)
 	return err == nil || errors.Is(err, lookupclient.ErrLockLost)
