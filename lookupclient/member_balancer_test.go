@@ -109,3 +109,23 @@ func TestMember_ProxyAcceptsForFrozenServer(t *testing.T) {
 		}
 	})
 }
+
+// A member that reaches the leader through a load balancer watches a follower through it too, and so
+// does not wait for a keepalive to time out.
+func TestMember_WatchesFollowerBehindBalancer(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		time.Sleep(3 * time.Second) // all servers register
+		leader := w.c.Leader(nil)
+		backends := append([]*raftnodetest.Server{leader}, w.c.Others(leader)...)
+		var turn atomic.Int64
+		m := w.memberBehind("m", "dropped", func() *raftnodetest.Server { return backends[(turn.Add(1)-1)%3] })
+		time.Sleep(5100 * time.Millisecond) // just after a keepalive
+		leader.Isolate(true)
+		w.c.Network.Isolate("m", true, leader.Host)
+		w.c.Leader(leader)
+		time.Sleep(1200 * time.Millisecond)
+		if s := m.State(); s.Server == leader.Name {
+			t.Errorf("%+v, want it to have left %s", s, leader.Name)
+		}
+	})
+}

@@ -48,9 +48,9 @@ func (f *Watch) Stop() {
 // leaderAddress. It returns nil if ctx ends first.
 func (d *Dialer) watchFollowers(ctx context.Context, leaderAddress string, w *apiv1.Welcome) *apiv1.WatchLeaderResponse {
 	for wait := watchRetryMin; ; wait = min(2*wait, watchRetryMax) {
-		for _, address := range slices.Concat(shuffled(d.Endpoints.Configured()), shuffled(d.Endpoints.Discovered())) {
-			if address == leaderAddress || ctx.Err() != nil {
-				continue
+		for _, address := range d.followerAddresses(leaderAddress) {
+			if ctx.Err() != nil {
+				return nil
 			}
 			if next := d.watchFollower(ctx, address, w); next != nil {
 				return next
@@ -62,6 +62,20 @@ func (d *Dialer) watchFollowers(ctx context.Context, leaderAddress string, w *ap
 			return nil
 		}
 	}
+}
+
+// balancerTries is how often a round tries a load balancer, which may choose the leader again.
+const balancerTries = 3
+
+// followerAddresses returns the addresses to try for a follower, the configured ones first.
+func (d *Dialer) followerAddresses(leaderAddress string) []string {
+	discovered := d.Endpoints.Discovered()
+	list := slices.Concat(shuffled(d.Endpoints.Configured()), shuffled(discovered))
+	list = slices.DeleteFunc(list, func(address string) bool { return address == leaderAddress })
+	if d.Endpoints.MayBeBalancer(leaderAddress) && len(discovered) > 1 {
+		return append(slices.Repeat([]string{leaderAddress}, balancerTries), list...)
+	}
+	return list
 }
 
 // watchFollower watches one server, on a connection of its own.
