@@ -409,6 +409,7 @@ func TestClient_GiveUpOnlyIfRefused(t *testing.T) {
 		{"host name not found", true, fail(&net.DNSError{IsNotFound: true})},
 		{"DNS lookup failed: server misbehaving", true, fail(&net.DNSError{Err: "server misbehaving"})},
 		{"requires TLS", true, peer(func(c net.Conn) { _ = c.Close() })},
+		{"load balancer", false, fail(io.EOF)}, // as from the TLS handshake
 		{"DNS lookup timed out", false, fail(&net.DNSError{IsTimeout: true})},
 		{"connection timed out", false, func(ctx context.Context) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }},
 		{"is hung", false, peer(func(c net.Conn) { _, _ = io.Copy(io.Discard, c) })},

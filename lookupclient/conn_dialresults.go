@@ -3,11 +3,13 @@ package lookupclient
 import (
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"net"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
@@ -24,7 +26,7 @@ type dialResult struct {
 	finished  bool      // a dial has returned
 	err       error     // of the last one that did
 	startedAt time.Time // of the latest attempt
-	refused   bool      // the attempt before that has failed without a timeout
+	refused   bool      // the attempt before that has failed definitely
 }
 
 func (d *dialResults) update(address string, change func(*dialResult)) {
@@ -39,7 +41,7 @@ func (d *dialResults) update(address string, change func(*dialResult)) {
 // has failed, but it starts the next attempt sooner than connectTimeout only if the peer has ended it.
 func (d *dialResults) begin(address string) {
 	d.update(address, func(r *dialResult) {
-		r.refused = time.Since(r.startedAt) < connectTimeout && !isTimeout(r.err)
+		r.refused = time.Since(r.startedAt) < connectTimeout && !isTimeout(r.err) && !isHangUp(r.err)
 		r.startedAt = time.Now()
 	})
 }
@@ -65,7 +67,7 @@ func (d *dialResults) retain(keep []string) {
 	maps.DeleteFunc(d.results, func(address string, _ dialResult) bool { return !slices.Contains(keep, address) })
 }
 
-// allRefused reports whether the last attempt on each server has failed without a timeout.
+// allRefused reports whether the last attempt on each server has failed definitely.
 func (d *dialResults) allRefused(servers []string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -112,6 +114,8 @@ func describeDialError(err error) string {
 		return "connection refused: nothing is listening on this port"
 	case isTimeout(err):
 		return "connection timed out"
+	case isHangUp(err):
+		return "connection closed without a response, as by a load balancer that has no ready server"
 	case strings.Contains(err.Error(), "tls: no application protocol"):
 		return "this is not the server's gRPC port, but probably its HTTP port"
 	case strings.Contains(err.Error(), "remote error: tls: "):
@@ -119,6 +123,9 @@ func describeDialError(err error) string {
 	}
 	return err.Error()
 }
+
+// isHangUp reports whether the peer has closed the connection during the TLS handshake, without an alert.
+func isHangUp(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) }
 
 func isTimeout(err error) bool {
 	e, isNet := errors.AsType[net.Error](err)

@@ -166,3 +166,25 @@ func TestClient_LeavesDeadConnections(t *testing.T) {
 		})
 	}
 }
+
+// A client that makes no more calls still returns to its address, and stops dialing others.
+func TestClient_ReturnsWhileIdle(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		time.Sleep(3 * time.Second) // all servers register
+		var d dialCounter
+		c := w.clientWith("client", func(c *lookupclient.Config) { c.Servers, c.Dial = []string{"s1:7420"}, d.dial(c.Dial) })
+		w.c.Network.Isolate("client", true, "s2", "s3")
+		lookupRepeatedly(t, c, time.Second)
+		w.c.Servers[0].Isolate(true)
+		if _, _, err := c.Place(t.Context(), cart(1)); err == nil || d.to("s2", "s3") == 0 {
+			t.Fatalf("Place = %v, want an error after dials to the other servers", err)
+		}
+		w.c.Servers[0].Isolate(false)
+		time.Sleep(5 * time.Second)
+		d.to("s1", "s2", "s3")
+		time.Sleep(10 * time.Second)
+		if n := d.to("s1", "s2", "s3"); n != 0 {
+			t.Errorf("%d dials after the recovery, want 0", n)
+		}
+	})
+}

@@ -28,7 +28,7 @@ const (
 //
 // A stream's messages also keep the connection open. On a slow link the responses queue behind
 // them, and a watch that is cut off starts its snapshot or log entry again, so it might never finish.
-func (p *Prober) probeOnce(address string) {
+func (p *Prober) probeOnce(address string) (connected bool) {
 	conn := p.conns.newest(address)
 	responses, messages := p.stats.received(address)
 	done := make(chan error, 1)
@@ -51,8 +51,9 @@ func (p *Prober) probeOnce(address string) {
 				if p.hasWaiters(address) { // they are on a connection that takes no new calls
 					p.leave(address)
 				}
+				return false
 			}
-			return
+			return true
 		case <-time.After(probeTimeout):
 			if r, _ := p.stats.received(address); r == responses {
 				p.leave(address)

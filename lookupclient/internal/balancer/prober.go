@@ -74,10 +74,11 @@ func (p *Prober) begin(address string) bool {
 	return true
 }
 
-// waitForNext waits until the next probe is due. If no call is waiting for the server, it
-// unregisters the probe loop and returns false.
-func (p *Prober) waitForNext(address string) bool {
-	if p.hasWaiters(address) {
+// waitForNext waits until the next probe is due. Unless a call is waiting for the server, or the
+// client waits to return to it, it unregisters the probe loop and returns false.
+func (p *Prober) waitForNext(address string, connected bool) bool {
+	returning := connected && !IsSpare(address) && p.stats.HasLeft(address)
+	if returning || p.hasWaiters(address) {
 		select {
 		case <-time.After(probeAfter):
 		case <-p.ctx.Done():
@@ -85,7 +86,7 @@ func (p *Prober) waitForNext(address string) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.waiting[address]) > 0 && !p.closed {
+	if (returning || len(p.waiting[address]) > 0) && !p.closed {
 		return true
 	}
 	delete(p.probing, address)
@@ -199,14 +200,14 @@ func (p *Prober) followCall(w *WatchedCall, r *Route) {
 }
 
 // Probe starts a probe loop for a server. The loop sends one probe, and continues while calls are
-// waiting.
+// waiting or the server fails.
 func (p *Prober) Probe(address string) {
 	if p.conns.newest(address) == nil || !p.begin(address) {
 		return // never connected, or already being probed
 	}
 	go func() {
-		for again := true; again; again = p.waitForNext(address) {
-			p.probeOnce(address)
+		for again := true; again; {
+			again = p.waitForNext(address, p.probeOnce(address))
 		}
 	}()
 }
