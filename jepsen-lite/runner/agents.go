@@ -172,7 +172,7 @@ func (w agentWorld) Members() []string { return []string{w.agent} }
 // beginFault is [nemesis.Begin] with the faults of agents.
 func (r *run) beginFault(ctx context.Context, s nemesis.Step) (*nemesis.Begun, error) {
 	if !r.config.Scenario.hasAgents() || s.Target != nemesis.Member {
-		return nemesis.Begin(ctx, r.cluster, s)
+		return nemesis.Begin(ctx, r.faultWorld(), s)
 	}
 	agent := r.agentClients.Owner(s.Draw)
 	switch s.Kind {

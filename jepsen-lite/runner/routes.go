@@ -20,8 +20,8 @@ import (
 const (
 	// balancerHost runs the load balancer. balancedHost runs the test process's callers behind it.
 	balancerHost, balancedHost = "lb", "lb-clients"
-	// oneAddressMember is given only the first server.
-	oneAddressMember = "m2"
+	// oneAddressMember is given only the first server, and balancedMember only the load balancer.
+	oneAddressMember, balancedMember = "m2", "m3"
 	// balancerConnectTimeout is how long the load balancer waits for a server to accept a connection.
 	balancerConnectTimeout = 500 * time.Millisecond
 )
@@ -34,7 +34,8 @@ func (h *hosts) balancerAddress() string {
 // applyBalancer changes a link of a host that is behind the load balancer. Such a host reaches no
 // server. It is next to the load balancer, so its round trip to a server is that of the site.
 func (h *hosts) applyBalancer(from, to string, l *switchnet.Link) {
-	if from == balancedHost || to == balancedHost {
+	behind := func(name string) bool { return name == balancedHost || name == balancedMember }
+	if h.balanced && (behind(from) || behind(to)) {
 		l.Delay = 0
 		l.Cut = slices.Contains(h.servers, from) || slices.Contains(h.servers, to)
 	}
@@ -66,8 +67,11 @@ func (k *cluster) serverAddresses(name string) (addresses []string) {
 	for _, s := range k.currentServers() {
 		addresses = append(addresses, s.grpc)
 	}
-	if k.config.Scenario.Available && name == oneAddressMember {
+	switch {
+	case k.config.Scenario.Available && name == oneAddressMember:
 		return addresses[:1]
+	case k.config.Scenario.Available && name == balancedMember:
+		return []string{k.balancerAddress()}
 	}
 	return addresses
 }
@@ -86,4 +90,20 @@ func (k *cluster) routes() []workload.Route {
 			workload.Route{Name: fmt.Sprint(balancerHost, i+1), Servers: []string{k.balancerAddress()}, Dial: balanced})
 	}
 	return routes
+}
+
+// faultWorld returns the world in which faults choose their targets.
+func (k *cluster) faultWorld() nemesis.World {
+	if k.balanced {
+		return directWorld{k}
+	}
+	return k
+}
+
+// directWorld leaves out the member behind the load balancer, which has no path to a server to lose.
+type directWorld struct{ *cluster }
+
+// Members returns the members that reach the servers directly.
+func (w directWorld) Members() []string {
+	return slices.DeleteFunc(w.cluster.Members(), func(name string) bool { return name == balancedMember })
 }
