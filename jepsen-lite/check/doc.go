@@ -45,7 +45,6 @@
 // have these blind spots:
 //
 //   - A killed process has not yet recorded its last 60 ms of ownership.
-//   - While a server's links drop large packets, calls applies no bound.
 //   - If a "not placed" result has no log index, only linearizable constrains it precisely.
 //   - After the first fault, only log and requests verify why a placement ended.
 //   - Those two and evictions need the whole log. In runs with compaction, one server keeps its

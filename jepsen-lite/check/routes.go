@@ -53,8 +53,7 @@ func checkCalls(h *history.History, _ *Options, f *findings) {
 		if failing[s] == nil {
 			failing[s] = op
 		}
-		end := min(op.End, to)
-		begin := skipDroppedPackets(h, failing[s].Begin, end)
+		begin, end := failing[s].Begin, min(op.End, to)
 		if deadline := begin + bound; end > deadline {
 			f.timingViolation(h, "", begin, deadline, "no %s of %s succeeded for %s; the limit of %s passed %s",
 				op.F, route, formatTime(end-begin), formatTime(bound), describeMoment(h, deadline))
@@ -63,17 +62,4 @@ func checkCalls(h *history.History, _ *Options, f *findings) {
 			delete(failing, s)
 		}
 	}
-}
-
-// skipDroppedPackets returns the time from which an outage counts. A follower that loses large packets
-// still reports that it is ready, so its callers wait until that fault has ended.
-func skipDroppedPackets(h *history.History, begin, end int64) int64 {
-	if x := latestFault(h, end); x != nil && x.V.Kind == "drop-large" {
-		for _, healed := range h.Faults {
-			if healed.V.Fault == x.V.Fault && healed.V.Ends {
-				return max(begin, healed.At)
-			}
-		}
-	}
-	return begin
 }

@@ -62,14 +62,10 @@ func TestCalls(t *testing.T) {
 		{"only another route works", []call{{a, place, 10_000, 11_000, false}, {b, place, 12_000, 13_000, true}, {a, place, 14_000, 16_000, true}}, False},
 		{"a slow call without a route", []call{{a, place, 2000, 3000, true}, {"c1", place, 10_000, 20_000, true}}, True},
 		{"a slow call during a lag", []call{{a, place, 48_000, 54_000, true}}, Unknown},
-		{"while large packets are dropped", []call{{a, place, 71_000, 81_000, true}}, True},
-		{"long after that", []call{{a, place, 71_000, 86_000, true}}, False},
 		{"no caller", nil, Unknown},
 	} {
 		s := availableRun()
 		s.add(50_000*millisecond, history.Event{Lag: &history.Lag{Took: 300 * millisecond}})
-		s.add(70_000*millisecond, history.Event{Fault: &history.Fault{Fault: 1, Kind: "drop-large"}})
-		s.add(80_000*millisecond, history.Event{Fault: &history.Fault{Fault: 1, Kind: "drop-large", Ends: true}})
 		for i, c := range tt.calls {
 			answer := &history.Answer{Op: uint64(i + 1)}
 			s.add(c.begin*millisecond, history.Event{Invoke: &history.Call{Op: answer.Op, Client: c.client, F: c.f, Identity: "room/1"}})
