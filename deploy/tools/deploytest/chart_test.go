@@ -87,6 +87,7 @@ func TestChart(t *testing.T) {
 	t.Run("Valid", testValid)
 	t.Run("Dependency", testDependency)
 	t.Run("Missing", testMissing)
+	t.Run("Samples", func(t *testing.T) { createSamples(t, "--dry-run=server") })
 	t.Run("Lifecycle", testLifecycle)
 }
 

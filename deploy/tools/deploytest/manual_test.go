@@ -31,3 +31,19 @@ func samples(t *testing.T, page, heading, language string) (blocks []string) {
 	}
 	return blocks
 }
+
+// createSamples creates the Deployments docs, with the manual's agents, and shop, with its reaper.
+// It fails if their pods do not meet the namespace's security standard.
+func createSamples(t *testing.T, flags string) {
+	const shop = `apiVersion: apps/v1
+kind: Deployment
+metadata: {name: shop}
+spec:
+  selector: {matchLabels: {app: shop}}
+  template:
+    metadata: {labels: {app: shop}}`
+	template := strings.ReplaceAll("\n"+samples(t, "takeover.md", "Kubernetes", "yaml")[0], "\n", "\n    ")
+	cmd := kubectl("create --validate=strict --warnings-as-errors -f - " + flags)
+	cmd.Stdin = strings.NewReader(samples(t, "agent.md", "Kubernetes", "yaml")[0] + "---\n" + shop + template)
+	must(t, cmd)
+}
