@@ -122,11 +122,15 @@ test-differential: # the part of test-system that compares applications with and
 test-etcd: ## Tests: run the part of test-system that tests the etcd store against a real etcd, which it builds
 	$(call strict,$(ETCD)) -tags system -parallel 8 -timeout 20m .
 
-test-deploy: ## Tests: test the installations and the Helm chart: over ten minutes, root, Linux; see docs/internals/contributing.md#testing
+test-deploy: ## Tests: test the installations and the Helm chart: over ten minutes, root, Linux; KUBELET=1 adds a real kubelet in a virtual machine
 	@$(NEED_ROOT)
-	@$(INSTALL) deploy helm
+	@$(INSTALL) deploy helm $(if $(KUBELET),kubelet)
+	$(if $(KUBELET),@$(MAKE) --no-print-directory $(CACHE)/vm/disk.img)
 	$(GO) -C deploy/tools test -count=1 ./dist
-	$(GO) -C deploy/tools test -count=1 -timeout 1h -v ./deploytest -run '$(RUN)'
+	$(GO) -C deploy/tools test -count=1 -timeout 2h -v ./deploytest -run '$(RUN)' $(if $(KUBELET),-vm $(CURDIR)/$(CACHE)/vm)
+
+$(CACHE)/vm/disk.img: deploy/tools/deploytest/testdata/vm/build
+	$< $(@D)
 
 # The checks mostly wait, so many run at the same time.
 compat: ## Releases: check that the tree is compatible with every release: see test/compat/doc.go
@@ -312,7 +316,7 @@ verify: ## Tests: run what CI runs: up to 35 minutes, root, Linux
 	.ci/run
 
 verify-full: ## Releases: run the checks that are too slow for CI: several hours, root, Linux
-	TEST_LONG=1 $(MAKE) --no-print-directory -j 1 --keep-going test-long test-system race-full test32 determinism fuzz model overlap mutants test-deploy jepsen sites soak
+	TEST_LONG=1 KUBELET=1 $(MAKE) --no-print-directory -j 1 --keep-going test-long test-system race-full test32 determinism fuzz model overlap mutants test-deploy jepsen sites soak
 
 clean: ## Daily: remove build output, caches and fault test results
 	rm -rf bin dist $(CACHE) .ci/faults $(FAILED)

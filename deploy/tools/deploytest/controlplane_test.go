@@ -26,17 +26,14 @@ const (
 // startControlPlane runs etcd, kube-apiserver, the scheduler and the controllers that the chart
 // relies on, and points helm and kubectl at them. The namespace enforces the restricted pod security
 // standard. There are no nodes yet.
-func startControlPlane(t *testing.T) {
+func startControlPlane(t *testing.T, moreControllers ...string) {
 	dir := t.TempDir()
 	file := func(name, content string) string {
 		check(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 		return filepath.Join(dir, name)
 	}
 	key := file("accounts.key", must(t, exec.Command("openssl", "ecparam", "-genkey", "-noout", "-name", "prime256v1")))
-	kubeconfig := file("kubeconfig", fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "test",
-		"clusters": [{"name": "test", "cluster": {"server": %q, "insecure-skip-tls-verify": true}}],
-		"users": [{"name": "test", "user": {"token": %q}}],
-		"contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": %q}}]}`, apiServer, token, namespace))
+	kubeconfig := file("kubeconfig", kubeconfigFor(apiServer))
 	t.Setenv("KUBECONFIG", kubeconfig)
 	for _, variable := range []string{"KUBECACHEDIR", "HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME"} {
 		t.Setenv(variable, filepath.Join(dir, variable))
@@ -44,17 +41,25 @@ func startControlPlane(t *testing.T) {
 	background(t, exec.Command("etcd", "--unsafe-no-fsync", "--data-dir", filepath.Join(dir, "etcd"), "--listen-client-urls", "http://127.0.0.1:2379",
 		"--advertise-client-urls", "http://127.0.0.1:2379"))
 	background(t, exec.Command("kube-apiserver", "--etcd-servers", "http://127.0.0.1:2379", "--cert-dir", dir,
-		"--bind-address", "127.0.0.1", "--advertise-address", gateway.String(), "--service-cluster-ip-range", "10.78.0.0/24",
+		"--kubelet-preferred-address-types", "InternalIP", "--advertise-address", gateway.String(), "--service-cluster-ip-range", "10.78.0.0/24",
 		"--token-auth-file", file("tokens.csv", token+",test,1,system:masters\n"), "--service-account-issuer", apiServer,
 		"--service-account-key-file", key, "--service-account-signing-key-file", key))
 	eventually(t, func() error { return call("GET", "/readyz", "", nil) })
 	background(t, exec.Command("kube-controller-manager", "--kubeconfig", kubeconfig, "--leader-elect=false", "--secure-port=0",
-		"--node-monitor-grace-period=1h", // no kubelet sends heartbeats
-		"--controllers", "statefulset,disruption,pvc-protection,serviceaccount,persistentvolume-binder,nodelifecycle,job,cronjob,garbagecollector"))
+		"--node-monitor-grace-period=1h", // the stand-in kubelet sends no heartbeats
+		"--controllers", strings.Join(append(moreControllers,
+			"statefulset,disruption,pvc-protection,serviceaccount,persistentvolume-binder,nodelifecycle,job,cronjob,garbagecollector"), ",")))
 	background(t, exec.Command("kube-scheduler", "--kubeconfig", kubeconfig, "--leader-elect=false", "--secure-port=0"))
 	check(t, call("POST", "/api/v1/namespaces",
 		`{"metadata": {"name": "`+namespace+`", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, nil))
 	eventually(t, func() error { return call("GET", core("serviceaccounts/default"), "", nil) })
+}
+
+func kubeconfigFor(server string) string {
+	return fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "test",
+		"clusters": [{"name": "test", "cluster": {"server": %q, "insecure-skip-tls-verify": true}}],
+		"users": [{"name": "test", "user": {"token": %q}}],
+		"contexts": [{"name": "test", "context": {"cluster": "test", "user": "test", "namespace": %q}}]}`, server, token, namespace)
 }
 
 // addNodes adds nodes, and waits until they can run pods.

@@ -12,11 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	v1 "github.com/google/go-containerregistry/pkg/v1"
-	"github.com/google/go-containerregistry/pkg/v1/layout"
-	"github.com/google/go-containerregistry/pkg/v1/mutate"
-	"github.com/google/go-containerregistry/pkg/v1/validate"
 )
 
 func TestDist_Checksums(t *testing.T) {
@@ -115,33 +110,4 @@ func TestDist_Chart(t *testing.T) {
 	wantText(t, must(t, exec.Command("helm", "template", "berth", distFile(t, "*.tgz"), "--set", "insecure=true,image.repository=r")),
 		`image: "r:`+image.Labels["org.opencontainers.image.version"]+`"`)
 	must(t, exec.Command("helm", "lint", "--strict", distFile(t, "*.tgz"), "--set", "insecure=true,image.repository=r"))
-}
-
-// unpackImage validates the image archive, and extracts the image for this machine.
-func unpackImage(t *testing.T) (root string, _ v1.Config) {
-	t.Helper()
-	dir, root := t.TempDir(), t.TempDir()
-	must(t, exec.Command("tar", "-xf", distFile(t, "*_oci.tar"), "-C", dir))
-	top, err := layout.ImageIndexFromPath(dir)
-	check(t, err)
-	check(t, validate.Index(top))
-	manifest, err := top.IndexManifest()
-	check(t, err)
-	platforms, err := top.ImageIndex(manifest.Manifests[0].Digest)
-	check(t, err)
-	manifest, err = platforms.IndexManifest()
-	check(t, err)
-	i := slices.IndexFunc(manifest.Manifests, func(d v1.Descriptor) bool { return d.Platform.Architecture == runtime.GOARCH })
-	if i < 0 {
-		t.Fatalf("there is no image for %s", runtime.GOARCH)
-	}
-	image, err := platforms.Image(manifest.Manifests[i].Digest)
-	check(t, err)
-	config, err := image.ConfigFile()
-	check(t, err)
-	extract := exec.Command("tar", "-x", "--numeric-owner", "-C", root)
-	extract.Stdin = mutate.Extract(image)
-	must(t, extract)
-	check(t, os.Chmod(root, 0o755))
-	return root, config.Config
 }

@@ -4,7 +4,8 @@
 //
 // The tests run in their own network, mount and PID namespaces, so they reach no other host and leave
 // no process or mount behind. The chart is installed in a real Kubernetes control plane, with its
-// scheduler. There is no kubelet, storage driver or cluster DNS: the tests play those parts.
+// scheduler. Most tests play the kubelet, the storage driver and the cluster's DNS. With KUBELET=1,
+// TestKubelet runs a real node in a virtual machine, whose disk and console log are in .ci/cache/vm.
 //
 // They need helm, kubectl, kube-apiserver, kube-controller-manager, kube-scheduler and etcd on PATH.
 // If those are missing and micromamba is there, make test-deploy installs them from conda-forge in

@@ -7,15 +7,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"golang.org/x/net/dns/dnsmessage"
 )
 
@@ -36,8 +33,8 @@ type service struct {
 // kubelet stands in for the kubelets, a storage driver and the cluster's DNS. It runs every Pod of
 // the namespace from the image of make dist.
 type kubelet struct {
-	dir, imageRoot string
-	image          v1.Config
+	*imageDir
+	dir string
 
 	mu       sync.Mutex
 	pods     []*pod // in the order of their creation, including deleted ones
@@ -52,11 +49,7 @@ type history struct {
 }
 
 func startKubelet(t *testing.T) *kubelet {
-	k := &kubelet{dir: t.TempDir()}
-	k.imageRoot, k.image = unpackImage(t)
-	resolv := filepath.Join(k.imageRoot, "etc/resolv.conf")
-	check(t, os.WriteFile(resolv, fmt.Appendf(nil, "nameserver %s\n", gateway), 0o644))
-	check(t, os.Chmod(resolv, 0o644))
+	k := &kubelet{imageDir: newImageDir(t), dir: t.TempDir()}
 	must(t, exec.Command("sh", "-ec", fmt.Sprintf("ip link add $0 address 02:00:00:00:00:01 type bridge; ip address add %s/24 dev $0; ip link set $0 up", gateway), bridge))
 	dns, err := net.ListenPacket("udp", netip.AddrPortFrom(gateway, 53).String())
 	check(t, err)
@@ -217,12 +210,4 @@ func (k *kubelet) serveDNS(conn net.PacketConn) {
 			_, _ = conn.WriteTo(response, from)
 		}
 	}
-}
-
-// berth returns a command of the image's binary that uses the cluster's DNS. It runs in the image's
-// root, which is writable here.
-func (k *kubelet) berth(args ...string) *exec.Cmd {
-	cmd := exec.Command("chroot", slices.Concat([]string{k.imageRoot}, k.image.Entrypoint, args)...)
-	cmd.Env = []string{}
-	return cmd
 }

@@ -14,10 +14,11 @@ import (
 
 // release is the installed chart, with a member and the placements that it has confirmed.
 type release struct {
-	*kubelet
-	t       *testing.T
-	cluster string
-	epochs  map[string]string // by identity
+	*imageDir
+	*kubelet // nil on a real node
+	t        *testing.T
+	cluster  string
+	epochs   map[string]string // by identity
 }
 
 const clientHost = "berth." + namespace + ".svc.cluster.local"
@@ -141,9 +142,17 @@ func wantReplaced(t *testing.T, before, after []string, pods ...int) {
 // Long timeouts keep the leader and the member's lease on a loaded machine.
 const patientValues = "config.timing=wan,config.member-ttl=30s"
 
-// newRelease starts the kubelet, and issues the clients' certificates.
+// newRelease starts the stand-in kubelet, and issues the clients' certificates.
 func newRelease(t *testing.T) *release {
-	r := &release{kubelet: startKubelet(t), t: t, epochs: map[string]string{}}
+	k := startKubelet(t)
+	r := releaseOf(t, k.imageDir)
+	r.kubelet = k
+	return r
+}
+
+// releaseOf is like newRelease, without a kubelet.
+func releaseOf(t *testing.T, image *imageDir) *release {
+	r := &release{imageDir: image, t: t, epochs: map[string]string{}}
 	must(t, r.berth("certs", "alice", "--role", "admin"))
 	must(t, r.berth("certs", "shop", "--role", "member"))
 	return r

@@ -27,13 +27,14 @@ const scratchVariable = "DEPLOYTEST_SCRATCH"
 const renderingTests = "^TestChart_(InvalidValues|Render|VersionLabel|JobLabel|OldDefaults)$"
 
 // patience bounds every wait. It is long, so that a loaded machine does not fail a test.
-const patience = 5 * time.Minute
+var patience = 5 * time.Minute
 
 var (
 	repository string // root of the source tree
 	scratch    string // holds dist/ and crds/
 
 	prebuilt = flag.String("dist", "", "test the files in this directory instead of building them")
+	vmDir    = flag.String("vm", "", "run TestKubelet in the machine that testdata/vm/build has written to this directory")
 )
 
 // crdFiles names the definitions of the custom resources that the chart can create, by Go module.
