@@ -34,7 +34,7 @@ func (h healthService) run(ctx context.Context) {
 
 func (h healthService) update(ctx context.Context) {
 	state, g := healthpb.HealthCheckResponse_NOT_SERVING, h.node.group()
-	keepsUp := g != nil && g.Lag() < readyTimeout
+	keepsUp := g != nil && g.Lag() < readyTimeout && !g.Failover().JustFailed()
 	if keepsUp && allOK(h.node.readinessChecks(ctx, func(name string) bool { return name == "lookup" })) {
 		state = healthpb.HealthCheckResponse_SERVING
 	}

@@ -31,8 +31,9 @@ type site struct {
 	clients []*lookupclient.Client
 	members []*lookupclient.Member
 
-	refusing atomic.Bool  // connections between servers are refused
-	smallMTU atomic.Value // the name of the server whose links to the others lose large packets
+	refusing           atomic.Bool  // connections between servers are refused
+	smallMTU           atomic.Value // the name of the server whose links to the others lose large packets
+	handshakesAreLarge atomic.Bool  // so that server opens no new connection
 	// The keys are the hosts whose firewall drops incoming traffic. If the value is false, it drops
 	// only new connections.
 	firewalls sync.Map
@@ -116,7 +117,9 @@ func (n siteNetwork) Dial(ctx context.Context, address string) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
-	return &siteConn{Conn: conn, site: n.site}, nil
+	c := &siteConn{Conn: conn, site: n.site}
+	c.stuck.Store(n.site.handshakesAreLarge.Load() && n.site.smallMTU.Load() == conn.LocalAddr().String())
+	return c, nil
 }
 
 // siteConn delivers nothing more after it has lost a packet.
@@ -446,6 +449,27 @@ func TestNetwork_ClientLeavesServerThatCannotReplicate(t *testing.T) {
 			}
 		})
 	}
+}
+
+// With TLS, a server that loses large packets can open no connection either.
+func TestNetwork_ClientLeavesDeposedLeader(t *testing.T) {
+	withSite(t, 3, "lan", func(s *site) {
+		time.Sleep(3 * time.Second)
+		l := s.Leader(nil)
+		client := s.join(lookupclient.Config{Servers: []string{l.Host + ":7420"}, Dial: s.Network.Host("member").Dial})
+		time.Sleep(2 * time.Second) // a keepalive discovers the servers
+		s.smallMTU.Store(l.Name)
+		s.handshakesAreLarge.Store(true)
+		nodetest.Must(l.Node.Group().ProposeAll(timeoutContext(s.t, time.Second), largeEntry(s.t)))
+		s.Leader(l)
+		s.Network.Break(l.Host)
+		for i := range 10 { // the election may have taken half of the 5 s
+			if _, _, err := client.Place(timeoutContext(s.t, 2500*time.Millisecond), nodetest.File(fmt.Sprint(i))); err != nil {
+				s.t.Fatalf("Place %d: %v", i, err)
+			}
+			time.Sleep(time.Second)
+		}
+	})
 }
 
 func TestNetwork_IdleServersDoNotLag(t *testing.T) {

@@ -71,7 +71,7 @@ func (d *Detector) Opinion(ctx context.Context, term uint64) (Opinion, error) {
 }
 
 // ReachesLeader reports whether this server has reached the leader of term in its last test, if any.
-func (d *Detector) ReachesLeader(term uint64) bool { return d.test.result(term) != unreachable }
+func (d *Detector) ReachesLeader(term uint64) bool { return d.test.unreached.Load() != term }
 
 // suspects reports whether this server suspects the leader of term.
 func (d *Detector) suspects(term uint64) bool {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
 // testInterval is the time between two tests of a working leader: a fifth of the default member lease.
@@ -24,6 +25,7 @@ type leaderTest struct {
 	// isSuspected reports whether the leader of term is already suspected, and needs no test.
 	isSuspected func(term uint64) bool
 	failure     atomic.Pointer[testFailure] // nil if the last test passed
+	unreached   atomic.Uint64               // the term whose leader did not respond to the last test, for any reason
 	failed      chan struct{}               // size one; signals a failure
 }
 
@@ -48,7 +50,9 @@ func (l *leaderTest) run(ctx context.Context) {
 		var why cause
 		contact, current := c.Transport.Contact()
 		if current && !l.isSuspected(contact.Term) && slices.Contains(c.Voters(), c.Server) {
-			why, wait = l.test(ctx, contact.Leader)
+			why, wait = l.test(ctx, contact)
+		} else {
+			l.unreached.Store(noTerm)
 		}
 		if why == "" {
 			l.failure.Store(nil)
@@ -63,12 +67,17 @@ func (l *leaderTest) run(ctx context.Context) {
 }
 
 // test returns why the leader has failed, or "", and the time until the next test.
-func (l *leaderTest) test(ctx context.Context, leader string) (why cause, next time.Duration) {
-	c := &l.config
+func (l *leaderTest) test(ctx context.Context, contact rafttransport.Contact) (why cause, next time.Duration) {
+	c, leader := &l.config, contact.Leader
 	begin := time.Now()
 	stalled, err := l.call(ctx, leader)
 	// If the timeout is late, this process was paused or starved, and the response may be unread.
 	paused := time.Since(begin) > c.testTimeout()+c.callTimeout()
+	if err != nil && !paused {
+		l.unreached.Store(contact.Term)
+	} else {
+		l.unreached.Store(noTerm)
+	}
 	switch {
 	case err == nil && stalled < c.testTimeout():
 		return "", min(c.testInterval(), c.testTimeout()-stalled)

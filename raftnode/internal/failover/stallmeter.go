@@ -55,3 +55,9 @@ func (m *StallMeter) FailedWithin(d time.Duration) bool {
 	defer m.mu.Unlock()
 	return m.stalled >= m.config.testTimeout() && time.Since(m.at) < d
 }
+
+// JustFailed reports whether this server has failed as the leader so recently that its own test of the
+// successor may have no result yet.
+func (m *StallMeter) JustFailed() bool {
+	return m.FailedWithin(m.config.testInterval() + 2*m.config.testTimeout())
+}

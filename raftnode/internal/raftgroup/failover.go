@@ -74,6 +74,9 @@ var (
 // ReachesLeader reports whether this server has reached the leader of term in its last test, if any.
 func (f *Failover) ReachesLeader(term uint64) bool { return f.detector.ReachesLeader(term) }
 
+// JustFailed reports whether this server has just failed its followers' test as the leader.
+func (f *Failover) JustFailed() bool { return f.stalls.JustFailed() }
+
 // Opinion returns this server's opinion of the leader of term.
 func (f *Failover) Opinion(ctx context.Context, term uint64) (failover.Opinion, error) {
 	if f.abstains() {
