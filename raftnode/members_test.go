@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -26,6 +27,8 @@ type disconnectingStream struct {
 }
 
 func (s *disconnectingStream) Context() context.Context { return s.ctx }
+
+func (s *disconnectingStream) SendHeader(metadata.MD) error { return nil }
 
 func (s *disconnectingStream) Recv() (*apiv1.FromMember, error) {
 	if s.joined {

@@ -702,6 +702,16 @@ var corruptions = []struct {
 		s.beforeTeardown(history.Event{Server: &history.Server{Name: "s1", Role: "follower", Term: 99}})
 		s.beforeTeardown(history.Event{Hold: &history.Hold{Identity: "cart/lost", Member: "m1", Epoch: 1 << 40, From: 1, To: 2, Ended: true, Why: history.Lost}})
 	}},
+	{"a caller stays on a failed server", "sessions calls", func(s *corruptible) {
+		run := s.events[0].Run
+		run.Workload, run.Bounds.Outage = append(run.Workload, WorkAvailability, WorkRoutes), 1
+		for _, e := range s.events {
+			if e.Invoke != nil && e.Invoke.F == history.Lookup {
+				e.Invoke.Client = "via-" + e.Invoke.Client + ".calls"
+			}
+		}
+		s.beforeTeardown(history.Event{Hold: &history.Hold{Lock: "lost", Member: "via-s1.keeps", Epoch: 1 << 40, From: 1, To: 2, Ended: true, Why: history.Lost}})
+	}},
 	{"the run is interrupted", "run", func(s *corruptible) { s.events = s.events[:len(s.events)-1] }},
 	{"the test itself fails", "run", func(s *corruptible) { s.events[len(s.events)-1].End.Error = "no space left" }},
 }
