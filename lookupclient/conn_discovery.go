@@ -3,7 +3,6 @@ package lookupclient
 import (
 	"context"
 	"net"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -48,10 +47,10 @@ func (c *Conn) initEndpoints() (_ resolver.Builder, update func()) {
 		lookup = net.DefaultResolver.LookupHost
 	}
 	r := manual.NewBuilderWithScheme("berth")
-	var mu sync.Mutex // keeps an older state from overtaking a newer one
+	updating := make(chan struct{}, 1) // keeps an older state from overtaking a newer one
 	update = func() {
-		mu.Lock()
-		defer mu.Unlock()
+		updating <- struct{}{}
+		defer func() { <-updating }()
 		c.retainServers(c.endpoints.All())
 		r.UpdateState(c.endpoints.ResolverState())
 	}

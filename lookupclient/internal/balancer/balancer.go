@@ -141,8 +141,19 @@ func (c *stateTrackingConn) NewSubConn(to []resolver.Address, o grpcbalancer.New
 	}
 	c.balancer.subConns[to[0].Addr] = x
 	//lint:ignore SA1019 only passing several addresses is deprecated, and there is one.
-	return c.ClientConn.NewSubConn(to, o)
+	sc, err := c.ClientConn.NewSubConn(to, o)
+	if err != nil {
+		return nil, err
+	}
+	return &detachedSubConn{sc}, nil
 }
+
+// detachedSubConn shuts down in the background. gRPC waits up to 5 s to send its GOAWAY to an
+// unreachable server, and calls would get no new picker meanwhile.
+type detachedSubConn struct{ grpcbalancer.SubConn }
+
+// Shutdown starts to close the connection.
+func (s *detachedSubConn) Shutdown() { go s.SubConn.Shutdown() }
 
 // resolverAddress converts a server address for gRPC, which sends ServerName as the :authority of
 // each call. TLS does not depend on ServerName: the dialer verifies the same host.

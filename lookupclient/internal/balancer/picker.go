@@ -32,6 +32,9 @@ type pickerBuilder struct{}
 func (pickerBuilder) Build(info base.PickerBuildInfo) grpcbalancer.Picker {
 	p := &picker{}
 	for sc, x := range info.ReadySCs {
+		if detached, ok := sc.(*detachedSubConn); ok {
+			sc = detached.SubConn // gRPC accepts only its own type
+		}
 		p.servers = append(p.servers, readyServer{sc, x.Address.Addr})
 	}
 	slices.SortFunc(p.servers, func(a, b readyServer) int { return strings.Compare(a.address, b.address) })

@@ -141,7 +141,7 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 				wait = dialStagger // an attempt that hangs must not delay the news of an election
 			}
 			x.considerRelay(res)
-			endsRound := len(next) == 0 && slices.Contains(list, res.address)
+			endsRound := len(next) == 0 && !redirected && slices.Contains(list, res.address)
 			if endsRound && res.leader == "" && !x.foundLeader() && time.Since(begin) < streamOpenTimeout {
 				// The configured servers may be partitioned from the majority. Behind a load balancer
 				// the others hang, so they must not delay the next round.
