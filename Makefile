@@ -17,6 +17,7 @@ ACTOR    := lookupclient/protoactor
 COUNTER  := examples/counter
 SERVICES := test/agent/services
 ROOMS    := examples/rooms
+BALANCE  := test/balancers
 # Compiling and linking are most of a first run, and are faster with fewer garbage collections.
 TOOLS    := -toolexec 'env GOGC=400'
 # Many tests wait for real time to pass, so run more of them concurrently than there are processors, the longest first.
@@ -92,7 +93,7 @@ test-long: ## Tests: run the tests of `make test SLOW=1` with all their rounds, 
 	@TEST_LONG=1 $(GO) test -count=1 -timeout 1h $(ATONCE) $(ALL)
 
 # System tests are the tests in files named *_system_test.go, which have the build tag "system".
-SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -name node_modules -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -name '*_system_test.go' -print))
+SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -name node_modules -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -path ./$(BALANCE) -prune -o -name '*_system_test.go' -print))
 
 test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
 	@$(NEED_ROOT)
@@ -104,6 +105,8 @@ test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redi
 	$(call strict,deploy/tools) -short ./...
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(call strict,.) -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),1)' $(sort $(dir $(SYSTEM_FILES)))
+	@# Alone, because members keep their leases only if they get CPU time.
+	$(call strict,.) -tags system ./$(BALANCE)
 	$(call strict,.) -race -tags system -run '^TestAgent_(Routing|GracefulStop|Restart|TLS)$$' ./test/agent
 	@rm -rf $(FAILED)/$@
 
