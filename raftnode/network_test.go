@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient"
@@ -469,6 +471,24 @@ func TestNetwork_ClientLeavesDeposedLeader(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
+	})
+}
+
+// A relay through the deposed leader would hang, and use up the lease of a member behind a load balancer.
+func TestNetwork_DeposedLeaderRefusesRelay(t *testing.T) {
+	withSite(t, 3, "lan", func(s *site) {
+		time.Sleep(3 * time.Second)
+		l := s.Leader(nil)
+		s.smallMTU.Store(l.Name)
+		s.handshakesAreLarge.Store(true)
+		nodetest.Must(l.Node.Group().ProposeAll(timeoutContext(s.t, time.Second), largeEntry(s.t)))
+		next := s.Leader(l)
+		time.Sleep(200 * time.Millisecond) // it learns of its successor
+		ctx := metadata.AppendToOutgoingContext(timeoutContext(s.t, 100*time.Millisecond), apiv1.RelayHeader, next.Name)
+		stream := nodetest.Must(apiv1.NewMembersClient(s.Dial("member", l)).Session(ctx))
+		_ = stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Incarnation: 1}}})
+		_, err := stream.Recv()
+		nodetest.WantReason(s.t, "Recv", err, apiv1.ReasonNoLeader, "")
 	})
 }
 

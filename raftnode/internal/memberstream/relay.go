@@ -33,9 +33,12 @@ func relayOrRedirect(s *serving.Base, stream sessionStream, first *apiv1.FromMem
 	if g == nil || isRelayed(ctx) {
 		return redirect(s, stream)
 	}
-	leader, _ := g.Leader()
+	leader, term := g.Leader()
 	if leader == "" || leader == s.Backend.Self().Name || !slices.Contains(metadata.ValueFromIncomingContext(ctx, apiv1.RelayHeader), leader) {
 		return redirect(s, stream)
+	}
+	if f := g.Failover(); f.JustFailed() || !f.ReachesLeader(term) { // the member has no time to wait for a timeout
+		return apimsg.Errorf(apiv1.ReasonNoLeader, nil, "cannot relay the member's stream to leader %s: this server's path to it has failed", leader)
 	}
 	if retry := first.GetJoin().GetRetry(); retry != nil && !retry.Again {
 		retry.KnownIndex = g.View().Index // lets the leader reject a Join that this server has delayed
