@@ -349,7 +349,7 @@ func (r *run) header() *history.Run {
 	h := &history.Run{
 		Format: history.Format, Scenario: c.Scenario.Label(), Workload: []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkOnDemand}, Seed: c.Seed, Tier: c.Tier,
 		Started: time.Now().UTC(), Version: c.Version, Commit: c.Commit, Go: runtime.Version(), Kernel: kernel(), Mutant: c.Mutant, Command: c.Again,
-		Bounds: history.Bounds{Progress: int64(healTimeout), Goroutines: goroutineSlack, Descriptors: descriptorSlack}, ExpectedToFail: len(c.Scenario.Breaks) > 0, Breaks: c.Scenario.Breaks,
+		Bounds: history.Bounds{Progress: int64(healTimeout), Goroutines: c.Scenario.goroutineGrowthMax(), Descriptors: descriptorSlack}, ExpectedToFail: len(c.Scenario.Breaks) > 0, Breaks: c.Scenario.Breaks,
 	}
 	if c.Scenario.orderly() {
 		h.Bounds.Gap = int64(gapMax)

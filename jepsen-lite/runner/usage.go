@@ -98,12 +98,21 @@ const (
 	// times, and clients at neither. The slack allows for a snapshot or a call in progress, and for
 	// the idle connections that servers keep to each other after faults.
 	goroutineSlack, descriptorSlack = 20, 20
+	// connectionGoroutines is how many goroutines gRPC runs for an outgoing connection.
+	connectionGoroutines = 6
 	// idleWorkersMax is how many goroutines a server's two worker pools keep after load.
 	idleWorkersMax = 2 * 8
 	// usageTimeout is how long a server may take to release the resources of clients and faults. It
 	// takes seconds to notice that a peer has vanished.
 	usageTimeout = 20 * time.Second
 )
+
+// goroutineGrowthMax returns how far a server's final goroutines may exceed the baseline. A server
+// keeps the connection on which it has tested a leader, and each other server may have been one.
+// The first leader has no such connection, so the baseline does not include them.
+func (s *Scenario) goroutineGrowthMax() int {
+	return goroutineSlack + connectionGoroutines*(s.Servers-1)
+}
 
 // recordBaselineUsage records each server's usage before clients start.
 func (k *cluster) recordBaselineUsage(ctx context.Context) error {
@@ -128,12 +137,14 @@ func (k *cluster) recordFinalUsage(ctx context.Context) error {
 	k.mu.Lock()
 	most := k.mu.baseline
 	k.mu.Unlock()
+	most.Goroutines += k.config.Scenario.goroutineGrowthMax()
+	most.Descriptors += descriptorSlack
 	for _, s := range k.currentServers() {
 		var u *history.Usage
 		var err error
 		k.await(settling, func() bool {
 			u, err = k.usage(ctx, s)
-			return err == nil && u.Goroutines <= most.Goroutines+goroutineSlack && u.Descriptors <= most.Descriptors+descriptorSlack
+			return err == nil && u.Goroutines <= most.Goroutines && u.Descriptors <= most.Descriptors
 		})
 		if err != nil {
 			return err
