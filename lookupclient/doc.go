@@ -158,8 +158,14 @@
 // Lookups go to the healthy servers with the lowest latency, and a slow lookup also goes to a
 // second server. Unless the first has stopped responding, at most one in ten does, so that this
 // cannot overload a slow cluster. Placements and lock calls go to the leader, and are retried as
-// soon as a follower reports a new one. A call that is safe to retry leaves an unresponsive server
-// after about two seconds.
+// soon as a follower reports a new one.
+//
+// The client checks a server if a call has timed out, found no leader or waited for 1s, or if a
+// watch has had no message for 2s. It leaves a server that is not ready or does not respond within
+// 1s, and returns when that server passes a check. Meanwhile it uses another configured server, a
+// discovered one, or a new connection to the same address, which a load balancer can lead elsewhere.
+// A member searches in the same ways if its stream ends, its keepalive is overdue, or a follower
+// reports a new leader.
 //
 // # Goroutines
 //

@@ -5,6 +5,7 @@
 //   - Lock holders do the same with locks.
 //   - Members also host counters (see [CounterHost]), whose requests read, modify and write. Some
 //     are passivated, and the others are always on and rebalanced.
+//   - Members can host timers, which store deadlines and set alarms for them.
 //   - Members can host chats, to which clients keep WebSockets and gRPC streams open.
 //   - Watchers follow the event stream, and an exporter saves the state of random servers.
 //   - One client per member pins an identity to that member, so that it always owns something.
