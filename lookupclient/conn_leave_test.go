@@ -188,3 +188,23 @@ func TestClient_ReturnsWhileIdle(t *testing.T) {
 		}
 	})
 }
+
+// A session with one address knows the other servers before its first keepalive.
+func TestSession_ServerFailsAfterFirstCall(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		time.Sleep(3 * time.Second) // all servers register
+		f := &faultyWorld{world: w, victim: w.c.Leader(nil)}
+		session, err := f.caller("holder").OpenSession(t.Context(), lookupclient.SessionConfig{Holder: "holder", Now: memberNow})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.sessions = append(w.sessions, session)
+		lock := acquire(t, session, "nightly", lookupclient.LockOptions{})
+		time.Sleep(time.Millisecond) // the discovery is one more round trip
+		w.c.Network.Isolate("holder", true, f.victim.Host)
+		time.Sleep(lookupclient.SessionTTLDefault + time.Second)
+		if err := context.Cause(lock.Context()); err != nil {
+			t.Errorf("the lock ended with %v, want it held", err)
+		}
+	})
+}

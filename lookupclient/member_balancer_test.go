@@ -48,7 +48,6 @@ func TestMember_BalancerWithoutHealthChecks(t *testing.T) {
 					}))
 					time.Sleep(300 * time.Millisecond) // spreads the keepalives
 				}
-				time.Sleep(2 * time.Second) // a keepalive discovers the servers
 				failed.Store(true)
 				w.c.Network.Isolate(victim.Host, true, others[0].Host, others[1].Host)
 				w.c.Network.Isolate(victim.Host, tt.silent, "m0", "m1", "m2", "m3")

@@ -170,6 +170,7 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 	}
 	l.stream, l.ttl = s, ttl
 	l.successor = ""
+	l.m.client.conn.endpoints.Update(w.Servers)
 	l.watch.Start(l.m.ctx, l.dialer, s, w)
 	l.keepalives.Began(lease.Instant(s.RequestedAt))
 	l.backoff.Reset()

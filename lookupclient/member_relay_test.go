@@ -284,7 +284,6 @@ func TestRelay_LeaderBehindBalancerDies(t *testing.T) {
 		var backend atomic.Pointer[raftnodetest.Server]
 		backend.Store(leader)
 		m := w.behindBalancer(&backend, "dropped")
-		time.Sleep(2 * time.Second) // a keepalive discovers the servers
 		leader.Isolate(true)
 		w.c.Network.Isolate("m", true, leader.Host)
 		time.Sleep(1500 * time.Millisecond)
@@ -317,12 +316,12 @@ func TestMember_ConfiguredServerIsPartitioned(t *testing.T) {
 }
 
 // A member tries the discovered servers while the attempt on its only configured one still hangs.
+// It knows them from its join, because the server fails before the first keepalive.
 func TestMember_ConfiguredServerIsSilent(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		leader := w.c.Leader(nil)
 		time.Sleep(3 * time.Second) // all servers register
 		m := w.memberOf(w.clientWith("m", func(c *lookupclient.Config) { c.Servers = []string{leader.Host + ":7420"} }), "m", nil)
-		time.Sleep(2 * time.Second) // a keepalive discovers the servers
 		w.c.Network.Isolate("m", true, leader.Host)
 		time.Sleep(7 * time.Second) // longer than a lease
 		if s := m.State(); s.Lost != 0 {

@@ -9359,6 +9359,9 @@ type Welcome struct {
 	// The leader's term. If Cluster.WatchLeader reports a later one, the member should resume at the
 	// new leader. Zero if the leader is too old to send it.
 	Term uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
+	// The cluster's servers, so that a member with one address can leave that server before its first
+	// Alive. Unset if the leader is too old to send it.
+	Servers *Servers `protobuf:"bytes,7,opt,name=servers,proto3" json:"servers,omitempty"`
 	// The leader responds to AlarmReports, whatever the cluster's feature level. An older leader
 	// ignores them.
 	KnowsAlarms   bool `protobuf:"varint,60,opt,name=knows_alarms,json=knowsAlarms,proto3" json:"knows_alarms,omitempty"`
@@ -9436,6 +9439,13 @@ func (x *Welcome) GetTerm() uint64 {
 		return x.Term
 	}
 	return 0
+}
+
+func (x *Welcome) GetServers() *Servers {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
 }
 
 func (x *Welcome) GetKnowsAlarms() bool {
@@ -16415,14 +16425,15 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05owned\x18\x1e \x01(\v2\x0f.berth.v1.OwnedH\x00R\x05owned\x12:\n" +
 	"\falarm_orders\x18< \x01(\v2\x15.berth.v1.AlarmOrdersH\x00R\valarmOrders\x12@\n" +
 	"\x0ealarm_outcomes\x18= \x01(\v2\x17.berth.v1.AlarmOutcomesH\x00R\ralarmOutcomesB\t\n" +
-	"\amessage\"\xd7\x01\n" +
+	"\amessage\"\x84\x02\n" +
 	"\aWelcome\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x18\n" +
 	"\acluster\x18\x03 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x04 \x01(\tR\x06server\x12\x14\n" +
 	"\x05nonce\x18\x05 \x01(\x04R\x05nonce\x12\x12\n" +
-	"\x04term\x18\x06 \x01(\x04R\x04term\x12!\n" +
+	"\x04term\x18\x06 \x01(\x04R\x04term\x12+\n" +
+	"\aservers\x18\a \x01(\v2\x11.berth.v1.ServersR\aservers\x12!\n" +
 	"\fknows_alarms\x18< \x01(\bR\vknowsAlarms\"w\n" +
 	"\x05Alive\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12+\n" +
@@ -17522,207 +17533,208 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	131, // 197: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
 	135, // 198: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
 	210, // 199: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	210, // 200: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	153, // 201: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	106, // 202: berth.v1.Activate.held:type_name -> berth.v1.Held
-	106, // 203: berth.v1.Owned.held:type_name -> berth.v1.Held
-	106, // 204: berth.v1.Stop.held:type_name -> berth.v1.Held
-	130, // 205: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	106, // 206: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	132, // 207: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
-	106, // 208: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
-	134, // 209: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
-	7,   // 210: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
-	106, // 211: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
-	136, // 212: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	148, // 213: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	19,  // 214: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	24,  // 215: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	143, // 216: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	145, // 217: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	209, // 218: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	147, // 219: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	144, // 220: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	146, // 221: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	8,   // 222: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 223: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	210, // 224: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 225: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	209, // 226: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	210, // 227: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	210, // 228: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	148, // 229: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	199, // 230: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
-	153, // 231: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	19,  // 232: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 233: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 234: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	200, // 235: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	49,  // 236: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	70,  // 237: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	164, // 238: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	164, // 239: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	164, // 240: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	201, // 241: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	201, // 242: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	202, // 243: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	203, // 244: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	167, // 245: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 246: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	93,  // 247: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	93,  // 248: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 249: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 250: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 251: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	167, // 252: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	202, // 253: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	203, // 254: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	204, // 255: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	205, // 256: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	206, // 257: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	207, // 258: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	172, // 259: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 260: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 261: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 262: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	175, // 263: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 264: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	209, // 265: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 266: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 267: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	179, // 268: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	180, // 269: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	181, // 270: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	178, // 271: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	209, // 272: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 273: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 274: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	49,  // 275: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	92,  // 276: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	81,  // 277: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	70,  // 278: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	63,  // 279: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	209, // 280: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 281: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	49,  // 282: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 283: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	63,  // 284: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	209, // 285: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	184, // 286: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	183, // 287: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	184, // 288: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 289: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 290: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	94,  // 291: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	98,  // 292: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	188, // 293: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 294: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	187, // 295: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	186, // 296: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 297: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 298: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 299: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 300: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	95,  // 301: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	99,  // 302: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	70,  // 303: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	70,  // 304: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	208, // 305: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 306: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 307: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 308: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 309: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 310: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 311: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 312: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	42,  // 313: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	45,  // 314: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	47,  // 315: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	173, // 316: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	176, // 317: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	50,  // 318: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	52,  // 319: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	54,  // 320: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	56,  // 321: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	58,  // 322: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	107, // 323: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	60,  // 324: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	64,  // 325: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	66,  // 326: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	68,  // 327: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	71,  // 328: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	73,  // 329: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	76,  // 330: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	79,  // 331: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	82,  // 332: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	84,  // 333: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	87,  // 334: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	89,  // 335: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	94,  // 336: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	96,  // 337: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	98,  // 338: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	100, // 339: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	102, // 340: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	104, // 341: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	141, // 342: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	149, // 343: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	151, // 344: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	154, // 345: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	156, // 346: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	158, // 347: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	160, // 348: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	162, // 349: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	182, // 350: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 351: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 352: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 353: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 354: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 355: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 356: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 357: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	43,  // 358: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	46,  // 359: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	48,  // 360: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	174, // 361: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	177, // 362: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	51,  // 363: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	53,  // 364: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	55,  // 365: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	57,  // 366: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	59,  // 367: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	122, // 368: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	62,  // 369: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	65,  // 370: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	67,  // 371: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	69,  // 372: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	72,  // 373: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	74,  // 374: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	77,  // 375: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	80,  // 376: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	83,  // 377: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	85,  // 378: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	88,  // 379: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	90,  // 380: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	95,  // 381: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	97,  // 382: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	99,  // 383: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	101, // 384: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	103, // 385: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	105, // 386: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	142, // 387: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	150, // 388: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	152, // 389: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	155, // 390: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	157, // 391: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	159, // 392: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	161, // 393: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	163, // 394: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	185, // 395: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	351, // [351:396] is the sub-list for method output_type
-	306, // [306:351] is the sub-list for method input_type
-	306, // [306:306] is the sub-list for extension type_name
-	306, // [306:306] is the sub-list for extension extendee
-	0,   // [0:306] is the sub-list for field type_name
+	153, // 200: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
+	210, // 201: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	153, // 202: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	106, // 203: berth.v1.Activate.held:type_name -> berth.v1.Held
+	106, // 204: berth.v1.Owned.held:type_name -> berth.v1.Held
+	106, // 205: berth.v1.Stop.held:type_name -> berth.v1.Held
+	130, // 206: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	106, // 207: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	132, // 208: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	106, // 209: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	134, // 210: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	7,   // 211: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	106, // 212: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	136, // 213: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	148, // 214: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	19,  // 215: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	24,  // 216: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	143, // 217: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	145, // 218: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	209, // 219: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	147, // 220: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	144, // 221: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	146, // 222: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	8,   // 223: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 224: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	210, // 225: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 226: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	209, // 227: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	210, // 228: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	210, // 229: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	148, // 230: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	199, // 231: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	153, // 232: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	19,  // 233: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 234: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 235: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	200, // 236: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	49,  // 237: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	70,  // 238: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	164, // 239: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	164, // 240: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	164, // 241: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	201, // 242: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	201, // 243: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	202, // 244: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	203, // 245: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	167, // 246: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 247: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	93,  // 248: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	93,  // 249: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 250: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 251: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 252: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	167, // 253: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	202, // 254: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	203, // 255: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	204, // 256: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	205, // 257: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	206, // 258: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	207, // 259: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	172, // 260: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 261: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 262: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 263: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	175, // 264: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 265: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	209, // 266: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 267: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 268: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	179, // 269: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	180, // 270: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	181, // 271: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	178, // 272: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	209, // 273: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 274: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 275: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	49,  // 276: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	92,  // 277: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	81,  // 278: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	70,  // 279: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	63,  // 280: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	209, // 281: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 282: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	49,  // 283: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 284: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	63,  // 285: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	209, // 286: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	184, // 287: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	183, // 288: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	184, // 289: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 290: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 291: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	94,  // 292: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	98,  // 293: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	188, // 294: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 295: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	187, // 296: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	186, // 297: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 298: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 299: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 300: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 301: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	95,  // 302: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	99,  // 303: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	70,  // 304: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	70,  // 305: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	208, // 306: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 307: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 308: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 309: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 310: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 311: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 312: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 313: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	42,  // 314: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	45,  // 315: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	47,  // 316: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	173, // 317: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	176, // 318: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	50,  // 319: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	52,  // 320: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	54,  // 321: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	56,  // 322: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	58,  // 323: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	107, // 324: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	60,  // 325: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	64,  // 326: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	66,  // 327: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	68,  // 328: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	71,  // 329: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	73,  // 330: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	76,  // 331: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	79,  // 332: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	82,  // 333: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	84,  // 334: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	87,  // 335: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	89,  // 336: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	94,  // 337: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	96,  // 338: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	98,  // 339: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	100, // 340: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	102, // 341: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	104, // 342: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	141, // 343: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	149, // 344: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	151, // 345: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	154, // 346: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	156, // 347: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	158, // 348: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	160, // 349: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	162, // 350: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	182, // 351: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 352: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 353: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 354: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 355: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 356: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 357: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 358: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	43,  // 359: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	46,  // 360: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	48,  // 361: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	174, // 362: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	177, // 363: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	51,  // 364: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	53,  // 365: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	55,  // 366: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	57,  // 367: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	59,  // 368: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	122, // 369: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	62,  // 370: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	65,  // 371: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	67,  // 372: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	69,  // 373: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	72,  // 374: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	74,  // 375: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	77,  // 376: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	80,  // 377: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	83,  // 378: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	85,  // 379: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	88,  // 380: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	90,  // 381: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	95,  // 382: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	97,  // 383: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	99,  // 384: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	101, // 385: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	103, // 386: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	105, // 387: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	142, // 388: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	150, // 389: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	152, // 390: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	155, // 391: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	157, // 392: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	159, // 393: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	161, // 394: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	163, // 395: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	185, // 396: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	352, // [352:397] is the sub-list for method output_type
+	307, // [307:352] is the sub-list for method input_type
+	307, // [307:307] is the sub-list for extension type_name
+	307, // [307:307] is the sub-list for extension extendee
+	0,   // [0:307] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }

@@ -180,7 +180,7 @@ func (m *memberStream) handshake(first *apiv1.FromMember) error {
 	}
 	return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Welcome{Welcome: &apiv1.Welcome{
 		Incarnation: uint64(inc), Ttl: durationpb.New(ttl), Cluster: m.server.Backend.Cluster(), Server: m.server.Backend.Self().Name, Nonce: nonce,
-		Term: m.Driver.Tenure().Term, KnowsAlarms: true,
+		Term: m.Driver.Tenure().Term, Servers: apimsg.Servers(m.Group.Servers(), m.Group.View()), KnowsAlarms: true,
 	}}}, false)
 }
 
