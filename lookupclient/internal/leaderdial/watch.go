@@ -69,13 +69,14 @@ const balancerTries = 3
 
 // followerAddresses returns the addresses to try for a follower, the configured ones first.
 func (d *Dialer) followerAddresses(leaderAddress string) []string {
-	discovered := d.Endpoints.Discovered()
-	list := slices.Concat(shuffled(d.Endpoints.Configured()), shuffled(discovered))
-	list = slices.DeleteFunc(list, func(address string) bool { return address == leaderAddress })
-	if d.Endpoints.MayBeBalancer(leaderAddress) && len(discovered) > 1 {
-		return append(slices.Repeat([]string{leaderAddress}, balancerTries), list...)
+	others := func(list []string) []string {
+		return slices.DeleteFunc(shuffled(list), func(address string) bool { return address == leaderAddress })
 	}
-	return list
+	list, discovered := others(d.Endpoints.Configured()), d.Endpoints.Discovered()
+	if d.Endpoints.MayBeBalancer(leaderAddress) && len(discovered) > 1 {
+		list = append(list, slices.Repeat([]string{leaderAddress}, balancerTries)...)
+	}
+	return append(list, others(discovered)...)
 }
 
 // watchFollower watches one server, on a connection of its own.
