@@ -107,6 +107,7 @@ func TestSlowClientHidesNoHang(t *testing.T) {
 			for n := int64(1); n > 0; a.unread.Add(n) { // as the kernel does for a process that hangs
 				n, _ = io.CopyN(io.Discard, req.Body, 1)
 			}
+			<-a.process.Load().ctx.Done() // it stays hung if the agent aborts the request
 		}
 		conn, err := l.dialFrom("user")(l.Context(), "", a.start().config.Listen)
 		if err != nil {
