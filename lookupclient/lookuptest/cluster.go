@@ -28,8 +28,9 @@ type Config struct {
 	MemberTTL time.Duration
 }
 
-// Cluster is a running test cluster. Its methods fail the test on error and, except for Now, are
-// not safe for concurrent use. The cluster shuts down when the test ends.
+// Cluster is a running test cluster. Its methods fail the test on error. Now and the methods that
+// cut, heal, pause or resume hosts may be called from any goroutine, such as a timer's. The others
+// are not safe for concurrent use. The cluster shuts down when the test ends.
 type Cluster struct {
 	t       testing.TB
 	begin   time.Time
@@ -40,6 +41,7 @@ type Cluster struct {
 	members map[string]*lookupclient.Member
 	closed  sync.Once
 
+	mu     sync.Mutex // guards the fields below
 	hosts  []string
 	cut    map[[2]string]bool // keyed by the sorted pair of host names
 	paused map[string]bool
@@ -109,10 +111,11 @@ func (c *Cluster) Config(host string) lookupclient.Config {
 
 // dial returns the dial function of a host, adding the host if it is new.
 func (c *Cluster) dial(host string) func(context.Context, string) (net.Conn, error) {
-	if !slices.Contains(c.hosts, host) {
-		c.hosts = append(c.hosts, host)
-		c.applyFaults()
-	}
+	c.changeFaults(func() {
+		if !slices.Contains(c.hosts, host) {
+			c.hosts = append(c.hosts, host)
+		}
+	})
 	return c.servers.Network.Host(host).Dial
 }
 
@@ -182,7 +185,7 @@ func (c *Cluster) WaitLeader() string {
 	c.t.Helper()
 	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		for _, s := range c.servers.Servers {
-			if s.Node != nil && !c.paused[s.Name] && s.Node.Leads() {
+			if s.Node != nil && !c.isPaused(s.Name) && s.Node.Leads() {
 				return s.Name
 			}
 		}

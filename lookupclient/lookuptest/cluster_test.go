@@ -224,3 +224,19 @@ func TestOpen_Failures(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A timer may end a fault while the test waits in a call. The race detector checks the accesses.
+func TestCluster_HealFromTimer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := lookuptest.Start(t, lookuptest.Config{Servers: 1})
+		c.Pause("s1")
+		begin := c.Now()
+		time.AfterFunc(time.Second, c.Heal)
+		time.AfterFunc(time.Second, func() { c.Resume("s1") })
+		client := c.NewClient("late")
+		c.WaitLeader()
+		if _, err := client.Lookup(within(t), cart); !errors.Is(err, lookupclient.ErrNotPlaced) || c.Now()-begin < time.Second {
+			t.Errorf("Lookup = %v after %v, want ErrNotPlaced after the pause", err, c.Now()-begin)
+		}
+	})
+}

@@ -17,7 +17,7 @@ func (c *Cluster) Kill(server string) {
 	c.t.Helper()
 	if s := c.server(server); s.Node != nil {
 		s.Kill()
-		c.applyFaults() // s.Kill cuts and then heals the server's links, so restore the faults
+		c.changeFaults(func() {}) // s.Kill cuts and then heals the server's links, so restore the faults
 	}
 }
 
@@ -33,16 +33,14 @@ func (c *Cluster) Restart(server string) {
 func (c *Cluster) Pause(host string) {
 	c.t.Helper()
 	c.requireHosts(host)
-	c.paused[host] = true
-	c.applyFaults()
+	c.changeFaults(func() { c.paused[host] = true })
 }
 
 // Resume undoes [Cluster.Pause].
 func (c *Cluster) Resume(host string) {
 	c.t.Helper()
 	c.requireHosts(host)
-	delete(c.paused, host)
-	c.applyFaults()
+	c.changeFaults(func() { delete(c.paused, host) })
 }
 
 // Cut partitions two hosts (servers, client hosts or members) in both directions. As with TCP, data
@@ -50,8 +48,7 @@ func (c *Cluster) Resume(host string) {
 func (c *Cluster) Cut(a, b string) {
 	c.t.Helper()
 	c.requireHosts(a, b)
-	c.cut[pair(a, b)] = true
-	c.applyFaults()
+	c.changeFaults(func() { c.cut[pair(a, b)] = true })
 }
 
 // CutMember partitions a member from all servers. The member stops its activations when its lease
@@ -68,16 +65,16 @@ func (c *Cluster) HealMember(name string) {
 	c.t.Helper()
 	c.requireHosts(name)
 	for _, s := range c.Servers() {
-		delete(c.cut, pair(name, s))
+		c.changeFaults(func() { delete(c.cut, pair(name, s)) })
 	}
-	c.applyFaults()
 }
 
 // Heal undoes every Cut and Pause.
 func (c *Cluster) Heal() {
-	clear(c.cut)
-	clear(c.paused)
-	c.applyFaults()
+	c.changeFaults(func() {
+		clear(c.cut)
+		clear(c.paused)
+	})
 }
 
 // ExpireMember ends a member's incarnation, as an operator would. It waits until the member has
@@ -105,6 +102,8 @@ func (c *Cluster) ExpireMember(name string) {
 // requireHosts fails the test if any of the hosts does not exist.
 func (c *Cluster) requireHosts(hosts ...string) {
 	c.t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for _, h := range hosts {
 		if !slices.Contains(c.hosts, h) {
 			c.t.Fatalf("lookuptest: unknown host %q: must be one of %v", h, c.hosts)
@@ -115,8 +114,19 @@ func (c *Cluster) requireHosts(hosts ...string) {
 // pair returns the two names, sorted.
 func pair(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
 
-// applyFaults updates every network link to match c.cut and c.paused.
-func (c *Cluster) applyFaults() {
+// isPaused reports whether a host is paused.
+func (c *Cluster) isPaused(host string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.paused[host]
+}
+
+// changeFaults calls change with c.mu held, and then updates every network link to match c.cut and
+// c.paused.
+func (c *Cluster) changeFaults(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
 	for _, a := range c.hosts {
 		for _, b := range c.hosts {
 			if a != b {
