@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/berth/berth/internal/underrace"
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/judge"
@@ -57,7 +58,12 @@ type Wait struct {
 
 // realTimeLimit limits a run in real time, because virtual time does not advance while goroutines
 // keep each other busy.
-const realTimeLimit = 5 * time.Minute
+func realTimeLimit() time.Duration {
+	if underrace.On {
+		return 30 * time.Minute
+	}
+	return 5 * time.Minute
+}
 
 // shutdownTimeout is how long servers and members may take to shut down, in virtual time.
 const shutdownTimeout = 30 * time.Second
@@ -65,7 +71,8 @@ const shutdownTimeout = 30 * time.Second
 // Run executes a plan in its own synctest bubble and checks the history.
 func Run(t *testing.T, p Plan) *Outcome {
 	t.Helper()
-	watchdog := time.AfterFunc(realTimeLimit, func() { panic(fmt.Sprintf("seed %d is still running after %v", p.Seed, realTimeLimit)) })
+	limit := realTimeLimit()
+	watchdog := time.AfterFunc(limit, func() { panic(fmt.Sprintf("seed %d is still running after %v", p.Seed, limit)) })
 	defer watchdog.Stop()
 	if seeded != nil {
 		seeded(true, p.Seed)
