@@ -106,7 +106,7 @@ func TestExceptionsAreDocumented(t *testing.T) {
 // compare runs send against the bare application and along each path, and reports the differences.
 func compare(t *testing.T, bare string, paths []path, x exchange, send func(address string) observation) {
 	t.Helper()
-	want, ok := x.outrunReset(send, bare, nil)
+	want, ok := x.outrunReset(send, path{address: bare}, nil)
 	if !ok {
 		return
 	}
@@ -123,7 +123,7 @@ func compare(t *testing.T, bare string, paths []path, x exchange, send func(addr
 		if !p.agent {
 			want["key"], _ = url.PathUnescape(x.key)
 		}
-		got, ok := x.outrunReset(send, p.address, tolerated)
+		got, ok := x.outrunReset(send, p, tolerated)
 		if diff := differences(got, want, tolerated); ok && diff != "" {
 			t.Errorf("%s of %v:\n%s%+v", p.name, x.site, diff, x)
 		}
@@ -133,10 +133,10 @@ func compare(t *testing.T, bare string, paths []path, x exchange, send func(addr
 const resetQuote = "the reset can cut the response, or turn it into status 502"
 
 // outrunReset calls send, and repeats an early response that was cut: see resetQuote. That is a race,
-// so an exchange that is cut every time counts. It reports false for the one that may always lose.
-func (x exchange) outrunReset(send func(string) observation, address string, tolerated []string) (seen observation, ok bool) {
+// so an exchange that is cut every time counts. It reports false for those that may always lose.
+func (x exchange) outrunReset(send func(string) observation, p path, tolerated []string) (seen observation, ok bool) {
 	for range 5 {
-		seen = send(address)
+		seen = send(p.address)
 		status, err := strconv.Atoi(seen["status"])
 		lost := err != nil || status == http.StatusBadGateway
 		responseCut := seen["response body"] == "broken" && x.ending != handlerAborts
@@ -147,7 +147,11 @@ func (x exchange) outrunReset(send func(string) observation, address string, tol
 		}
 	}
 	// echo's Decompress replaces the body. net/http then overlooks a long rest, and closes without a delay.
-	return seen, !(x.site.name == "echo" && x.content == gzipText && x.size > 256<<10)
+	overlooksRest := x.site.name == "echo" && x.content == gzipText && x.size > 256<<10
+	// An owner responds over HTTP/2 without waiting for the body. TimeoutHandler has no Unwrap, so the
+	// forwarder cannot make net/http delay the close, and the client fails to write its next chunk.
+	lacksUnwrap := inMiddleware(x, p, "timeout") && p.secure && x.chunked
+	return seen, !overlooksRest && !lacksUnwrap
 }
 
 func tolerance(x exchange, p path) (facts []string, supported bool) {
