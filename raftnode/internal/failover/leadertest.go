@@ -11,8 +11,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
-// testInterval is the time between two tests of a working leader: a fifth of the default member lease.
-func (c *Config) testInterval() time.Duration { return max(c.Election, time.Second) }
+// testInterval is the time between two tests of a working leader.
+const testInterval = time.Second
 
 // testTimeout is how long a leader may fail to respond or to commit. The extra second covers two
 // retransmissions by TCP.
@@ -27,6 +27,10 @@ type leaderTest struct {
 	failure     atomic.Pointer[testFailure] // nil if the last test passed
 	unreached   atomic.Uint64               // the term whose leader did not respond to the last test, for any reason
 	failed      chan struct{}               // size one; signals a failure
+	// used is the stall that the leader of usedTerm reported in the last test, if it passed. A stall and
+	// calls that then hang share one timeout. Only run uses these fields.
+	used     time.Duration
+	usedTerm uint64
 }
 
 type testFailure struct {
@@ -45,14 +49,15 @@ func (l *leaderTest) result(term uint64) cause {
 // run tests each leader until ctx ends.
 func (l *leaderTest) run(ctx context.Context) {
 	c := &l.config
-	for wait := c.testInterval(); ctxtime.Wait(ctx, wait); {
-		wait = c.testInterval()
+	for wait := testInterval; ctxtime.Wait(ctx, wait); {
+		wait = testInterval
 		var why cause
 		contact, current := c.Transport.Contact()
 		if current && !l.isSuspected(contact.Term) && slices.Contains(c.Voters(), c.Server) {
 			why, wait = l.test(ctx, contact)
 		} else {
 			l.unreached.Store(noTerm)
+			l.used = 0
 		}
 		if why == "" {
 			l.failure.Store(nil)
@@ -69,10 +74,15 @@ func (l *leaderTest) run(ctx context.Context) {
 // test returns why the leader has failed, or "", and the time until the next test.
 func (l *leaderTest) test(ctx context.Context, contact rafttransport.Contact) (why cause, next time.Duration) {
 	c, leader := &l.config, contact.Leader
+	timeout := c.testTimeout()
+	if l.usedTerm == contact.Term {
+		timeout = max(timeout-l.used, c.callTimeout())
+	}
+	l.used = 0
 	begin := time.Now()
-	stalled, err := l.call(ctx, leader)
+	stalled, err := l.call(ctx, leader, timeout)
 	// If the timeout is late, this process was paused or starved, and the response may be unread.
-	paused := time.Since(begin) > c.testTimeout()+c.callTimeout()
+	paused := time.Since(begin) > timeout+c.callTimeout()
 	if err != nil && !paused {
 		l.unreached.Store(contact.Term)
 	} else {
@@ -80,7 +90,8 @@ func (l *leaderTest) test(ctx context.Context, contact rafttransport.Contact) (w
 	}
 	switch {
 	case err == nil && stalled < c.testTimeout():
-		return "", min(c.testInterval(), c.testTimeout()-stalled)
+		l.used, l.usedTerm = stalled, contact.Term
+		return "", min(testInterval, c.testTimeout()-stalled)
 	case err == nil:
 		return stall, c.callTimeout()
 	case !paused && l.reachesMajority(ctx, leader):
@@ -89,9 +100,9 @@ func (l *leaderTest) test(ctx context.Context, contact rafttransport.Contact) (w
 	return "", 0
 }
 
-// call calls the leader until it responds or the test's timeout expires.
-func (l *leaderTest) call(ctx context.Context, leader string) (stalled time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(ctx, l.config.testTimeout())
+// call calls the leader until it responds or timeout expires.
+func (l *leaderTest) call(ctx context.Context, leader string, timeout time.Duration) (stalled time.Duration, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		stalled, err = l.config.Peers.TestLeader(ctx, leader)

@@ -41,7 +41,7 @@ func (m *StallMeter) Measure() time.Duration {
 	case !pending || commit != m.commit:
 		m.stalled = 0
 	case m.waiting && waiting:
-		m.stalled += min(time.Since(m.at), m.config.testInterval()) // a longer gap may be a pause
+		m.stalled += min(time.Since(m.at), testInterval) // a longer gap may be a pause
 	}
 	m.at, m.commit = time.Now(), commit
 	m.waiting = waiting
@@ -59,5 +59,5 @@ func (m *StallMeter) FailedWithin(d time.Duration) bool {
 // JustFailed reports whether this server has failed as the leader so recently that its own test of the
 // successor may have no result yet.
 func (m *StallMeter) JustFailed() bool {
-	return m.FailedWithin(m.config.testInterval() + 2*m.config.testTimeout())
+	return m.FailedWithin(testInterval + 2*m.config.testTimeout())
 }

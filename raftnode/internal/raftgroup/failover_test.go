@@ -151,3 +151,48 @@ func TestFailover_StalledLeaderWithOldFollower(t *testing.T) {
 		}
 	}, grouptest.WithConfig(func(c *raftgroup.Config) { c.Peers = mixedPeers{peers, c.Server, &old} }))
 }
+
+// hangingPeers is one server's view of a cluster in which the tests of the server named deaf hang.
+type hangingPeers struct {
+	*directPeers
+	self string
+	deaf *atomic.Value
+}
+
+func (p hangingPeers) TestLeader(ctx context.Context, server string) (time.Duration, error) {
+	if p.deaf.Load() == p.self {
+		<-ctx.Done()
+		return 0, ctx.Err()
+	}
+	return p.directPeers.TestLeader(ctx, server)
+}
+
+// A link that drops large packets first stops the leader's commits, and may block a follower's
+// connection at any later time. The two failures share one timeout.
+func TestFailover_StalledLeaderStopsResponding(t *testing.T) {
+	for _, timing := range []raftgroup.Timing{raftgroup.WAN, raftgroup.LAN} {
+		// The test's timeout, an interval to notice each failure, and the election.
+		limit := timing.Election + time.Second + 2*time.Second + timing.Election/2
+		for delay := time.Duration(0); delay < limit; delay += 400 * time.Millisecond {
+			var deaf atomic.Value
+			peers := &directPeers{}
+			grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+				begin := time.Now()
+				first := c.Leader(nil)
+				peers.support(c.Nodes...)
+				time.Sleep(time.Until(begin.Add(20*time.Second + time.Millisecond))) // just after a test
+				first.MustPropose(grouptest.Join("m1"))
+				c.Rules.Add(&grouptest.Rule{From: first.Name, Kinds: []raftgroup.Message{"append"}, Drop: true})
+				var proposal sync.WaitGroup
+				defer proposal.Wait()
+				proposal.Go(func() { _, _ = first.Propose(grouptest.Join("m2")) })
+				stalled, follower := time.Now(), c.Others(first)[0].Name
+				defer time.AfterFunc(delay, func() { deaf.Store(follower) }).Stop()
+				c.Leader(first)
+				if took := time.Since(stalled); took > limit {
+					t.Errorf("election timeout %v, calls hang after %v: a new leader after %v, want at most %v", timing.Election, delay, took, limit)
+				}
+			}, grouptest.WithConfig(func(c *raftgroup.Config) { c.Timing, c.Peers = timing, hangingPeers{peers, c.Server, &deaf} }))
+		}
+	}
+}
