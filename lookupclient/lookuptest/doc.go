@@ -15,8 +15,7 @@
 // server (s1, s2, …), client and member is a named host on that network. A test can partition and
 // reconnect hosts, and kill a server and restart it from its data directory.
 //
-// Because the servers are real, a module that imports this package must stay on
-// github.com/hashicorp/raft-boltdb/v2 v2.3.0. Package raftnode explains why v2.3.1 does not build.
+// Because the servers are real, this package has the requirements of package raftnode.
 //
 // # Virtual time
 //

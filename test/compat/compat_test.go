@@ -32,6 +32,7 @@ var checks = []struct {
 	{"rendering", "0.3.0", checkRendering},
 	{"records", "0.4.0", checkRecords},
 	{"revocation", "0.4.0", checkRevocation},
+	{"service", firstServiceRelease, checkService},
 }
 
 func TestCompat(t *testing.T) {

@@ -7,13 +7,15 @@
 // The tests import nothing from berth. They build both versions and observe them from outside.
 // Most checks turn a version into a set of facts, such as "berth lookup takes -o", and fail if the
 // release has a fact that the tree lacks. The releases' sources are kept in berth-compat in the
-// user's cache directory, and the builds in .ci/cache/compat.
+// user's cache directory, and the builds in .ci/cache/compat. All versions build with the tree's
+// hashicorp/raft.
 //
 // # Checks
 //
 //   - api: apidiff finds no incompatible change in an importable package, or in an internal type
 //     that one exposes. The modules in modules.txt count too. Each must also build with the version
-//     of berth that its go.mod requires, which `make modules` raises to the last commit.
+//     of berth that its go.mod requires. That version must include the last release, and `make modules`
+//     raises it to the last commit. A program with the client and memberlist must build.
 //   - proto: every message, field, enum value, RPC and HTTP binding is the same on the wire and in
 //     JSON.
 //   - flags: every command, alias, flag, variable and configuration key remains, has the same
@@ -37,6 +39,8 @@
 //   - rendering: every field that the release's chart renders keeps its value.
 //   - records: each version reads the other's run records and history files.
 //   - revocation: servers of both versions share their CRLs.
+//   - service: the README's counter of 0.5.0, built with each version, forwards requests to the other
+//     and continues its rows in table berth_state.
 //   - strict: berth status --strict accepts a short lease.
 //   - routers: the last release's own external tests of httproute and grpcroute pass.
 //   - behavior: in each situation of situations_test.go, the agent gets right whatever the agent of

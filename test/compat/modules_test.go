@@ -56,3 +56,44 @@ func requiredCommit(t *testing.T, goMod []byte) string {
 	t.Fatal("it requires no version of berth; run `make modules`")
 	return ""
 }
+
+// Users of a nested module get the berth that it requires, unless they select one themselves.
+func TestModules_RequireLastRelease(t *testing.T) {
+	_, tree := loadVersions(t)
+	release := tree.previous
+	for _, dir := range nestedModules(t) {
+		required := requiredCommit(t, read(t, filepath.Join(repository, dir, "go.mod")))
+		if exec.Command("git", "merge-base", "--is-ancestor", release.commit, required).Run() != nil {
+			t.Errorf("%s requires commit %.12s, which lacks fixes of %s; run `make modules`", dir, required, release.name)
+		}
+	}
+}
+
+const memberlistProgram = `package main
+
+import (
+	_ "github.com/hashicorp/memberlist"
+	_ "github.com/berth/berth/lookupclient"
+)
+
+func main() {}
+`
+
+// memberlist and hashicorp/raft both depend on go-metrics, whose versions have different packages.
+// docs/install.md gives these commands.
+func TestModules_BuildWithMemberlist(t *testing.T) {
+	for version, tidy := range map[string][]string{
+		"v0.5.3": {"mod", "tidy"},
+		"v0.7.0": {"mod", "tidy", "-e"},
+	} {
+		t.Run(version, func(t *testing.T) {
+			dir := t.TempDir()
+			must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(memberlistProgram), 0o600))
+			goTool(t, dir, "mod", "init", "example.com/program")
+			goTool(t, dir, "mod", "edit", "-require", module+"@v0.0.0", "-replace", module+"="+abs(t, repository))
+			goTool(t, dir, "get", "github.com/hashicorp/memberlist@"+version, ".")
+			goTool(t, dir, tidy...)
+			goTool(t, dir, "build", "-o", os.DevNull, ".")
+		})
+	}
+}

@@ -29,7 +29,8 @@ func loadVersions(t *testing.T) (releases []*version, tree *version) {
 		if len(fields) != 2 || !semver.IsValid("v"+fields[0]) {
 			t.Fatalf("releases.txt: got %q, want a version and a commit", line)
 		}
-		previous = &version{name: fields[0], commit: fields[1], src: sourceOf(t, fields[1]), bin: abs(t, filepath.Join(binDir, fields[0])), previous: previous}
+		name, commit := fields[0], fields[1]
+		previous = &version{name: name, commit: commit, src: sourceOf(t, commit), bin: abs(t, filepath.Join(binDir, name)), previous: previous}
 		releases = append(releases, previous)
 	}
 	if len(releases) == 0 {
@@ -71,13 +72,16 @@ func (v *version) berth() string  { return filepath.Join(v.bin, "berth") }
 func (v *version) client() string { return filepath.Join(v.bin, "client") }
 func (v *version) probe() string  { return filepath.Join(v.bin, "probe") }
 
-// build makes berth, testdata/client with this version's library, the flag probe, and the export
-// data of all packages that users can import.
+// build makes berth, testdata/client and the counter with this version's library, the flag probe,
+// and the export data of all packages that users can import.
 func (v *version) build(t *testing.T) {
 	must(t, os.MkdirAll(v.bin, 0o755))
 	v.goBuild(t, v.berth(), "./cmd/berth")
 	v.goBuild(t, v.client(), v.files(t, "testdata/client/*.go")...)
 	v.goBuild(t, v.probe(), "-modfile", probeModFile(t, v), "./cmd/berth")
+	if v.atLeast(firstServiceRelease) {
+		v.buildCounter(t)
+	}
 	const format = `{{if and .Export (ne .Name "main")}}{{.ImportPath}} {{.Export}}{{end}}`
 	for _, dir := range append([]string{"."}, nestedModules(t)...) {
 		if _, err := os.Stat(filepath.Join(v.src, dir, "go.mod")); err == nil {
@@ -96,13 +100,14 @@ func goTool(t *testing.T, dir string, args ...string) []byte {
 	return output(t, exec.Command("go", append([]string{"-C", dir}, args...)...))
 }
 
-// sourceOf returns a directory with a commit's files. The path is the same for every clone, because
-// it is part of the key of Go's build cache.
+// sourceOf returns a directory with a commit's files, which build with the tree's hashicorp/raft. The
+// path is the same for every clone, because it is part of the key of Go's build cache.
 func sourceOf(t *testing.T, commit string) string {
 	cache, err := os.UserCacheDir()
 	must(t, err)
 	dir := filepath.Join(cache, "berth-compat", commit[:7])
 	must(t, extract(repository, commit, dir))
+	output(t, exec.Command(filepath.Join(repository, ".ci/scripts/pin-raft"), dir))
 	return dir
 }
 
