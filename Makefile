@@ -299,7 +299,7 @@ jepsen: build ## Faults: run all fault scenarios on simulated and real clusters,
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --seed $(SEED) --store .ci/faults)
 
 sites: build ## Faults: check that leases and locks last and calls resume, in every site and cluster size: 19 runs, root, Linux; SITES=region SIZES=3 runs fewer
-	./bin/berth fault run failovers glitches planned-steps --site $(SITES) --cluster-size $(SIZES) --at-once 2 --duration 2s --seed $(SEED) --store .ci/faults
+	./bin/berth fault run failovers glitches planned-steps --site $(SITES) --cluster-size $(SIZES) --duration 2s --seed $(SEED) --store .ci/faults
 	./bin/berth fault run slow-failover --duration 2s --seed $(SEED) --store .ci/faults
 
 soak: build ## Faults: repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round

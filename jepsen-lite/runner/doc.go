@@ -21,7 +21,7 @@
 // their capacity without needing a large machine. The run fails if a member loses its lease, the
 // leader or the term changes, no placement is shed, none succeeds during a flood, or new ones do not
 // succeed within 6 s after it. A machine that is short of CPU also costs leases, so this scenario
-// runs last and alone.
+// is one of those that run alone: see [Scenario.Exclusive].
 //
 // A run has at most one incident (see package incident). It lasts for the run's duration, but at
 // least 12 s and at most 5 minutes. Backoffs need about a minute to outgrow the limit on recovery.

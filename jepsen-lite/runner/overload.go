@@ -20,11 +20,6 @@ const (
 	floodRecovery = 6 * time.Second
 )
 
-// Exclusive reports whether the scenario must not share the machine with other runs. A flood fails
-// the run if any lease is lost, and other runs can keep a member or a server off the processors for
-// longer than a lease allows.
-func (s *Scenario) Exclusive() bool { return s.overloads() }
-
 var _ nemesis.Overloader = (*cluster)(nil)
 
 // Overload floods the cluster with placements for duration d, and checks the result as

@@ -78,6 +78,15 @@ func (s *Scenario) Tier() int {
 	return 2
 }
 
+// Exclusive reports whether the scenario must not share the machine with other runs, because it
+// judges times. Other runs can keep a member or a server off the processors for longer than a lease
+// or a time limit allows, and the run would then fail although berth is right.
+func (s *Scenario) Exclusive() bool {
+	keepsLeases := s.Available || s.overloads()
+	recoversInTime := s.Incident != "" || s.hasAgents()
+	return keepsLeases || recoversInTime
+}
+
 // needsShaping reports whether the scenario has latency, or link faults other than cuts.
 func (s *Scenario) needsShaping() bool {
 	return s.inSite() || slices.ContainsFunc(s.Faults, nemesis.Fault.Shapes)

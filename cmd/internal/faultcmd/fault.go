@@ -46,7 +46,7 @@ also 1 if a run missed a time limit while the machine was too slow to judge it.`
 	f.StringSliceVar(&run.where.sizes, "cluster-size", nil, "with --site, run with each of these numbers of servers: 3, 5 (default: that of the scenario)")
 	cli.SetSyntax(f, cli.Words, "cluster-size")
 	f.BoolVar(&run.all, "all", false, "run every scenario")
-	f.IntVar(&run.parallel, "at-once", 1, "number of concurrent runs; each run's log is printed when it finishes")
+	f.IntVar(&run.parallel, "at-once", 1, "number of concurrent runs, except those that judge times; each run's log is printed when it finishes")
 	cli.AddAlias(f, "at-once", "parallel")
 	f.DurationVar(&run.repeatFor, "for", 0, "repeat the scenarios for this long, each round with the next seed")
 	f.StringVar(&run.config.Root, "store", "berth-faults", "parent directory of the run directories")

@@ -55,18 +55,15 @@ func (f *runCmd) runParallel(ctx context.Context, scenarios []runner.Scenario) [
 	return ran
 }
 
-// schedule calls run with the index of each scenario, at most parallel at a time. Scenarios that need
-// a responsive machine share it only with each other. Those that need it to themselves come last.
+// schedule calls run with the index of each scenario, at most parallel at a time. Scenarios that
+// judge times come last, and run alone.
 func schedule(scenarios []runner.Scenario, parallel int, run func(i int)) {
-	var busy, light, exclusive []int
+	var shared, exclusive []int
 	for i, s := range scenarios {
-		switch {
-		case s.Exclusive():
+		if s.Exclusive() {
 			exclusive = append(exclusive, i)
-		case s.Available:
-			light = append(light, i)
-		default:
-			busy = append(busy, i)
+		} else {
+			shared = append(shared, i)
 		}
 	}
 	runAll := func(indexes []int, limit int) {
@@ -77,8 +74,7 @@ func schedule(scenarios []runner.Scenario, parallel int, run func(i int)) {
 		}
 		_ = group.Wait() // no function returns an error
 	}
-	runAll(busy, parallel)
-	runAll(light, parallel)
+	runAll(shared, parallel)
 	runAll(exclusive, 1)
 }
 

@@ -1,6 +1,7 @@
 package faultcmd
 
 import (
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -9,7 +10,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/runner"
 )
 
-func TestSchedule_OverloadRunsAlone(t *testing.T) {
+func TestSchedule_TimedScenariosRunAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		scenarios := runner.Scenarios()
 		var running atomic.Int32
@@ -25,7 +26,7 @@ func TestSchedule_OverloadRunsAlone(t *testing.T) {
 			least, most := int32(1), int32(3)
 			if i == 0 {
 				least = 3
-			} else if s.Name == "overload" {
+			} else if s.Available || s.Incident != "" || slices.Contains([]string{"overload", "agents", "agent-hooks"}, s.Name) {
 				most = 1
 			}
 			if got := concurrent[i]; got < least || got > most {
