@@ -5,36 +5,31 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"os/signal"
-	"regexp"
-	"strings"
 	"syscall"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
-	"github.com/berth/berth/placement"
+	"github.com/berth/berth/lookupclient/peertls"
 )
 
 const (
-	listenDefault = "127.0.0.1:8080"
-	cacheDefault  = 100_000
-	joinTimeout   = 30 * time.Second
-	stopTimeout   = 30 * time.Second
+	joinTimeout = 30 * time.Second
+	stopTimeout = 30 * time.Second
 )
 
 // Run listens, joins the cluster, and serves until ctx is done or the process gets SIGINT or SIGTERM.
-// It then releases the identities while it still forwards requests, ends relayed streams, stops the
-// server, and returns nil. A second signal ends the process.
+// It then fails /readyz, releases the identities, keeps forwarding requests for ShutdownDelay, ends
+// relayed streams, stops the server, and returns nil. A second signal ends the process.
 //
-// Joining may take 30s, and stopping 30s more than Member.Linger. Run returns an error after those
-// times, if the server fails, or if the member stops by itself. For invalid settings, the error is
-// [lookupclient.ErrInvalid]. Like [http.ServeMux], Run panics if a pattern is malformed.
+// Joining may take 30s, and stopping 30s more than Member.Linger and ShutdownDelay. Run returns an
+// error after those times, if the server fails, or if the member stops by itself. For invalid settings,
+// the error is [lookupclient.ErrInvalid]. Like [http.ServeMux], Run panics if a pattern is malformed.
 func (s *Service) Run(ctx context.Context) error {
 	if s.started.Swap(true) {
 		return fmt.Errorf("%w: a Service can run only once", lookupclient.ErrInvalid)
@@ -42,87 +37,113 @@ func (s *Service) Run(ctx context.Context) error {
 	if err := s.validate(); err != nil {
 		return fmt.Errorf("%w: %w", lookupclient.ErrInvalid, err)
 	}
-	ctx, stopSignals := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	defer stopSignals()
-	context.AfterFunc(ctx, stopSignals)
+	running, stopRunning := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stopRunning()
+	context.AfterFunc(running, stopRunning) // a second signal then has its default effect
 
-	listener, err := net.Listen("tcp", cmp.Or(s.Listen, listenDefault))
+	client, config, err := s.openClient()
 	if err != nil {
-		return err
-	}
-	defer listener.Close()
-	config := s.clientConfig()
-	client, err := lookupclient.Open(config)
-	if err != nil {
-		return err
+		return fmt.Errorf("%w: %w", lookupclient.ErrInvalid, err)
 	}
 	defer client.Close()
-	member := s.Member
-	member.Address = cmp.Or(member.Address, listener.Addr().String())
-	member.Name = cmp.Or(member.Name, defaultName(member.Address))
-	if err := s.join(ctx, client, member); err != nil {
+	trust, err := s.openTrust(config)
+	if err != nil {
+		return fmt.Errorf("%w: %w", lookupclient.ErrInvalid, err)
+	}
+	ports, err := s.listen(trust)
+	if err != nil {
+		return err
+	}
+	defer ports.close()
+	health := &health{running: running}
+	if ports.admin != nil {
+		ports.serve(ports.admin, adminHandler(health, s.Metrics)) // a probe must not wait for the join
+	}
+
+	memberConfig := s.Member
+	memberConfig.Address = cmp.Or(memberConfig.Address, ports.peer.listener.Addr().String())
+	memberConfig.Name = cmp.Or(memberConfig.Name, defaultName(memberConfig.Address))
+	if err := s.join(running, s.newRouter(client, trust), memberConfig); err != nil {
 		return err
 	}
 	router := s.Router()
 	defer router.Member.Close()
 
-	server := cmp.Or(s.Server, &http.Server{ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute})
-	server.Handler = s.handler()
-	config.Logger.Info("serving", "member", string(member.Name), "url", router.Scheme+"://"+router.Member.Address())
-	return s.serve(ctx, server, s.Trust.Listener(listener))
-}
-
-func (s *Service) clientConfig() lookupclient.Config {
-	c := s.Client
-	if servers := os.Getenv("BERTH_SERVER"); len(c.Servers) == 0 && servers != "" {
-		c.Servers = strings.Split(servers, ",")
+	health.member.Store(router.Member) // the ports already queue connections
+	s.serveRequests(running, ports, trust)
+	peerURL := router.Scheme + "://" + router.Member.Address()
+	if s.PeerListen == "" {
+		config.Logger.Info("serving", "member", string(memberConfig.Name), "url", peerURL)
+	} else {
+		config.Logger.Info("serving", "member", string(memberConfig.Name), "listen", ports.public.listener.Addr().String(), "peer_url", peerURL)
 	}
-	c.Cache = cmp.Or(c.Cache, cacheDefault)
-	c.Logger = cmp.Or(c.Logger, slog.Default())
-	return c
+
+	var delay time.Duration // after a failure, the process cannot be relied on to forward
+	select {
+	case <-running.Done():
+		delay = s.ShutdownDelay
+	case err = <-ports.failed:
+	case <-router.Member.Done():
+	}
+	stopRunning()
+	return errors.Join(err, s.stop(context.WithoutCancel(ctx), ports, delay))
 }
 
-// join starts the member, and sets the router.
-func (s *Service) join(ctx context.Context, client *lookupclient.Client, config lookupclient.MemberConfig) (err error) {
+// newRouter returns a router without a member, whose transport suits the other processes' ports.
+func (s *Service) newRouter(client *lookupclient.Client, trust *peertls.Trust) httproute.Router {
 	router := httproute.Router{Client: client, Scheme: "https"}
 	switch {
-	case s.Trust != nil:
-		router.Transport = s.Trust.Transport()
-	case s.Server != nil && s.Server.TLSConfig != nil:
+	case trust != nil:
+		router.Transport = trust.Transport()
+	case s.servesHTTPS():
 		router.Transport = httproute.NewTransport(s.Server.TLSConfig)
 	default:
 		router.Scheme = "http"
 	}
+	return router
+}
+
+// join starts the member, and sets the router.
+func (s *Service) join(ctx context.Context, router httproute.Router, config lookupclient.MemberConfig) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	// A canceled Join waits for the callbacks, so they then get a router without a member.
 	s.router.Store(new(router))
 	s.joining.Add(1)
 	context.AfterFunc(ctx, s.joining.Done)
-	router.Member, err = client.Join(ctx, config)
+	router.Member, err = router.Client.Join(ctx, config)
 	s.router.Store(&router)
 	return err
 }
 
-func (s *Service) serve(ctx context.Context, server *http.Server, listener net.Listener) (err error) {
-	defer server.Close()
-	failed := make(chan error, 1)
-	go func() {
-		if server.TLSConfig != nil {
-			failed <- server.ServeTLS(listener, "", "")
-		} else {
-			failed <- server.Serve(listener)
+// serveRequests starts the servers for clients and for the other processes.
+func (s *Service) serveRequests(running context.Context, p *ports, trust *peertls.Trust) {
+	serve := func(at *port, handler http.Handler) {
+		if s.ShutdownDelay > 0 {
+			handler = httpproxy.CloseAfter(running, handler)
 		}
-	}()
-	member := s.Router().Member
-	select {
-	case <-ctx.Done():
-	case err = <-failed:
-	case <-member.Done():
+		p.serve(at, handler)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Member.Linger+stopTimeout)
+	if s.PeerListen == "" {
+		serve(p.public, s.application(trust))
+		return
+	}
+	handlers := s.newSplitHandlers(trust)
+	serve(p.public, http.HandlerFunc(handlers.servePublic))
+	serve(p.peer, http.HandlerFunc(handlers.servePeer))
+}
+
+// stop shuts the process down gracefully. It forwards requests until the last step.
+func (s *Service) stop(ctx context.Context, p *ports, delay time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, s.Member.Linger+delay+stopTimeout)
 	defer cancel()
-	return errors.Join(err, leave(ctx, member), s.Router().Shutdown(ctx), server.Shutdown(ctx))
+	router := s.Router()
+	leaveErr := leave(ctx, router.Member)
+	// Load balancers must notice that /readyz fails, and other processes that the identities have
+	// moved. Closing a port resets the requests that are arriving at it.
+	ctxtime.Sleep(ctx, delay)
+	streamsErr := router.Shutdown(ctx)
+	return errors.Join(leaveErr, streamsErr, p.shutdown(ctx))
 }
 
 // leave makes the member leave, or returns why it has stopped.
@@ -133,20 +154,4 @@ func leave(ctx context.Context, member *lookupclient.Member) error {
 	default:
 		return member.Leave(ctx)
 	}
-}
-
-var notInName = regexp.MustCompile("[^A-Za-z0-9.]+")
-
-// defaultName returns a member name that differs between processes, and is the same after a restart.
-func defaultName(address string) placement.MemberID {
-	host, port, _ := net.SplitHostPort(address) // Join rejects a malformed address
-	if host == "" || net.ParseIP(host).IsUnspecified() {
-		host, _ = os.Hostname()
-	}
-	exact := host + "-" + port
-	name := strings.TrimLeft(notInName.ReplaceAllString(exact, "-"), ".-")
-	if name != exact || len(name) > placement.MemberIDBytesMax {
-		name = fmt.Sprintf("%.55s-%08x", name, crc32.ChecksumIEEE([]byte(exact)))
-	}
-	return placement.MemberID(name)
 }

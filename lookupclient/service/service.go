@@ -6,16 +6,20 @@
 //	s.Handle("POST /carts/{key}", "cart", addItem)
 //	err := s.Run(ctx)
 //
-// It only combines packages lookupclient and httproute. Use those for anything that it lacks.
+// For production, also set PeerListen, AdminListen and ShutdownDelay. docs/service.md is the guide.
+// Package servicetest runs a Service in a test.
+//
+// This package only combines lookupclient and httproute. Use those for anything that it lacks.
 package service
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"go.opentelemetry.io/otel/metric"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
@@ -25,31 +29,63 @@ import (
 // Service is one process of a service. All fields are optional. Set them, call Host and Handle, and
 // then call Run once.
 type Service struct {
-	// Listen is the address for clients and for the other processes. Default: 127.0.0.1:8080.
+	// Listen is the address for clients, and for the other processes unless PeerListen is set.
+	// Default: 127.0.0.1:8080.
 	Listen string
-	// Client configures the connection to the cluster. Servers defaults to the comma-separated list in
-	// $BERTH_SERVER if that is set, Cache to 100,000, and Logger to [log/slog.Default].
+	// PeerListen is a separate address for the other processes, and for gateways. It serves the routes
+	// of HandlePeer, and the requests that they forward. Listen then needs no berth certificate, and
+	// ignores routing headers. Without TLS, only the network protects this address.
+	PeerListen string
+	// AdminListen is the address for /livez, /readyz and /metrics, over plain HTTP. /readyz succeeds
+	// while the member has a lease, until the service begins to stop.
+	AdminListen string
+	// ShutdownDelay is how long a stopping process keeps forwarding requests after it has released its
+	// identities, so that load balancers can notice that /readyz fails. Default: 0; maximum: 1h.
+	ShutdownDelay time.Duration
+	// Metrics records the metrics of the client and the member, and serves them at AdminListen.
+	// Package prommetrics implements it.
+	Metrics Metrics
+
+	// Client configures the connection to the cluster. Cache defaults to 100,000, and Logger to
+	// [log/slog.Default]. Servers defaults to the comma-separated list in $BERTH_SERVER. If that list
+	// is used, TLS defaults to $BERTH_TLS_CERT, $BERTH_TLS_KEY and $BERTH_TLS_CA, and with these files
+	// CRLFile defaults to $BERTH_TLS_CRL.
 	Client lookupclient.Config
-	// Member configures the member, such as its RunDir. Address defaults to the listener's, and Name to
-	// that address, with the machine's name for a wildcard host.
+	// Member configures the member, such as its RunDir. Address defaults to that of the listener for
+	// the other processes, and Name to that address, with the machine's name for a wildcard host.
 	Member lookupclient.MemberConfig
 	// Handler returns what the process serves. It is called once the member has joined, with the routes
-	// of Handle. It may add to them, put middleware around them, or return any other handler.
+	// of Handle. It may add to them, put middleware around them, or return any other handler. A
+	// forwarded request passes through it twice: where it arrives, and on the owner.
 	Handler func(routes *http.ServeMux) http.Handler
 	// Server has the HTTP server's settings, except for Addr and Handler. By default, a request's headers
 	// may take 10s, and a connection may be idle for 2 minutes. With a TLSConfig, the process serves
 	// HTTPS, and verifies the other processes with that configuration's RootCAs and ServerName.
+	// PeerListen gets a server with the same settings.
 	Server *http.Server
-	// Trust makes the process use mutual TLS with berth's certificates instead. The routes of Handle
-	// call [peertls.Trust.Admit]; other routes must do so themselves.
+	// Trust makes the processes use mutual TLS with berth's certificates instead.
+	//
+	// With PeerListen, it applies only to that address, where the service checks the role and the kinds
+	// of each caller. If the client uses TLS, it defaults to the client's files, with the rules in
+	// $BERTH_REQUIRE_ROLES and $BERTH_GRANT.
+	//
+	// Without PeerListen, it applies to all callers. The routes of Handle then call
+	// [peertls.Trust.Admit], and other routes must do so themselves.
 	Trust *peertls.Trust
 
-	routes  []route
-	hostErr error
-	started atomic.Bool
+	routes     []route
+	peerRoutes []route
+	hostErr    error
+	started    atomic.Bool
 
 	joining sync.WaitGroup // callbacks of kinds can run before Join has returned
 	router  atomic.Pointer[httproute.Router]
+}
+
+// Metrics is a provider of metrics that also serves them.
+type Metrics interface {
+	metric.MeterProvider
+	http.Handler
 }
 
 type route struct {
@@ -75,46 +111,16 @@ func (s *Service) Handle(pattern, kind string, serve httproute.HandlerFunc) {
 	s.routes = append(s.routes, route{pattern, kind, serve})
 }
 
+// HandlePeer is like Handle, for a route that only other identities may call, through
+// [httproute.Router.Do]. It needs PeerListen. The request does not pass through Handler, so it needs no
+// user's credentials. At Listen, a request that matches the pattern gets status 404.
+func (s *Service) HandlePeer(pattern, kind string, serve httproute.HandlerFunc) {
+	s.peerRoutes = append(s.peerRoutes, route{pattern, kind, serve})
+}
+
 // Router returns the service's router, which also has its client and member. Call it in Handler, in
 // handlers and in callbacks of kinds. Before Run, it returns nil.
 func (s *Service) Router() *httproute.Router {
 	s.joining.Wait()
 	return s.router.Load()
-}
-
-func (s *Service) validate() error {
-	errs := []error{s.hostErr}
-	for _, r := range s.routes {
-		if _, hosted := s.Member.Kinds[r.kind]; !hosted {
-			errs = append(errs, fmt.Errorf("pattern %q: kind %q is not hosted: call Host", r.pattern, r.kind))
-		}
-		if !strings.Contains(r.pattern, "{key}") && !strings.Contains(r.pattern, "{key...}") {
-			errs = append(errs, fmt.Errorf("pattern %q: must have the wildcard {key} or {key...}", r.pattern))
-		}
-	}
-	if server := s.Server; server != nil {
-		if server.Addr != "" || server.Handler != nil {
-			errs = append(errs, errors.New("the Server has an Addr or a Handler: set the Service's Listen and Handler instead"))
-		}
-		if server.TLSConfig != nil && s.Trust != nil {
-			errs = append(errs, errors.New("both Server.TLSConfig and Trust are set: choose one"))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-func (s *Service) handler() http.Handler {
-	mux := http.NewServeMux()
-	for _, r := range s.routes {
-		routed := s.Router().Handler(httproute.PathValue(r.kind, "key"), r.serve)
-		mux.HandleFunc(r.pattern, func(w http.ResponseWriter, req *http.Request) {
-			if s.Trust.Admit(w, req, r.kind) {
-				routed.ServeHTTP(w, req)
-			}
-		})
-	}
-	if s.Handler == nil {
-		return mux
-	}
-	return s.Handler(mux)
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/peertls"
+	"github.com/berth/berth/lookupclient/prommetrics"
 	"github.com/berth/berth/placement"
 )
 
@@ -144,13 +145,19 @@ func TestRun_LeavesBeforeTheServerStops(t *testing.T) {
 func TestRun_Invalid(t *testing.T) {
 	c := newCluster(t)
 	for want, spoil := range map[string]func(*Service){
-		"hosted twice": func(s *Service) { s.Host("cart", lookupclient.Kind{}) },
-		"not hosted":   func(s *Service) { s.Handle("/{key}", "crat", nil) },
-		"wildcard":     func(s *Service) { s.Handle("/{id}", "cart", nil) },
-		"Addr":         func(s *Service) { s.Server = &http.Server{Addr: s.Listen} },
-		"choose one":   func(s *Service) { s.Trust = new(peertls.Trust); s.Server = &http.Server{TLSConfig: new(tls.Config)} },
-		"RunDir":       func(s *Service) { s.Member.RunDir = t.TempDir() + "/missing" },
-		"only once":    func(s *Service) { start(t, s) },
+		"hosted twice":        func(s *Service) { s.Host("cart", lookupclient.Kind{}) },
+		"not hosted":          func(s *Service) { s.Handle("/{key}", "crat", nil) },
+		"wildcard":            func(s *Service) { s.Handle("/{id}", "cart", nil) },
+		"Addr":                func(s *Service) { s.Server = &http.Server{Addr: s.Listen} },
+		"choose one":          func(s *Service) { s.Trust = new(peertls.Trust); s.Server = &http.Server{TLSConfig: new(tls.Config)} },
+		"RunDir":              func(s *Service) { s.Member.RunDir = t.TempDir() + "/missing" },
+		"needs PeerListen":    func(s *Service) { s.HandlePeer("/{key}", "cart", nil) },
+		"PeerListen: listen":  func(s *Service) { s.PeerListen = "8081" },
+		"AdminListen: listen": func(s *Service) { s.AdminListen = ":99999" },
+		"ShutdownDelay":       func(s *Service) { s.ShutdownDelay = -1 },
+		"needs AdminListen":   func(s *Service) { s.Metrics = prommetrics.New() },
+		"MeterProvider":       func(s *Service) { s.Metrics = prommetrics.New(); s.Client.MeterProvider = s.Metrics },
+		"only once":           func(s *Service) { start(t, s) },
 	} {
 		s := newService(c, "first")
 		spoil(s)

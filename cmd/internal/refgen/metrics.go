@@ -20,7 +20,8 @@ var metricSections = []struct {
 	{"Servers", "A server has these at `/metrics` on its HTTP port.", []string{"raftnode", "raftnode/internal/diagnosis"}},
 	{"The agent", "The [agent](agent.md) has these at `/metrics` on `--admin-listen`.", []string{"cmd/internal/agent"}},
 	{"Clients and members", "The [Go client](go-client.md) reports these to the OpenTelemetry provider in `Config.MeterProvider`. Durations and the\n" +
-		"lease are in seconds. No label holds a key.", []string{"lookupclient"}},
+		"lease are in seconds. No label holds a key. Package `prommetrics` serves them under Prometheus names, such as\n" +
+		"`berth_member_starts_total` and `berth_client_call_duration_seconds`.", []string{"lookupclient"}},
 	{"The demo member", "`berth host` sends this to `--otlp-endpoint`.", []string{"cmd/internal/servecmd"}},
 }
 

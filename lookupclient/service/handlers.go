@@ -1,0 +1,85 @@
+package service
+
+import (
+	"net/http"
+
+	"github.com/berth/berth/lookupclient/httproute"
+	routing "github.com/berth/berth/lookupclient/internal/route"
+	"github.com/berth/berth/lookupclient/peertls"
+)
+
+const headerRoute = "Berth-Route" // of package httproute
+
+// newMux returns a mux that runs each route on the owner of its identity, if trust admits the caller.
+func (s *Service) newMux(routes []route, trust *peertls.Trust) *http.ServeMux {
+	mux := http.NewServeMux()
+	for _, r := range routes {
+		routed := s.Router().Handler(httproute.PathValue(r.kind, "key"), r.serve)
+		mux.HandleFunc(r.pattern, func(w http.ResponseWriter, req *http.Request) {
+			if trust.Admit(w, req, r.kind) {
+				routed.ServeHTTP(w, req)
+			}
+		})
+	}
+	return mux
+}
+
+// application returns the user's handler around the routes of Handle.
+func (s *Service) application(trust *peertls.Trust) http.Handler {
+	mux := s.newMux(s.routes, trust)
+	if s.Handler == nil {
+		return mux
+	}
+	return s.Handler(mux)
+}
+
+// splitHandlers are the handlers of a service that has PeerListen.
+type splitHandlers struct {
+	application http.Handler
+	peerRoutes  *http.ServeMux
+	trust       *peertls.Trust
+}
+
+func (s *Service) newSplitHandlers(trust *peertls.Trust) *splitHandlers {
+	// servePeer checks the caller, so the routes themselves admit everyone.
+	return &splitHandlers{application: s.application(nil), peerRoutes: s.newMux(s.peerRoutes, nil), trust: trust}
+}
+
+func (h *splitHandlers) isPeerRoute(req *http.Request) bool {
+	_, pattern := h.peerRoutes.Handler(req)
+	return pattern != ""
+}
+
+// servePublic serves a request at Listen.
+func (h *splitHandlers) servePublic(w http.ResponseWriter, req *http.Request) {
+	// A public pattern may cover a peer's too. The router would then forward the request to the
+	// owner's peer port, which would take it for the call of a peer.
+	if h.isPeerRoute(req) {
+		http.NotFound(w, req)
+		return
+	}
+	delete(req.Header, headerRoute) // no peer uses this port, so it can only be forged
+	h.application.ServeHTTP(w, req)
+}
+
+// servePeer serves a request at PeerListen.
+func (h *splitHandlers) servePeer(w http.ResponseWriter, req *http.Request) {
+	// The router rejects a request whose header and path name different identities. Without a valid
+	// header the kind is empty, which needs a certificate for all kinds.
+	var kind string
+	if header := req.Header[headerRoute]; len(header) > 0 {
+		if to, err := routing.Parse(header); err == nil {
+			kind = to.Identity.Kind
+		}
+	}
+	if !h.trust.Admit(w, req, kind) {
+		return
+	}
+	if h.isPeerRoute(req) {
+		h.peerRoutes.ServeHTTP(w, req)
+		return
+	}
+	// A forwarded request still has its user's credentials, and the handler may need what the
+	// middleware makes of them.
+	h.application.ServeHTTP(w, req)
+}

@@ -1,0 +1,150 @@
+package service
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/peertls"
+	"github.com/berth/berth/placement"
+)
+
+const (
+	listenDefault    = "127.0.0.1:8080"
+	cacheDefault     = 100_000
+	shutdownDelayMax = time.Hour
+)
+
+// validate returns an error that names each invalid field and route.
+func (s *Service) validate() error {
+	errs := []error{s.hostErr}
+	invalid := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+
+	for _, r := range slices.Concat(s.routes, s.peerRoutes) {
+		if _, hosted := s.Member.Kinds[r.kind]; !hosted {
+			invalid("pattern %q: kind %q is not hosted: call Host", r.pattern, r.kind)
+		}
+		if !strings.Contains(r.pattern, "{key}") && !strings.Contains(r.pattern, "{key...}") {
+			invalid("pattern %q: must have the wildcard {key} or {key...}", r.pattern)
+		}
+	}
+	if len(s.peerRoutes) > 0 && s.PeerListen == "" {
+		invalid("HandlePeer needs PeerListen")
+	}
+	if s.ShutdownDelay < 0 || s.ShutdownDelay > shutdownDelayMax {
+		invalid("invalid ShutdownDelay %v: must be between 0 and %v", s.ShutdownDelay, shutdownDelayMax)
+	}
+	if s.Metrics != nil && s.AdminListen == "" {
+		invalid("Metrics needs AdminListen")
+	}
+	if s.Metrics != nil && s.Client.MeterProvider != nil {
+		invalid("both Metrics and Client.MeterProvider are set: choose one")
+	}
+	if s.Server != nil && (s.Server.Addr != "" || s.Server.Handler != nil) {
+		invalid("the Server has an Addr or a Handler: set the Service's Listen and Handler instead")
+	}
+	if s.servesHTTPS() && s.Trust != nil && s.PeerListen == "" {
+		invalid("both Server.TLSConfig and Trust are set: choose one, or set PeerListen")
+	}
+	return errors.Join(errs...)
+}
+
+func (s *Service) servesHTTPS() bool { return s.Server != nil && s.Server.TLSConfig != nil }
+
+// openClient opens the client with the defaults of [Service.Client], and returns those settings too.
+func (s *Service) openClient() (*lookupclient.Client, lookupclient.Config, error) {
+	c := s.Client
+	c.Cache = cmp.Or(c.Cache, cacheDefault)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+	if s.Metrics != nil {
+		c.MeterProvider = s.Metrics
+	}
+	variables := applyEnvironment(&c)
+	client, err := lookupclient.Open(c)
+	if err != nil && len(variables) > 0 {
+		err = fmt.Errorf("%w (the environment sets %s)", err, strings.Join(variables, ", "))
+	}
+	return client, c, err
+}
+
+// applyEnvironment takes the servers and their TLS files from the variables that berth's commands
+// read, and returns the names of those that it has used. A program that names its own servers may
+// share its environment with a client of another cluster, so it gets no files either.
+func applyEnvironment(c *lookupclient.Config) (used []string) {
+	read := func(name string) string {
+		value := os.Getenv(name)
+		if value != "" {
+			used = append(used, name)
+		}
+		return value
+	}
+	if len(c.Servers) > 0 {
+		return nil
+	}
+	servers := read("BERTH_SERVER")
+	if servers == "" {
+		return nil
+	}
+	c.Servers = strings.Split(servers, ",")
+	if c.TLS != (lookupclient.TLSFiles{}) {
+		return used
+	}
+	c.TLS.Cert = read("BERTH_TLS_CERT")
+	c.TLS.Key = read("BERTH_TLS_KEY")
+	c.TLS.CA = read("BERTH_TLS_CA")
+	if c.CRLFile == "" {
+		c.CRLFile = read("BERTH_TLS_CRL")
+	}
+	return used
+}
+
+// openTrust returns [Service.Trust] or its default, which is nil without TLS.
+func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) {
+	if s.Trust != nil || s.PeerListen == "" {
+		return s.Trust, nil
+	}
+	config := peertls.Config{TLS: client.TLS, CRLFile: client.CRLFile, Logger: client.Logger}
+	if text := strings.TrimSpace(os.Getenv("BERTH_REQUIRE_ROLES")); text != "" {
+		required, err := strconv.ParseBool(text)
+		if err != nil {
+			return nil, fmt.Errorf("invalid BERTH_REQUIRE_ROLES %.80q: must be true or false", text)
+		}
+		config.RequireRoles = required
+	}
+	for grant := range strings.SplitSeq(os.Getenv("BERTH_GRANT"), ",") {
+		if grant = strings.TrimSpace(grant); grant != "" {
+			config.Grants = append(config.Grants, grant)
+		}
+	}
+	trust, err := peertls.Open(config)
+	if err != nil {
+		return nil, fmt.Errorf("the default Trust, from Client.TLS, BERTH_REQUIRE_ROLES and BERTH_GRANT: %w", err)
+	}
+	return trust, nil
+}
+
+var notInName = regexp.MustCompile("[^A-Za-z0-9.]+")
+
+// defaultName returns a member name that differs between processes, and is the same after a restart.
+func defaultName(address string) placement.MemberID {
+	host, port, _ := net.SplitHostPort(address) // Join rejects a malformed address
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host, _ = os.Hostname()
+	}
+	exact := host + "-" + port
+	name := strings.TrimLeft(notInName.ReplaceAllString(exact, "-"), ".-")
+	if name != exact || len(name) > placement.MemberIDBytesMax {
+		name = fmt.Sprintf("%.55s-%08x", name, crc32.ChecksumIEEE([]byte(exact)))
+	}
+	return placement.MemberID(name)
+}
