@@ -11,6 +11,7 @@ SIZES    ?= 5,3
 CACHE    := .ci/cache
 DRIVERS  := test/fence
 CART     := examples/cart
+WALLET   := examples/wallet
 NODE     := examples/node
 ETCD     := lookupclient/contract/etcdstore
 ACTOR    := lookupclient/protoactor
@@ -93,7 +94,7 @@ test-long: ## Tests: run the tests of `make test SLOW=1` with all their rounds, 
 	@TEST_LONG=1 $(GO) test -count=1 -timeout 1h $(ATONCE) $(ALL)
 
 # System tests are the tests in files named *_system_test.go, which have the build tag "system".
-SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -name node_modules -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -path ./$(BALANCE) -prune -o -name '*_system_test.go' -print))
+SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -name node_modules -prune -o -path ./$(CART) -prune -o -path ./$(WALLET) -prune -o -path ./$(ETCD) -prune -o -path ./$(BALANCE) -prune -o -name '*_system_test.go' -print))
 
 test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
 	@$(NEED_ROOT)
@@ -127,7 +128,7 @@ test-etcd: ## Tests: run the part of test-system that tests the etcd store again
 
 test-deploy: ## Tests: test the installations and the Helm chart: over ten minutes, root, Linux; KUBELET=1 adds a real kubelet in a virtual machine
 	@$(NEED_ROOT)
-	@$(INSTALL) deploy helm $(if $(KUBELET),kubelet)
+	@$(INSTALL) deploy helm databases $(if $(KUBELET),kubelet)
 	$(if $(KUBELET),@$(MAKE) --no-print-directory $(CACHE)/vm/disk.img)
 	$(GO) -C deploy/tools test -count=1 ./dist
 	$(GO) -C deploy/tools test -count=1 -timeout 2h -v ./deploytest -run '$(RUN)' $(if $(KUBELET),-vm $(CURDIR)/$(CACHE)/vm)
@@ -143,10 +144,12 @@ compat: ## Releases: check that the tree is compatible with every release: see t
 modules: ## Releases: make the nested modules that users import require the last commit of berth
 	@$(SCRIPTS)/modules
 
-testdrivers: databases # the part of test-system that tests fencing and the tutorial's service in real databases
+testdrivers: databases # the part of test-system that tests fencing and the Go services in real databases
+	@$(INSTALL) balancers
 	$(call strict,$(DRIVERS)) ./...
 	$(call strict,$(CART)) -tags system .
 	$(call strict,examples/quickstart) .
+	$(call strict,$(WALLET)) -tags system .
 
 # protoactor-go has data races of its own, which the suppressions list. The tests mostly wait. The adapter must also
 # build with a newer version, which has changed some types. That compiles berth again, so it needs TEST_LONG.

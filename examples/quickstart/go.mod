@@ -1,5 +1,5 @@
-// The examples are a separate module so that programs which import berth do not depend on the
-// database drivers. go.work builds them with the enclosing berth.
+// The example is a separate module so that programs which import berth do not depend on the
+// database drivers. go.work builds it with the enclosing berth.
 module github.com/berth/berth/examples/quickstart
 
 go 1.26.0

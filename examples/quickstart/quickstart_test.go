@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package quickstart tests the two programs as real processes.
+// Package quickstart tests the counter as real processes.
 package quickstart
 
 import (
@@ -148,38 +148,6 @@ func TestCounter(t *testing.T) {
 			t.Errorf("counter %d: got %d after %d and %d failed requests", key, n, last[key], failed[key])
 		}
 		last[key], failed[key] = n, 0
-		return nil
-	})
-}
-
-// Pairs of wallets pay each other. In the end, each has received what the other has sent.
-func TestWallet(t *testing.T) {
-	f := startFleet(t, "wallet")
-	const deposit = 100_000
-	var wallets [keys]struct{ Balance, Sent int }
-	var acknowledged [keys]int
-	for n := range 2 * keys { // the second copy has no effect
-		key := n / 2
-		f.Must(f.call("POST", fmt.Sprint("/credit/", key), fmt.Sprintf(`{"to":"%d","number":1,"amount":%d}`, key, deposit), new(any)))
-	}
-	f.disturb("wallet", func(key int) error {
-		err := f.call("POST", fmt.Sprint("/pay/", key), fmt.Sprintf(`{"to":"%d","amount":1}`, key^1), new(any))
-		if err == nil {
-			acknowledged[key]++
-		}
-		return err
-	})
-	f.Await("all transfers", func() error {
-		for key := range keys {
-			if err := f.call("GET", fmt.Sprint("/wallets/", key), "", &wallets[key]); err != nil {
-				return err
-			}
-		}
-		for key, w := range wallets {
-			if w.Sent < acknowledged[key] || w.Balance != deposit-w.Sent+wallets[key^1].Sent {
-				return fmt.Errorf("got %+v after %v acknowledged payments", wallets, acknowledged)
-			}
-		}
 		return nil
 	})
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/peertls"
-	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
 )
@@ -224,17 +223,4 @@ func JoinWithRunDir(kinds map[string]lookupclient.Kind) (*lookupclient.Member, e
 		RunDir: "/run/berth-members/shop",
 	})
 	return member, err
-}
-
-// RunService is in docs/service.md.
-func RunService(carts *lookupclient.State[Cart], app, health http.Handler, authenticate func(http.Handler) http.Handler) error {
-	s := service.Service{Listen: "10.0.0.7:8080"}
-	s.Member.RunDir = "/run/berth/shop"
-	s.Host("cart", carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute}))
-	s.Handle("/carts/{key}/", "cart", httproute.Wrap(app)) // any http.Handler
-	s.Handler = func(routes *http.ServeMux) http.Handler {
-		routes.Handle("GET /health", health)
-		return authenticate(routes)
-	}
-	return s.Run(ctx)
 }

@@ -15,6 +15,7 @@ var sources = []string{
 	"lookupclient/example_test.go",
 	"examples/cart/*.go",
 	"examples/quickstart/*/*.go",
+	"examples/wallet/*.go",
 	"test/fence/recipe_test.go",
 }
 

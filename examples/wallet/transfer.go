@@ -11,16 +11,27 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/placement"
 )
 
-// sendTimeout limits how long an unreachable payee holds the payer's turn.
-const sendTimeout = 2 * time.Second
+const (
+	amountMax = 1_000_000
+	// overdraftMax is how far below zero a balance may fall. Every wallet starts at zero.
+	overdraftMax = 1_000_000
+	// sendTimeout limits how long an unreachable payee holds the payer's turn.
+	sendTimeout = 2 * time.Second
+)
 
 var (
 	errNoFunds   = errors.New("the balance is too low")
 	errOwnWallet = errors.New("a wallet cannot pay itself")
 )
+
+type bank struct {
+	service *service.Service
+	wallets *lookupclient.State[wallet]
+}
 
 type wallet struct {
 	Balance  int64
@@ -40,7 +51,7 @@ func (b *bank) pay(ctx context.Context, a *lookupclient.Activation, t transfer) 
 		return wallet{}, errOwnWallet
 	}
 	return b.wallets.Update(ctx, a, func(w *wallet) error {
-		if w.Balance < t.Amount {
+		if w.Balance-t.Amount < -overdraftMax {
 			return errNoFunds
 		}
 		w.Balance -= t.Amount

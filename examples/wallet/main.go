@@ -1,0 +1,69 @@
+// Command wallet moves money between identities, and loses none in a crash or a deployment. It is a
+// complete service: it has PostgreSQL, authentication, an alarm, mutual TLS, probes and metrics.
+// docs/service.md is its guide, and README.md lists its variables and routes.
+package main
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"log"
+	"net/http"
+	"os"
+	"time"
+
+	_ "github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/prommetrics"
+	"github.com/berth/berth/lookupclient/service"
+	"github.com/berth/berth/lookupclient/sqlstate"
+)
+
+func main() {
+	if err := run(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context) error {
+	url, secret := os.Getenv("DATABASE_URL"), os.Getenv("WALLET_SECRET")
+	if url == "" || secret == "" {
+		return errors.New("set DATABASE_URL and WALLET_SECRET")
+	}
+	db, err := sql.Open("pgx", url)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	s, err := newService(ctx, db, secret)
+	if err != nil {
+		return err
+	}
+	return s.Run(ctx) // it takes the servers and the TLS files from BERTH_ variables
+}
+
+// newService returns the service, which a test can run too.
+func newService(ctx context.Context, db *sql.DB, secret string) (*service.Service, error) {
+	wallets, err := sqlstate.Open[wallet](ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	s := &service.Service{
+		Listen:        cmp.Or(os.Getenv("LISTEN"), ":8080"),
+		PeerListen:    cmp.Or(os.Getenv("PEER_LISTEN"), ":8081"),
+		AdminListen:   cmp.Or(os.Getenv("ADMIN_LISTEN"), ":8082"),
+		ShutdownDelay: 5 * time.Second,
+		Metrics:       prommetrics.New(),
+	}
+	s.Member.RunDir = os.Getenv("RUN_DIR")
+
+	b := &bank{service: s, wallets: wallets}
+	s.Host("wallet", wallets.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, Alarm: b.deliver}))
+	s.Handle("GET /wallets/{key}/balance", "wallet", b.serveBalance)
+	s.Handle("POST /wallets/{key}/payments", "wallet", withTransfer(b.pay))
+	s.HandlePeer("POST /credit/{key...}", "wallet", withTransfer(b.credit))
+	s.Handler = func(routes *http.ServeMux) http.Handler { return authenticate(secret, routes) }
+	return s, nil
+}
