@@ -31,7 +31,7 @@ var patience = 5 * time.Minute
 
 var (
 	repository string // root of the source tree
-	scratch    string // holds dist/ and crds/
+	scratch    string // holds dist/, crds/ and the wallet example
 
 	prebuilt = flag.String("dist", "", "test the files in this directory instead of building them")
 	vmDir    = flag.String("vm", "", "run TestKubelet in the machine that testdata/vm/build has written to this directory")
@@ -78,7 +78,7 @@ func runIsolated() (err error) {
 	} else {
 		_, err = output(distCommand(repository, filepath.Join(scratch, "dist")))
 	}
-	if err = errors.Join(err, downloadCRDs(filepath.Join(scratch, "crds"))); err != nil {
+	if err = errors.Join(err, downloadCRDs(filepath.Join(scratch, "crds")), buildWallet()); err != nil {
 		return err
 	}
 	cmd := exec.Command("unshare", append([]string{"--net", "--mount", "--pid", "--kill-child", "--mount-proc",

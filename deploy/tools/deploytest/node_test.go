@@ -19,13 +19,14 @@ type shop struct {
 	exits, results *journal
 }
 
-// TestKubelet runs the chart and the manual's samples under a real kubelet, with containerd and
-// kube-proxy, in a virtual machine. The control plane, CoreDNS and a registry run outside it.
-func TestKubelet(t *testing.T) {
+// startShop installs the chart under a real kubelet, with containerd and kube-proxy, in a virtual
+// machine. The control plane, CoreDNS and a registry run outside it.
+func startShop(t *testing.T) *shop {
 	if *vmDir == "" {
 		t.Skip("needs a virtual machine: make test-deploy KUBELET=1")
 	}
-	defer func(usual time.Duration) { patience = usual }(patience)
+	usual := patience
+	t.Cleanup(func() { patience = usual })
 	patience *= 3 // for emulation
 	connectVM(t)
 	startControlPlane(t, "deployment", "replicaset", "endpointslice", "root-ca-cert-publisher")
@@ -37,9 +38,22 @@ func TestKubelet(t *testing.T) {
 
 	s := &shop{release: releaseOf(t, newImageDir(t)), exits: watchExits(t)}
 	s.installChart()
-	createTrust, upgrade, _ := strings.Cut(manual(t, "kubernetes.md", "TLS")[0], "helm ")
+	createTrust, _ := revocationCommands(t)
 	must(t, s.shell(createTrust))
 	setVMClock(t)
+	return s
+}
+
+// revocationCommands returns the manual's commands that create the ConfigMap berth-trust, and that
+// give it to the servers.
+func revocationCommands(t *testing.T) (create, upgrade string) {
+	create, arguments, _ := strings.Cut(manual(t, "kubernetes.md", "TLS")[0], "helm ")
+	return create, "helm " + arguments
+}
+
+// TestKubelet runs the chart and the manual's samples on a real node.
+func TestKubelet(t *testing.T) {
+	s := startShop(t)
 	s.applySamples()
 	s.inspectServer()
 
@@ -48,7 +62,8 @@ func TestKubelet(t *testing.T) {
 		s.awaitReady("berth-0")
 	}, "berth 0")
 	s.step("an upgrade changes the image's tag, and adds a revocation list", func() {
-		must(t, s.shell("helm "+upgrade))
+		_, upgrade := revocationCommands(t)
+		must(t, s.shell(upgrade))
 	}, "berth 0", "berth 0", "berth 0")
 	s.step("the agents roll", func() {
 		must(t, kubectl("rollout restart deployment/docs"))

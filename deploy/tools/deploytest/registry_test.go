@@ -39,21 +39,27 @@ func startRegistry(t *testing.T) {
 	for _, tag := range []string{"berth:previous", "berth:test", "berth:latest"} {
 		push(tag, platforms)
 	}
-	archive := filepath.Join(t.TempDir(), "service.tar")
-	must(t, exec.Command("tar", "-cf", archive, "--mode=755", "--transform=s,^,usr/bin/,", "-C", filepath.Dir(buildService(t)), "node"))
-	service, err := tarball.LayerFromFile(archive, tarball.WithMediaType(types.OCILayer))
-	check(t, err)
+	layerOf := func(program string) v1.Layer {
+		archive := filepath.Join(t.TempDir(), "layer.tar")
+		must(t, exec.Command("tar", "-cf", archive, "--mode=755", "--transform=s,^,usr/bin/,", "-C", filepath.Dir(program), filepath.Base(program)))
+		layer, err := tarball.LayerFromFile(archive, tarball.WithMediaType(types.OCILayer))
+		check(t, err)
+		return layer
+	}
 	// These images name no user, so they would run as root.
-	derive := func(base v1.Image, config v1.Config) v1.Image {
-		image, err := mutate.AppendLayers(base, service)
+	derive := func(base v1.Image, layer v1.Layer, config v1.Config) v1.Image {
+		image, err := mutate.AppendLayers(base, layer)
 		check(t, err)
 		image, err = mutate.Config(image, config)
 		check(t, err)
 		return image
 	}
-	push("pause:latest", derive(mutate.MediaType(empty.Image, types.OCIManifestSchema1), v1.Config{Entrypoint: []string{"/usr/bin/node"}}))
-	push("docs:1.0", derive(berth, v1.Config{Env: []string{"PATH=/usr/bin"}}))
-	push("shop:latest", derive(berth, v1.Config{
+	blank := mutate.MediaType(empty.Image, types.OCIManifestSchema1)
+	service := layerOf(buildService(t))
+	push("wallet:1.0", derive(blank, layerOf(walletBinary()), v1.Config{Entrypoint: []string{"/usr/bin/wallet"}}))
+	push("pause:latest", derive(blank, service, v1.Config{Entrypoint: []string{"/usr/bin/node"}}))
+	push("docs:1.0", derive(berth, service, v1.Config{Env: []string{"PATH=/usr/bin"}}))
+	push("shop:latest", derive(berth, service, v1.Config{
 		Entrypoint: []string{"/usr/bin/berth", "host", "--name", "shop-1", "--kinds", "cart", "--run-dir", "/run/members"},
 		Env:        []string{"BERTH_SERVER=berth:7420", "BERTH_TLS_CERT=/tls/tls.crt", "BERTH_TLS_KEY=/tls/tls.key", "BERTH_TLS_CA=/tls/ca.crt"},
 	}))

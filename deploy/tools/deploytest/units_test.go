@@ -88,11 +88,8 @@ func (m *machine) startUnits() {
 	t := m.t
 	m.upload(buildService(t), "/usr/local/bin")
 	m.write("/etc/berth/agent-docs.yaml", samples(t, "agent.md", "systemd", "yaml")[0]+"advertise: 127.0.0.1\n")
-	m.run(`printf '127.0.0.1 s1.berth %s\n127.0.0.2 s2.berth s3.berth\n' "$(uname -n)" >>/etc/hosts
-		adduser --system --group shop
-		sed -i -E 's/^# (tls-|require-roles|advertise)/\1/' /etc/berth/berth.yaml
-		printf 'tls-crl: /etc/berth/ca.crl\nmember-ttl: 20s\n' >>/etc/berth/berth.yaml`)
-	m.run(manual(t, "security.md", "Enable TLS")[0])
+	m.run("adduser --system --group shop")
+	m.configureTLS()
 
 	t.Log("the agent and the reaper start without a cluster")
 	m.run(strings.Join(manual(t, "agent.md", "systemd"), ""))
@@ -105,6 +102,14 @@ func (m *machine) startUnits() {
 	wantText(t, m.run(fmt.Sprintf("systemctl restart %s; systemctl reload %[1]s; %s", agentUnit, request)), "doc/1")
 	m.run("! grep 'that the servers reject' /run/berth.log")
 	m.awaitLog("handled SIGHUP")
+}
+
+// configureTLS gives the server its name, TLS and roles, and issues the manual's certificates.
+func (m *machine) configureTLS() {
+	m.run(`printf '127.0.0.1 s1.berth %s\n127.0.0.2 s2.berth s3.berth\n' "$(uname -n)" >>/etc/hosts
+		sed -i -E 's/^# (tls-|require-roles|advertise)/\1/' /etc/berth/berth.yaml
+		printf 'tls-crl: /etc/berth/ca.crl\nmember-ttl: 20s\n' >>/etc/berth/berth.yaml`)
+	m.run(manual(m.t, "security.md", "Enable TLS")[0])
 }
 
 func (m *machine) reapMember() {
