@@ -33,6 +33,8 @@ type world struct {
 	placed        int
 	refuses       bool   // the member activates nothing
 	lastDeleted   string // nor does it know the keys up to this one
+
+	hangs map[placement.Identity]bool // the identities whose loads never end
 }
 
 func newWorld(t testing.TB) *world {
@@ -118,6 +120,9 @@ func (w *world) run(d time.Duration, handle func(fsm.AlarmOwner)) (n int) {
 func (w *world) activate(id placement.Identity) {
 	w.placed++
 	e := w.do(&fsm.Place{Identity: id}).Entry
+	if w.hangs[id] {
+		return
+	}
 	if w.refuses || id.Key <= w.lastDeleted {
 		w.release(fsm.AlarmOwner{Identity: id, Incarnation: e.Owner, Epoch: e.Epoch})
 		return
@@ -257,6 +262,57 @@ func TestHangingIdentitiesDelayNoOthers(t *testing.T) {
 	if calls[lastHanging] < 2 {
 		t.Errorf("the last hanging cart had %d calls, want a retry", calls[lastHanging])
 	}
+}
+
+func TestHangingLoadsDelayNoOthers(t *testing.T) {
+	const healthyDue = 2 * time.Second
+	for name, tt := range map[string]struct {
+		hanging    int
+		hangingDue time.Duration
+	}{
+		"just before":      {80, 0},
+		"many before":      {1000, 0},
+		"at the same time": {50, healthyDue},
+		"just after":       {1000, healthyDue + tick},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.hangs = map[placement.Identity]bool{}
+			for range 10 {
+				w.add("cart", 1, startMs+uint64(healthyDue.Milliseconds()))
+				for range tt.hanging / 10 {
+					w.hangs[w.add("cart", 1, startMs+uint64(tt.hangingDue.Milliseconds()))] = true
+				}
+			}
+			w.want("orders for healthy carts", w.run(healthyDue+15*time.Second, w.end), 10)
+			// More would use up the member's slots for activations, which requests need too.
+			if limit := 5 * starter.WindowStart; w.placed > limit {
+				t.Errorf("got %d placements, want at most %d", w.placed, limit)
+			}
+		})
+	}
+}
+
+// Eight loads hang for each that works, and a steady stream of both is due.
+func TestHangingLoadsKeepTheWindowOpen(t *testing.T) {
+	w := newWorld(t)
+	w.hangs = map[placement.Identity]bool{}
+	hang := func(n int) {
+		for range n {
+			w.hangs[w.add("cart", 1, startMs+uint64(w.elapsed.Milliseconds()))] = true
+		}
+	}
+	hang(2 * starter.WindowStart)
+	w.run(10*time.Second, nil)
+	called := 0
+	postpone := func(o fsm.AlarmOwner) { w.postpone(o, startMs+dayMs) } // so that the next keys are new
+	for range 30 {
+		hang(4)
+		w.add("cart", 1, startMs+uint64(w.elapsed.Milliseconds()))
+		hang(4)
+		called += w.run(2*time.Second, postpone)
+	}
+	w.want("orders for healthy carts", called+w.run(13*time.Second, postpone), 30)
 }
 
 func TestLeavesPlacementsToRequests(t *testing.T) {

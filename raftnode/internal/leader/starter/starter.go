@@ -78,6 +78,7 @@ type attempt struct {
 	last    outcome
 	owner   placement.Incarnation // of the placement, if it has settled
 	alone   bool                  // its window had the minimum size when it was placed
+	newest  bool                  // its window chose it as the newest waiting identity
 	active  bool                  // it is waiting in a window, or starting
 	settled bool                  // see Starter.Settled
 	unknown bool                  // see Starter.Unknown
@@ -110,10 +111,10 @@ func (s *Starter) Observe(v *snapshot.View, now lease.Instant) {
 		default:
 			a.last = failed
 		}
-		a.active = pending
+		a.active, a.newest = pending, false
 		s.attempts[id] = a
 		if pending {
-			s.window(id.Kind, a.last).starting++
+			s.window(id.Kind, a.last).begin(a)
 		}
 		return !pending
 	})
@@ -185,7 +186,7 @@ func (s *Starter) BeginAtMost(v *snapshot.View, now lease.Instant, limit int) (p
 		}
 		room := min(s.quota(v, lane.kind), w.size-w.starting, limit-len(place))
 		for room > 0 && len(w.waiting) > 0 {
-			id := w.take(s.random)
+			id, newest := w.take(s.random)
 			e, _ := v.Lookup(id)
 			a := s.attempts[id]
 			a.active = e.Phase == placement.Absent && s.config.Wanted(v, id) && !isBlocked(v, id)
@@ -194,7 +195,8 @@ func (s *Starter) BeginAtMost(v *snapshot.View, now lease.Instant, limit int) (p
 				a.owner, a.unknown = 0, false
 				a.delay = min(max(2*a.delay, DelayMin), DelayMax)
 				a.alone = w.size == windowMin
-				w.starting++
+				a.newest = newest
+				w.begin(a)
 				room--
 				place = append(place, id)
 			}
