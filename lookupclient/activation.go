@@ -70,6 +70,10 @@ type Activation struct {
 	kept         atomic.Bool                  // see Kept
 	served       atomic.Bool                  // a handler has succeeded
 
+	// mayHaveDeadline indicates that the kind's State has loaded a value. It does not change after
+	// Kind.Activate.
+	mayHaveDeadline bool
+
 	// Owned by the member's loop.
 	stopRequested bool          // a stop was requested, possibly before it became active
 	running       bool          // Kind.Run has not returned

@@ -102,7 +102,11 @@ func (t *activationTable) onConfirmed(a *Activation) {
 	}
 	a.kind.recent.add(a)
 	a.kind.metrics.confirmed(a)
+	recovery := t.reserveAlarmRecovery(a) // before the confirmation admits any other request
 	a.confirm()
+	if recovery != nil {
+		go a.recoverAlarm(recovery) // not one of the member's tasks: Close may abandon a handler
+	}
 	t.held++
 	cause := a.stopCause()
 	if a.kind.Run != nil {

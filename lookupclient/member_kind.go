@@ -42,7 +42,8 @@ type Kind struct {
 	// the cluster activates it first. Alarm does what is due, and returns the earliest deadline that
 	// remains, or the zero time. After an error, the cluster retries with a backoff, without limit.
 	//
-	// A call can be early, repeated or needless, so compare the stored deadlines with the clock.
+	// A call can be early, repeated or needless, so compare the stored deadlines with the clock. With
+	// a [State], there is also a call when an activation has loaded a value: see [State.Kind].
 	// Alarm runs like a handler of [Activation.Do]: it takes a turn if the kind is Serial, may call
 	// [State.Update], and does not restart IdleTimeout.
 	Alarm func(ctx context.Context, a *Activation) (next time.Time, err error)

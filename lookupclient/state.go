@@ -5,17 +5,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient/fence"
+	"github.com/berth/berth/lookupclient/internal/ctxlog"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
+	"github.com/berth/berth/lookupclient/internal/detach"
 	"github.com/berth/berth/lookupclient/internal/outcome"
 	"github.com/berth/berth/placement"
 )
 
-// defaultWriteTimeout is the default of [State.WriteTimeout].
-const defaultWriteTimeout = 10 * time.Second
+const (
+	// defaultWriteTimeout is the default of [State.WriteTimeout].
+	defaultWriteTimeout = 10 * time.Second
+	// writeGraceMax is how long a canceled Write has to report that it has stored nothing.
+	writeGraceMax = 100 * time.Millisecond
+)
 
 // ErrNotWritten means that a write of a [State] has certainly had no effect.
 var ErrNotWritten = outcome.ErrNotWritten
@@ -29,11 +36,14 @@ type State[T any] struct {
 	// Claim records the epoch in the storage and reads the value, in one step. It is required, and
 	// follows the rules of [Kind.Activate]. It may return [ErrNoSuchIdentity].
 	Claim func(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error)
-	// Write stores v, and must fail if the storage has recorded a larger epoch. It is required.
+	// Write stores v, and must fail if the storage has recorded a larger epoch. It is required, and
+	// runs on its own goroutine.
 	// If it has certainly stored nothing, its error should wrap [ErrNotWritten]. The error of
 	// [fence.WriteSQL] or [fence.WritePgx] with ctx needs no wrapping, if Write stores nothing else.
 	Write func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) error
-	// WriteTimeout limits each call of Write. Default: 10s.
+	// WriteTimeout limits each write, even if Write ignores its context. That context is canceled up
+	// to 100ms earlier, so that Write can still return [ErrNotWritten]. A success after the
+	// cancellation counts as [ErrOutcomeUnknown]. Default: 10s.
 	WriteTimeout time.Duration
 }
 
@@ -50,6 +60,9 @@ var errStateUnknown = errors.New("a write has failed, so the state in memory may
 // Kind returns k as a [Kind.Serial] kind whose activations claim and load their value. If k has an
 // Activate, that runs afterwards, and may call Get. [Activation.Value] remains free for other uses.
 // A kind can have only one State.
+//
+// If k has an Alarm and the loaded value is not zero, the activation's first turn calls Alarm, and
+// sets the alarm for the result. That recovers a stored deadline whose alarm a restore has lost.
 func (s *State[T]) Kind(k Kind) Kind {
 	next := k.Activate
 	k.Serial = true
@@ -72,14 +85,32 @@ func (s *State[T]) load(ctx context.Context, a *Activation) error {
 	if a.cell != nil {
 		return fmt.Errorf("%w: kind %s has more than one State", ErrInvalid, a.Identity.Kind)
 	}
-	v, err := s.Claim(ctx, a.Identity, a.Epoch)
+	v, err := s.Claim(withLogger(ctx, a), a.Identity, a.Epoch)
+	if errors.As(err, new(*fence.StaleError)) {
+		return fmt.Errorf("%w; %s", err, staleClaimRemedy)
+	}
 	if err != nil {
 		return err
 	}
+	a.mayHaveDeadline = !reflect.ValueOf(&v).Elem().IsZero()
 	cell := &stateCell[T]{state: s}
 	cell.value.Store(&v)
 	a.cell = cell
 	return nil
+}
+
+// staleClaimRemedy is for a cluster whose epochs are below those in the storage. A claim is also stale
+// if the cluster has just chosen another member, but that does not repeat. It is short, because the
+// cluster keeps only the beginning of an activation's error.
+const staleClaimRemedy = "if the cluster was replaced, create it with berth snapshot restore --empty; " +
+	"after berth dev reset, set the stored epochs to 0"
+
+// withLogger returns a context through which the storage can log.
+func withLogger(ctx context.Context, a *Activation) context.Context {
+	if a.kind == nil { // an application's test has made a
+		return ctx
+	}
+	return ctxlog.With(ctx, a.kind.table.m.client.loggerOrDefault())
 }
 
 func (s *State[T]) cellOf(a *Activation) (*stateCell[T], error) {
@@ -110,6 +141,7 @@ func (s *State[T]) Get(a *Activation) (T, error) {
 // it. Call it in a handler of [Member.Do] or [Activation.Do], or in [Kind.Deactivate] with
 // [Deactivation.Context]. change runs at most once, and may call [Activation.WakeBy]. The copy is deep
 // and includes unexported fields, so the value must be data, without connections or the like.
+// With package sqlstate, Update keeps and returns the value as the next owner will load it.
 //
 // Write gets the values of ctx, but a client that disconnects does not cancel it. Only WriteTimeout
 // and the end of the activation do.
@@ -118,56 +150,54 @@ func (s *State[T]) Get(a *Activation) (T, error) {
 //   - The error of change, unchanged.
 //   - [ErrNotWritten] if the storage has rejected the write. The activation continues, unless the
 //     cause is a [*fence.StaleError].
-//   - [ErrOutcomeUnknown] if Write has failed otherwise, and may have been applied. The activation
-//     stops, so that the next request loads the value again.
+//   - [ErrOutcomeUnknown] if Write has failed otherwise or is late, and may have been applied. The
+//     activation stops, so that the next request loads the value again.
 //   - The errors of Get and of [Activation.Check], and [ErrInvalid] if two calls overlap. Nothing
 //     was written.
 func (s *State[T]) Update(ctx context.Context, a *Activation, change func(v *T) error) (T, error) {
-	var v, zero T
-	err := s.replace(ctx, a, true, func(current T) (T, error) {
-		v = deepcopy.Of(current)
+	return s.replace(ctx, a, true, func(current T) (T, error) {
+		v := deepcopy.Of(current)
 		err := change(&v)
 		return v, err
 	})
-	if err != nil {
-		return zero, err
-	}
-	return v, nil
 }
 
 // Delete is [State.Update] to the zero value. The storage keeps the epoch, so an earlier owner still
 // cannot write.
 func (s *State[T]) Delete(ctx context.Context, a *Activation) error {
-	return s.replace(ctx, a, true, func(T) (zero T, _ error) { return zero, nil })
+	_, err := s.replace(ctx, a, true, func(T) (zero T, _ error) { return zero, nil })
+	return err
 }
 
 // Set is like [State.Update] for a whole new value, and copies nothing. Any failed write stops the
 // activation, because v may share memory with the current value.
 func (s *State[T]) Set(ctx context.Context, a *Activation, v T) error {
-	return s.replace(ctx, a, false, func(T) (T, error) { return v, nil })
+	_, err := s.replace(ctx, a, false, func(T) (T, error) { return v, nil })
+	return err
 }
 
-// replace writes and keeps the result of next. intact indicates that making it cannot have modified
-// the current value.
-func (s *State[T]) replace(ctx context.Context, a *Activation, intact bool, next func(current T) (T, error)) error {
+// replace writes the result of next, and keeps and returns what was stored. intact indicates that
+// next cannot have modified the current value.
+func (s *State[T]) replace(ctx context.Context, a *Activation, intact bool, next func(current T) (T, error)) (T, error) {
+	var zero T
 	cell, err := s.cellOf(a)
 	if err != nil {
-		return err
+		return zero, err
 	}
 	if !cell.writing.CompareAndSwap(false, true) {
-		return fmt.Errorf("%w: write %v: the call is outside a turn, or inside Update", ErrInvalid, a.Identity)
+		return zero, fmt.Errorf("%w: write %v: the call is outside a turn, or inside Update", ErrInvalid, a.Identity)
 	}
 	defer cell.writing.Store(false)
 	current := cell.value.Load()
 	if current == nil {
-		return fmt.Errorf("write %v: %w", a.Identity, errStateUnknown)
+		return zero, fmt.Errorf("write %v: %w", a.Identity, errStateUnknown)
 	}
 	v, err := next(*current)
 	if err != nil {
-		return err
+		return zero, err
 	}
 	if err := a.Check(); err != nil {
-		return fmt.Errorf("write %v: %w", a.Identity, err)
+		return zero, fmt.Errorf("write %v: %w", a.Identity, err)
 	}
 	var stored *T  // nil if it is unknown
 	defer func() { // also after a panic, which the application's middleware may recover
@@ -176,32 +206,39 @@ func (s *State[T]) replace(ctx context.Context, a *Activation, intact bool, next
 			a.Stop()
 		}
 	}()
-	switch err = s.write(ctx, a, v); {
+	switch v, err = s.write(ctx, a, v); {
 	case err == nil:
 		stored = &v
-		return nil
+		return v, nil
 	case !errors.Is(err, ErrNotWritten):
 		err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	case intact && !errors.As(err, new(*fence.StaleError)):
 		stored = current
 	}
-	return fmt.Errorf("write %v: %w", a.Identity, err)
+	return zero, fmt.Errorf("write %v: %w", a.Identity, err)
 }
 
-// write calls Write with a context that only the timeout and the end of a can cancel.
-func (s *State[T]) write(ctx context.Context, a *Activation, v T) error {
+// write calls Write with a context that only the timeout and the end of a can cancel. It returns
+// the value that the next owner will load.
+func (s *State[T]) write(ctx context.Context, a *Activation, v T) (stored T, err error) {
 	lifetime := a.Context()
 	if a.state() == stateDeactivating {
 		lifetime = ctx // the activation's context is already canceled
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(s.WriteTimeout, defaultWriteTimeout))
+	timeout := cmp.Or(s.WriteTimeout, defaultWriteTimeout)
+	grace := min(timeout/20, writeGraceMax)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout-grace)
 	defer cancel()
 	stopWatch := context.AfterFunc(lifetime, cancel)
 	defer stopWatch()
+
 	var writes outcome.Log
-	err := s.Write(outcome.WithLog(ctx, &writes), a.Identity, a.Epoch, v)
-	if writes.Explains(err) {
-		return fmt.Errorf("%w: %w", ErrNotWritten, err)
-	}
-	return err
+	ctx = withLogger(outcome.WithLog(ctx, &writes), a)
+	return detach.Call(ctx, grace, func() (T, error) {
+		err := s.Write(ctx, a.Identity, a.Epoch, v)
+		if writes.Explains(err) {
+			err = fmt.Errorf("%w: %w", ErrNotWritten, err)
+		}
+		return outcome.Stored(&writes, v), err
+	})
 }

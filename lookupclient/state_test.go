@@ -3,6 +3,7 @@ package lookupclient_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,6 +75,53 @@ func TestState_FailedWriteLoadsAgain(t *testing.T) {
 				h.wantCount(s, 1)
 			})
 		})
+	}
+}
+
+// A write ends by its timeout whatever Write does, and only a certain rejection keeps the activation.
+func TestState_WriteTimeout(t *testing.T) {
+	const timeout = 2 * time.Second
+	for name, tt := range map[string]struct {
+		after func(context.Context) error
+		want  error
+	}{
+		"ignores its context": {func(context.Context) error { time.Sleep(2 * timeout); return nil }, lookupclient.ErrOutcomeUnknown},
+		"succeeds on cancel":  {func(ctx context.Context) error { <-ctx.Done(); return nil }, lookupclient.ErrOutcomeUnknown},
+		"panics late":         {func(context.Context) error { time.Sleep(2 * timeout); panic("driver") }, lookupclient.ErrOutcomeUnknown},
+		"rejects on cancel": {func(ctx context.Context) error {
+			<-ctx.Done()
+			time.Sleep(time.Millisecond)
+			return lookupclient.ErrNotWritten
+		}, lookupclient.ErrNotWritten},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := counter(tt.after)
+			s.WriteTimeout = timeout
+			hostCarts(t, s.Kind(lookupclient.Kind{}), func(t *testing.T, h *cartHost) {
+				h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
+					begin := time.Now()
+					_, err := s.Update(ctx, a, func(n *int) error { *n++; return nil })
+					if took := time.Since(begin); !errors.Is(err, tt.want) || took > timeout {
+						t.Errorf("got %v after %v, want %v within %v", err, took, tt.want, timeout)
+					}
+					if _, err := s.Get(a); (err == nil) != (tt.want == lookupclient.ErrNotWritten) {
+						t.Errorf("Get: got the error %v after %v", err, tt.want)
+					}
+				})
+				time.Sleep(2 * timeout)
+			})
+		})
+	}
+}
+
+func TestState_StaleClaimNamesRemedy(t *testing.T) {
+	s := counter(nil)
+	if _, err := s.Claim(t.Context(), cart(1), 9); err != nil {
+		t.Fatal(err)
+	}
+	err := s.Kind(lookupclient.Kind{}).Activate(t.Context(), &lookupclient.Activation{Identity: cart(1), Epoch: 1})
+	if !errors.As(err, new(*fence.StaleError)) || !strings.Contains(err.Error(), "restore --empty") {
+		t.Errorf("got %v, want a StaleError that names restore --empty", err)
 	}
 }
 

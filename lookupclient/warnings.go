@@ -98,9 +98,13 @@ const stackKey = "stack"
 // logPanic logs a recovered panic. Unlike a warning, it is never throttled or discarded: without
 // the member, the panic would have been printed.
 func (c *Client) logPanic(id placement.Identity, err error, stack []byte) {
-	logger := c.conn.config.Logger
+	c.loggerOrDefault().Error("activation panicked", "identity", id.String(), "error", err, stackKey, string(stack))
+}
+
+// loggerOrDefault returns the logger for records that must not be discarded.
+func (c *Client) loggerOrDefault() *slog.Logger {
 	if !c.hasLogger {
-		logger = slog.New(safeHandler{slog.Default().Handler()})
+		return slog.New(safeHandler{slog.Default().Handler()})
 	}
-	logger.Error("activation panicked", "identity", id.String(), "error", err, stackKey, string(stack))
+	return c.conn.config.Logger
 }

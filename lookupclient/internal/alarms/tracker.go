@@ -21,6 +21,9 @@ type Bound struct {
 // Disable makes the bound cover nothing from now on.
 func (b *Bound) Disable() { b.disabled.Store(true) }
 
+// Disabled reports whether Disable has been called.
+func (b *Bound) Disabled() bool { return b.disabled.Load() }
+
 func (b *Bound) lower(atMs int64) { b.atMs.Store(earliest(b.atMs.Load(), atMs)) }
 
 // Covers reports whether a set for atMs can be skipped.
@@ -115,6 +118,9 @@ func (tr *Tracker) Begin(key reports.Key, version uint64, bound *Bound) bool {
 	}
 	return true
 }
+
+// HasCall reports whether a callback has begun, and has no result yet.
+func (tr *Tracker) HasCall(key reports.Key) bool { return tr.calls[key] != nil }
 
 // bind clears a bound until the outcome of a callback.
 func (tr *Tracker) bind(key reports.Key, c *call, bound *Bound) {

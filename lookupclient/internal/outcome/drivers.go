@@ -27,6 +27,19 @@ var rejections = []string{
 	"sqlite constraint failed", "sqlite attempt to write a readonly", "sqlite database or disk is full", "sqlite SQL logic error",
 }
 
+// disconnects are prefixes of the codes with which a database closes a connection.
+var disconnects = []string{
+	"08", "57P01", "57P02", "57P05", // connection failure, shutdown, crash, idle timeout
+	"70100 1927", "HY000 4031", // MariaDB: connection killed; MySQL: idle timeout
+}
+
+// IsDisconnect reports whether a statement may have failed only because its connection is broken.
+// Drivers share no error for that, so every error counts that is not a database's response.
+func IsDisconnect(err error) bool {
+	isResponse := hasCode(err, []string{""})
+	return err != nil && !IsRejection(err) && (!isResponse || hasCode(err, disconnects))
+}
+
 // IsConflict reports whether a statement was rejected only because of a concurrent one.
 func IsConflict(err error) bool { return hasCode(err, conflicts) }
 

@@ -1,0 +1,23 @@
+// Package ctxlog passes a member's logger to the Claim and Write functions of a State, whose
+// signatures have no room for it.
+package ctxlog
+
+import (
+	"context"
+	"log/slog"
+)
+
+type key struct{}
+
+// With returns a context that carries logger.
+func With(ctx context.Context, logger *slog.Logger) context.Context {
+	return context.WithValue(ctx, key{}, logger)
+}
+
+// From returns the logger of ctx, or the default logger.
+func From(ctx context.Context) *slog.Logger {
+	if logger, ok := ctx.Value(key{}).(*slog.Logger); ok {
+		return logger
+	}
+	return slog.Default()
+}
