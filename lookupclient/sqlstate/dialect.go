@@ -7,32 +7,33 @@ import (
 	"strings"
 )
 
-// dialect has the statements for one kind of database.
+// dialect has the statements for one kind of database. They name the default table.
 type dialect struct {
 	create string
 	claim  string // takes identity and epoch
 	load   string // takes identity
 	write  string // takes value, version, identity, epoch, and version again
-	// concurrency limits a store's statements in flight, unless its pool has a limit. By default,
-	// database/sql opens connections until the server rejects them.
-	concurrency int
+
+	quote      string // encloses the name of a table
+	isEmbedded bool   // the database has no server
 }
 
 var postgres = dialect{
 	create: `CREATE TABLE IF NOT EXISTS berth_state (identity TEXT COLLATE "C" PRIMARY KEY, epoch BIGINT NOT NULL, version BIGINT NOT NULL, value TEXT)`,
 	claim: `INSERT INTO berth_state (identity, epoch, version) VALUES ($1, $2, 0)
 		ON CONFLICT (identity) DO UPDATE SET epoch = excluded.epoch WHERE berth_state.epoch < excluded.epoch`,
-	load:        `SELECT epoch, version, value FROM berth_state WHERE identity = $1`,
-	write:       `UPDATE berth_state SET value = $1, version = $2 WHERE identity = $3 AND epoch = $4 AND version < $5`,
-	concurrency: 16,
+	load:  `SELECT epoch, version, value FROM berth_state WHERE identity = $1`,
+	write: `UPDATE berth_state SET value = $1, version = $2 WHERE identity = $3 AND epoch = $4 AND version < $5`,
+	quote: `"`,
 }
 
 var sqlite = dialect{
-	create:      `CREATE TABLE IF NOT EXISTS berth_state (identity TEXT PRIMARY KEY, epoch BIGINT NOT NULL, version BIGINT NOT NULL, value TEXT)`,
-	claim:       postgres.claim,
-	load:        postgres.load,
-	write:       postgres.write,
-	concurrency: 1,
+	create:     `CREATE TABLE IF NOT EXISTS berth_state (identity TEXT PRIMARY KEY, epoch BIGINT NOT NULL, version BIGINT NOT NULL, value TEXT)`,
+	claim:      postgres.claim,
+	load:       postgres.load,
+	write:      postgres.write,
+	quote:      `"`,
+	isEmbedded: true,
 }
 
 // MySQL's text types ignore trailing spaces, and replace what their character set lacks.
@@ -40,16 +41,19 @@ var mysql = dialect{
 	create: `CREATE TABLE IF NOT EXISTS berth_state (identity VARBINARY(577) PRIMARY KEY, epoch BIGINT NOT NULL, version BIGINT NOT NULL, value MEDIUMBLOB) ENGINE = InnoDB`,
 	claim: `INSERT INTO berth_state (identity, epoch, version) VALUES (?, ?, 0)
 		ON DUPLICATE KEY UPDATE epoch = GREATEST(epoch, VALUES(epoch))`,
-	load:        `SELECT epoch, version, value FROM berth_state WHERE identity = ?`,
-	write:       `UPDATE berth_state SET value = ?, version = ? WHERE identity = ? AND epoch = ? AND version < ?`,
-	concurrency: 16,
+	load:  `SELECT epoch, version, value FROM berth_state WHERE identity = ?`,
+	write: `UPDATE berth_state SET value = ?, version = ? WHERE identity = ? AND epoch = ? AND version < ?`,
+	quote: "`",
 }
+
+// probe succeeds if the table exists with its columns.
+const probe = "SELECT count(*) FROM berth_state WHERE identity = '' AND epoch = version AND value IS NULL"
 
 // detect queries the database for its kind. The driver's type would not do, because it may be wrapped.
 func detect(ctx context.Context, db *database) (*dialect, error) {
-	var version string
-	if err := db.query(ctx, "SELECT version()", nil, &version); err != nil {
-		if db.query(ctx, "SELECT sqlite_version()", nil, &version) != nil {
+	version, err := queryValue[string](ctx, db, "SELECT version()")
+	if err != nil {
+		if _, sqliteErr := queryValue[string](ctx, db, "SELECT sqlite_version()"); sqliteErr != nil {
 			return nil, err
 		}
 		return &sqlite, nil
@@ -57,8 +61,8 @@ func detect(ctx context.Context, db *database) (*dialect, error) {
 	if strings.HasPrefix(version, "PostgreSQL") {
 		return &postgres, nil
 	}
-	var autocommit bool
-	if err := db.query(ctx, "SELECT @@autocommit", nil, &autocommit); err != nil {
+	autocommit, err := queryValue[bool](ctx, db, "SELECT @@autocommit")
+	if err != nil {
 		return nil, fmt.Errorf("unsupported database %.80q: must be PostgreSQL, MySQL, MariaDB or SQLite: %w", version, err)
 	}
 	if !autocommit {
@@ -67,14 +71,32 @@ func detect(ctx context.Context, db *database) (*dialect, error) {
 	return &mysql, nil
 }
 
-// ensureTable needs no permission to create tables if the table exists.
-func (d *dialect) ensureTable(ctx context.Context, db *database) error {
-	const probe = "SELECT count(*) FROM berth_state WHERE identity = '' AND epoch = version AND value IS NULL"
-	if db.query(ctx, probe, nil, new(int64)) == nil {
+// table has the statements for one table.
+type table struct {
+	name                              string
+	probe, create, claim, load, write string
+}
+
+// table returns the statements for a table with a valid name.
+func (d *dialect) table(name string) *table {
+	rename := strings.NewReplacer(defaultTable, d.quote+name+d.quote).Replace // the name may be a keyword
+	return &table{
+		name:   name,
+		probe:  rename(probe),
+		create: rename(d.create),
+		claim:  rename(d.claim),
+		load:   rename(d.load),
+		write:  rename(d.write),
+	}
+}
+
+// ensure needs no permission to create tables if the table exists.
+func (t *table) ensure(ctx context.Context, db *database) error {
+	if _, err := queryValue[int64](ctx, db, t.probe); err == nil {
 		return nil
 	}
-	_, createErr := db.exec(ctx, d.create) // PostgreSQL fails if another session has just created it
-	if err := db.query(ctx, probe, nil, new(int64)); err != nil {
+	createErr := db.exec(ctx, t.create) // PostgreSQL fails if another session has just created it
+	if _, err := queryValue[int64](ctx, db, t.probe); err != nil {
 		return errors.Join(createErr, err)
 	}
 	return nil

@@ -3,42 +3,93 @@
 //
 //	carts, err := sqlstate.Open[[]string](ctx, db)
 //
-// All kinds share the table berth_state, with one row for each identity:
+// By default, all kinds share the table berth_state, with one row for each identity:
 //
 //	identity  kind/key, compared as bytes
 //	epoch     of the last owner; no earlier owner can write
 //	version   grows with each write, so that a delayed copy of a write has no effect
-//	value     as encoding/json encodes it, or NULL for the zero value
+//	value     as encoding/json encodes it, or NULL for the zero value; see also [Options.Schema]
 //
 // A write is one statement, so a process that vanishes leaves no lock behind. To delete a value, call
 // [lookupclient.State.Delete]. That keeps the row, without which an earlier owner could claim again.
+//
+// After a write, the owner has the value that the next owner would load: what JSON does not store,
+// such as an unexported field, is zero again. A cache in such a field must be rebuilt on demand.
 package sqlstate
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
+	"regexp"
 	"sync"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/fence"
+	"github.com/berth/berth/lookupclient/internal/ctxlog"
+	"github.com/berth/berth/lookupclient/internal/outcome"
 	"github.com/berth/berth/placement"
 )
+
+const defaultTable = "berth_state"
+
+// Options are the settings of [OpenWith] and [OpenPgxWith].
+type Options struct {
+	// Table is the name of the table: up to 63 lowercase letters, digits and underscores. Applications
+	// that share a database each need their own. Default: berth_state.
+	Table string
+	// Schema numbers the form of the values. Increase it in a release that stores something new. A
+	// release with a lower number then fails to load those values with [ErrValue], and so cannot
+	// overwrite them. Values with a lower number load as usual. A number above zero is stored before
+	// the JSON, as in v2:{"Sold":1}.
+	Schema int
+}
+
+// tableName matches the names that every database treats alike, with or without quotes.
+var tableName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+
+func (o Options) validate() error {
+	if o.Table != "" && !tableName.MatchString(o.Table) {
+		const rule = "must be up to 63 lowercase letters, digits and underscores, and not begin with a digit"
+		return fmt.Errorf("%w: Table %.80q: %s", lookupclient.ErrInvalid, o.Table, rule)
+	}
+	if o.Schema < 0 {
+		return fmt.Errorf("%w: Schema %d: must not be negative", lookupclient.ErrInvalid, o.Schema)
+	}
+	return nil
+}
 
 // Open returns a State in db, and creates the table unless it exists. Any number of processes may
 // call it concurrently. An identity without a stored value has the zero value. Open returns [ErrValue]
 // if T is a struct of which JSON would store no field, or only an embedded one.
+//
+// Unless db has a limit, all its States together run 16 statements at a time, or one with SQLite.
+// Unless you have called SetMaxIdleConns, Open makes db keep those connections for reuse.
 func Open[T any](ctx context.Context, db *sql.DB) (*lookupclient.State[T], error) {
-	return open[T](ctx, standardDatabase(db))
+	return OpenWith[T](ctx, db, Options{})
+}
+
+// OpenWith is [Open] with options. It returns [lookupclient.ErrInvalid] if they are invalid.
+func OpenWith[T any](ctx context.Context, db *sql.DB, options Options) (*lookupclient.State[T], error) {
+	return open[T](ctx, standardDatabase(db), options)
 }
 
 // OpenPgx is [Open] for a *pgxpool.Pool of github.com/jackc/pgx. Name only T: the compiler infers the
 // other types.
 func OpenPgx[T any, Tag commandTag, Row row](ctx context.Context, pool pgxPool[Tag, Row]) (*lookupclient.State[T], error) {
-	return open[T](ctx, pgxDatabase(pool))
+	return OpenPgxWith[T](ctx, pool, Options{})
 }
 
-func open[T any](ctx context.Context, db *database) (*lookupclient.State[T], error) {
+// OpenPgxWith is [OpenPgx] with options, like [OpenWith].
+func OpenPgxWith[T any, Tag commandTag, Row row](ctx context.Context, pool pgxPool[Tag, Row], options Options) (*lookupclient.State[T], error) {
+	return open[T](ctx, pgxDatabase(pool), options)
+}
+
+func open[T any](ctx context.Context, db *database, options Options) (*lookupclient.State[T], error) {
+	if err := options.validate(); err != nil {
+		return nil, err
+	}
 	if err := checkType[T](); err != nil {
 		return nil, err
 	}
@@ -46,19 +97,22 @@ func open[T any](ctx context.Context, db *database) (*lookupclient.State[T], err
 	if err != nil {
 		return nil, fmt.Errorf("open the state's database: %w", err)
 	}
-	if db.unlimited {
-		db.slots = make(chan struct{}, d.concurrency)
+	if db.std != nil {
+		db.pool = poolOf(db.std, d.isEmbedded)
 	}
-	if err := d.ensureTable(ctx, db); err != nil {
-		return nil, fmt.Errorf("create the table berth_state: %w", err)
+	table := d.table(cmp.Or(options.Table, defaultTable))
+	if err := table.ensure(ctx, db); err != nil {
+		return nil, fmt.Errorf("create the table %s: %w", table.name, err)
 	}
-	s := &store[T]{db: db, sql: d}
+	s := &store[T]{db: db, table: table, schema: options.Schema}
 	return &lookupclient.State[T]{Claim: s.claim, Write: s.write}, nil
 }
 
 type store[T any] struct {
-	db  *database
-	sql *dialect
+	db     *database
+	table  *table
+	schema int
+	warned sync.Map // has the kinds whose dropped fields were logged
 
 	mu sync.Mutex
 	// version is the largest that the store has read or used. One counter for all rows needs no
@@ -74,38 +128,85 @@ func (s *store[T]) nextVersion(floor int64) int64 {
 	return s.version
 }
 
+// record is a row of the table.
+type record struct {
+	epoch, version int64
+	value          sql.NullString
+}
+
 // claim raises the row's epoch, after which no earlier owner can change the value, and then reads it.
 // With RETURNING, the row would stay locked while a large value is sent.
 func (s *store[T]) claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (v T, err error) {
 	if err := checkOwner(id, epoch); err != nil {
 		return v, err
 	}
-	if _, err := s.db.exec(ctx, s.sql.claim, id.String(), int64(epoch)); err != nil {
+	if err := s.db.exec(ctx, s.table.claim, id.String(), int64(epoch)); err != nil {
 		return v, fmt.Errorf("claim %v: %w", id, err)
 	}
-	var newest, version int64
-	var text sql.NullString
-	if err := s.db.query(ctx, s.sql.load, []any{id.String()}, &newest, &version, &text); err != nil {
+	r, err := run(ctx, s.db, func(c connection) (r record, err error) {
+		err = c.queryRow(ctx, s.table.load, id.String()).Scan(&r.epoch, &r.version, &r.value)
+		return r, err
+	})
+	if err != nil {
 		return v, fmt.Errorf("load %v: %w", id, err)
 	}
-	if newest != int64(epoch) {
-		return v, &fence.StaleError{Resource: id.String(), Token: epoch, Newest: placement.Epoch(newest)}
+	if r.epoch != int64(epoch) {
+		return v, &fence.StaleError{Resource: id.String(), Token: epoch, Newest: placement.Epoch(r.epoch)}
 	}
-	s.nextVersion(version)
-	if v, err = decode[T](text); err != nil {
-		return v, fmt.Errorf("load %v from berth_state: %w", id, err)
+	s.nextVersion(r.version)
+	if v, err = decode[T](r.value, s.schema); err != nil {
+		return v, fmt.Errorf("load %v from %s: %w", id, s.table.name, err)
 	}
+	s.warnOfDroppedFields(ctx, id, r.value, v)
 	return v, nil
 }
 
+// warnOfDroppedFields logs the fields of column that v lacks, once for each kind.
+func (s *store[T]) warnOfDroppedFields(ctx context.Context, id placement.Identity, column sql.NullString, v T) {
+	if _, warned := s.warned.Load(id.Kind); warned || !column.Valid {
+		return
+	}
+	schema, text := splitSchema(column.String)
+	if schema < s.schema {
+		return // the application has declared a change
+	}
+	fields := droppedFields(text, &v)
+	if len(fields) == 0 {
+		return
+	}
+	if _, warned := s.warned.LoadOrStore(id.Kind, true); !warned {
+		const message = "the type lacks stored fields, which the next write erases; see sqlstate.Options.Schema"
+		ctxlog.From(ctx).Warn(message, "kind", id.Kind, "identity", id.String(), "fields", fields)
+	}
+}
+
 func (s *store[T]) write(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) error {
-	text, err := encode(v)
+	column, err := encode(v, s.schema)
 	if err != nil {
 		return notWritten(err)
 	}
-	version := s.nextVersion(0)
-	rows, err := s.db.exec(ctx, s.sql.write, text, version, id.String(), int64(epoch), version)
-	return fence.CheckUpdate(id.String(), epoch, rows, err)
+	loaded, err := decode[T](column, s.schema)
+	if err != nil {
+		return notWritten(err)
+	}
+	_, err = run(ctx, s.db, func(c connection) (int64, error) {
+		// A retry has a new version, so it changes the row even if the first attempt was applied. Its
+		// own commit then waits for a synchronous standby, which reading the version would not.
+		version := s.nextVersion(0)
+		// After a timeout, the caller may have begun a write whose version is smaller.
+		if err := ctx.Err(); err != nil {
+			return 0, notWritten(err)
+		}
+		rows, err := c.exec(ctx, s.table.write, column, version, id.String(), int64(epoch), version)
+		if err != nil {
+			return 0, err
+		}
+		return rows, fence.CheckUpdate(id.String(), epoch, rows, nil)
+	})
+	if err == nil {
+		outcome.RecordStored(ctx, v, loaded)
+	}
+	return err
 }
 
 // checkOwner returns an error unless id and epoch fit their columns.
@@ -118,5 +219,3 @@ func checkOwner(id placement.Identity, epoch placement.Epoch) error {
 	}
 	return nil
 }
-
-func notWritten(err error) error { return fmt.Errorf("%w: %w", lookupclient.ErrNotWritten, err) }

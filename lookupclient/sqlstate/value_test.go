@@ -1,6 +1,7 @@
 package sqlstate
 
 import (
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"net/netip"
@@ -35,8 +36,36 @@ func TestCheckType_HiddenFields(t *testing.T) {
 			t.Errorf("type %d: got %v, want ErrValue", i, err)
 		}
 	}
-	_, encodeErr := encode(tree{cache: stamped{N: 1}})
+	_, encodeErr := encode(tree{cache: stamped{N: 1}}, 0)
 	if err := errors.Join(checkType[ownEncoding](), checkType[tree](), encodeErr); err != nil {
 		t.Errorf("got %v, want no error", err)
+	}
+}
+
+func TestEncode_NestedStructWithoutExportedFields(t *testing.T) {
+	type seat struct{ user string }
+	type hall struct{ Best *seat }
+	type show struct {
+		hall
+		Seats map[string]seat
+		Other any
+		Cache seat `json:"-"`
+	}
+	ann := seat{"ann"}
+	for _, v := range []show{{hall: hall{&ann}}, {Seats: map[string]seat{"A1": ann}}, {Other: []any{ann}}} {
+		if _, err := encode(v, 0); !errors.Is(err, ErrValue) {
+			t.Errorf("%+v: got %v, want ErrValue", v, err)
+		}
+	}
+	if _, err := encode(show{Seats: map[string]seat{"A1": {}}, Cache: ann}, 0); err != nil {
+		t.Errorf("a value that loses nothing: %v", err)
+	}
+}
+
+func TestDecode_InvalidSchemaPrefix(t *testing.T) {
+	for _, text := range []string{"v", "v1", "v:1", "v-1:1", "vx:1", "v1:", "v1:v1:1", "v99999999999999999999:1"} {
+		if v, err := decode[int](sql.NullString{String: text, Valid: true}, 1); !errors.Is(err, ErrValue) {
+			t.Errorf("%q: got %v, %v; want ErrValue", text, v, err)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"context"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -14,9 +15,17 @@ type proxy struct {
 	cutAt atomic.Pointer[func(packet []byte) bool]
 	// held gets a function that sends that packet, and waits until the server has responded or closed.
 	held chan func()
+
+	// opened and closed count the connections.
+	opened, closed atomic.Int64
+	// silentUpTo is the number of the last connection whose packets are dropped.
+	silentUpTo atomic.Int64
 }
 
-func newProxy(t *testing.T, socket string) *proxy {
+// failOver makes the open connections unresponsive. New ones work.
+func (p *proxy) failOver() { p.silentUpTo.Store(p.opened.Load()) }
+
+func newProxy(t testing.TB, socket string) *proxy {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
@@ -27,14 +36,19 @@ func newProxy(t *testing.T, socket string) *proxy {
 			if err != nil {
 				return
 			}
-			go p.relay(client, socket, t.Context().Done())
+			go p.relay(t.Context(), client, socket)
 		}
 	}()
 	return p
 }
 
-func (p *proxy) relay(client net.Conn, socket string, done <-chan struct{}) {
+func (p *proxy) relay(ctx context.Context, client net.Conn, socket string) {
+	number := p.opened.Add(1)
+	defer p.closed.Add(1)
 	defer client.Close()
+	// A driver may wait for an unresponsive connection when its pool is closed.
+	stopWatch := context.AfterFunc(ctx, func() { _ = client.Close() })
+	defer stopWatch()
 	server, err := net.Dial("unix", socket)
 	if err != nil {
 		return
@@ -50,6 +64,9 @@ func (p *proxy) relay(client net.Conn, socket string, done <-chan struct{}) {
 		})
 	}()
 	pump(client, func(packet []byte) error {
+		if number <= p.silentUpTo.Load() {
+			return nil
+		}
 		if cut := p.cutAt.Load(); cut == nil || !(*cut)(packet) || !p.cutAt.CompareAndSwap(cut, nil) {
 			_, err := server.Write(packet)
 			return err
@@ -59,7 +76,7 @@ func (p *proxy) relay(client net.Conn, socket string, done <-chan struct{}) {
 			<-responded
 		}
 		_ = client.Close()
-		<-done
+		<-ctx.Done()
 		return net.ErrClosed
 	})
 }

@@ -19,6 +19,41 @@ import (
 // databasePaths maps each database name to its path.
 var databasePaths = map[string]string{}
 
+// servers has the SQL servers, by the names of databasePaths.
+var servers = map[string]*server{}
+
+// server is a database process that a test can restart.
+type server struct {
+	command    func() *exec.Cmd
+	stopSignal syscall.Signal
+	process    *exec.Cmd
+	terminate  func()
+}
+
+func (s *server) start() (err error) {
+	s.process = s.command()
+	s.terminate, err = start(s.process, s.stopSignal)
+	return err
+}
+
+func (s *server) stop() {
+	if s.terminate != nil {
+		s.terminate()
+	}
+}
+
+// restart shuts a server down cleanly, and waits until it responds again.
+func restart(name string, shutdown syscall.Signal) error {
+	s := servers[name]
+	if err := errors.Join(s.process.Process.Signal(shutdown), s.process.Wait()); err != nil {
+		return fmt.Errorf("stop %s: %w", name, err)
+	}
+	if err := s.start(); err != nil {
+		return err
+	}
+	return awaitDatabase(name)
+}
+
 func TestMain(m *testing.M) {
 	if where := os.Getenv("FENCE_WRITER"); where != "" {
 		writer(where)
@@ -54,13 +89,15 @@ func withServers(run func() int) (code int, err error) {
 	if err != nil {
 		return 1, err
 	}
-	defer postgres()
+	servers["postgres"] = postgres
+	defer postgres.stop()
 	databasePaths["mysql"] = filepath.Join(dir, "mariadb", "socket")
 	mariadb, err := startMariaDB(databasePaths["mysql"])
 	if err != nil {
 		return 1, err
 	}
-	defer mariadb()
+	servers["mysql"] = mariadb
+	defer mariadb.stop()
 	for _, name := range []string{"redis", "postgres", "mysql"} {
 		if err := awaitDatabase(name); err != nil {
 			return 1, err
@@ -87,8 +124,8 @@ func start(c *exec.Cmd, stopSignal syscall.Signal) (stop func(), err error) {
 }
 
 // startPostgres creates a database in dir and starts it as a non-root user, listening only on a
-// Unix socket.
-func startPostgres(dir string) (stop func(), err error) {
+// Unix socket. Its synchronous standby is down, but only a session with synchronous_commit=on waits for it.
+func startPostgres(dir string) (*server, error) {
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	initdb, err := exec.LookPath("initdb")
 	if err != nil && len(found) == 0 {
@@ -119,14 +156,18 @@ func startPostgres(dir string) (stop func(), err error) {
 	if out, err := c.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("initdb: %w\n%s", err, out)
 	}
-	c = exec.Command(filepath.Join(filepath.Dir(initdb), "postgres"), "-D", data, "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off", "-c", "max_connections=500")
-	c.SysProcAttr, c.Dir = as, dir
-	return start(c, syscall.SIGINT)
+	s := &server{stopSignal: syscall.SIGINT, command: func() *exec.Cmd {
+		c := exec.Command(filepath.Join(filepath.Dir(initdb), "postgres"), "-D", data, "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off",
+			"-c", "max_connections=500", "-c", "synchronous_standby_names=absent", "-c", "synchronous_commit=local")
+		c.SysProcAttr, c.Dir = as, dir
+		return c
+	}}
+	return s, s.start()
 }
 
 // startMariaDB starts a server without accounts in the directory of its socket. Its default
 // collation ignores case, accents and trailing spaces, and its character set lacks most of Unicode.
-func startMariaDB(socket string) (stop func(), err error) {
+func startMariaDB(socket string) (*server, error) {
 	dir := filepath.Dir(socket)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
@@ -135,8 +176,11 @@ func startMariaDB(socket string) (stop func(), err error) {
 	if err != nil {
 		program = "/usr/sbin/mariadbd"
 	}
-	return start(exec.Command(program, "--no-defaults", "--datadir="+dir, "--socket="+socket, "--skip-networking", "--skip-grant-tables",
-		"--user=root", "--character-set-server=latin1", "--innodb-log-file-size=16M", "--innodb-flush-log-at-trx-commit=0"), syscall.SIGKILL)
+	s := &server{stopSignal: syscall.SIGKILL, command: func() *exec.Cmd {
+		return exec.Command(program, "--no-defaults", "--datadir="+dir, "--socket="+socket, "--skip-networking", "--skip-grant-tables",
+			"--user=root", "--character-set-server=latin1", "--innodb-log-file-size=16M", "--innodb-flush-log-at-trx-commit=0", "--max-connections=500")
+	}}
+	return s, s.start()
 }
 
 // ping returns nil if a database responds.

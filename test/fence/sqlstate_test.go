@@ -23,6 +23,13 @@ func TestStore(t *testing.T) {
 		"invalid rows": testInvalidRows,
 		"order":        testOrder,
 		"serializable": testSerializable,
+
+		"failover":               testFailover,
+		"idle timeout":           testIdleTimeout,
+		"retry after a takeover": testRetryAfterTakeover,
+		"connections":            testConnections,
+		"pool settings":          testPoolSettings,
+		"shapes":                 testShapes,
 	})
 }
 
@@ -77,9 +84,7 @@ func testOrder(t *testing.T, site *site) {
 	s := site.open(t, m)
 	claim(t, s, 1, 7, "")
 	m.cutAt.Store(new(func(packet []byte) bool { return bytes.Contains(packet, []byte("first")) }))
-	if err := write(t, s, 1, 7, "first"); err == nil || errors.Is(err, lookupclient.ErrNotWritten) {
-		t.Fatalf("got %v, want an unknown outcome", err)
-	}
+	check(t, write(t, s, 1, 7, "first")) // on another connection
 	check(t, write(t, s, 1, 7, "second"))
 	(<-m.held)()
 	claim(t, s, 1, 8, "second")

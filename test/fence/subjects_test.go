@@ -63,7 +63,7 @@ var recipes = []subject{
 	{"WriteRedis", "redis", openRedisHelpers, "", "", "", false},
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -79,7 +79,7 @@ type site struct {
 
 var sites atomic.Int64
 
-func newSite(t *testing.T, sub subject) *site {
+func newSite(t testing.TB, sub subject) *site {
 	s := &site{subject: sub}
 	namespace := fmt.Sprint("site", sites.Add(1))
 	switch s.driver {
@@ -100,7 +100,7 @@ func newSite(t *testing.T, sub subject) *site {
 	return s
 }
 
-func (s *site) exec(t *testing.T, statement string) {
+func (s *site) exec(t testing.TB, statement string) {
 	t.Helper()
 	_, err := s.admin.Exec(statement)
 	check(t, err)
@@ -115,7 +115,7 @@ type machine struct {
 	driver, source string
 }
 
-func (s *site) machine(t *testing.T) *machine {
+func (s *site) machine(t testing.TB) *machine {
 	m := &machine{driver: s.driver, source: s.namespace}
 	switch s.driver {
 	case "pgx", "postgres":
@@ -130,7 +130,7 @@ func (s *site) machine(t *testing.T) *machine {
 	return m
 }
 
-func (m *machine) db(t *testing.T) *sql.DB {
+func (m *machine) db(t testing.TB) *sql.DB {
 	db, err := sql.Open(m.driver, m.source)
 	check(t, err)
 	t.Cleanup(func() { _ = db.Close() })
@@ -154,6 +154,14 @@ func openPgxStore(t *testing.T, m *machine) *state {
 	s, err := sqlstate.OpenPgx[[]string](t.Context(), m.pool(t))
 	check(t, err)
 	return s
+}
+
+// openAs opens the store of a site for any type.
+func openAs[T any](t *testing.T, site *site) (*lookupclient.State[T], error) {
+	if site.name == "OpenPgx" {
+		return sqlstate.OpenPgx[T](t.Context(), site.machine(t).pool(t))
+	}
+	return sqlstate.Open[T](t.Context(), site.admin)
 }
 
 // textState stores the items as one string.

@@ -1,0 +1,46 @@
+package sqlstate
+
+import (
+	"context"
+	"database/sql"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A driver never returns. Each statement still ends in time, and only a limited number stay behind.
+func TestPool_LimitsAbandonedStatements(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		std := sql.OpenDB(nil) // the test makes its own connections
+		defer std.Close()
+		db := &database{std: std, pool: poolOf(std, false)}
+		db.connect = func(context.Context) (connection, error) {
+			return connection{close: func() error { return nil }}, nil
+		}
+		const limit = serverConnections + abandonedMax
+		sent, recovered := make(chan struct{}, 2*limit), make(chan struct{})
+		statement := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := run(ctx, db, func(connection) (int, error) {
+				sent <- struct{}{}
+				<-recovered
+				return 1, nil
+			})
+			return err
+		}
+		for range limit + 10 {
+			begin := time.Now()
+			if err := statement(); err == nil || time.Since(begin) != time.Second {
+				t.Fatalf("got %v after %v, want an error after 1s", err, time.Since(begin))
+			}
+		}
+		if len(sent) != limit {
+			t.Errorf("got %d statements in the driver, want %d", len(sent), limit)
+		}
+		close(recovered)
+		if err := statement(); err != nil {
+			t.Errorf("after the driver has returned: %v", err)
+		}
+	})
+}

@@ -1,0 +1,116 @@
+package fence
+
+import (
+	"context"
+	"database/sql"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/lookupclient/sqlstate"
+)
+
+// busyKeys is twice the number of connections of a default pool.
+const busyKeys = 32
+
+// openBusy opens three States in db, and returns a function that writes all keys concurrently.
+func openBusy(t testing.TB, db *sql.DB) (writeAll func()) {
+	states := make([]*state, 3)
+	for i := range states {
+		var err error
+		states[i], err = sqlstate.Open[[]string](t.Context(), db)
+		check(t, err)
+	}
+	for key := range busyKeys {
+		_, err := states[key%len(states)].Claim(t.Context(), cart(key), 7)
+		check(t, err)
+	}
+	return func() {
+		var writers sync.WaitGroup
+		for key := range busyKeys {
+			writers.Go(func() {
+				if err := states[key%len(states)].Write(t.Context(), cart(key), 7, []string{"a"}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		writers.Wait()
+	}
+}
+
+func testConnections(t *testing.T, site *site) {
+	if site.name == "OpenPgx" {
+		return // its pool has a limit
+	}
+	m := site.machine(t)
+	db := m.db(t)
+	writeAll := openBusy(t, db)
+	for range 10 {
+		writeAll()
+	}
+	if got := m.opened.Load(); got > 16 {
+		t.Errorf("three kinds have opened %d connections, want at most 16", got)
+	}
+	if got := db.Stats().MaxOpenConnections; got != 0 {
+		t.Errorf("the application's own statements are limited to %d connections, want no limit", got)
+	}
+}
+
+func testPoolSettings(t *testing.T, site *site) {
+	if site.name == "OpenPgx" {
+		return // package sqlstate cannot change its settings
+	}
+	// idleAfter returns how many of six connections a pool keeps.
+	idleAfter := func(db *sql.DB) int {
+		_, err := sqlstate.Open[int](t.Context(), db)
+		check(t, err)
+		var conns []*sql.Conn
+		for range 6 {
+			conn, err := db.Conn(context.Background())
+			check(t, err)
+			conns = append(conns, conn)
+		}
+		for _, conn := range conns {
+			check(t, conn.Close())
+		}
+		return db.Stats().Idle
+	}
+	for _, want := range []int{0, 2} {
+		db := site.machine(t).db(t)
+		db.SetMaxIdleConns(want)
+		if got := idleAfter(db); got != want {
+			t.Errorf("after SetMaxIdleConns(%d): got %d idle connections", want, got)
+		}
+	}
+	db := site.machine(t).db(t)
+	db.SetMaxOpenConns(6)
+	if idle, limit := idleAfter(db), db.Stats().MaxOpenConnections; idle != 6 || limit != 6 {
+		t.Errorf("after SetMaxOpenConns(6): got %d idle connections and a limit of %d, want 6 and 6", idle, limit)
+	}
+}
+
+// BenchmarkDefaultPool reports the rate of writes on a default pool, relative to one that is tuned to
+// keep 16 connections. The two take turns.
+func BenchmarkDefaultPool(b *testing.B) {
+	for _, driver := range []string{"pgx", "postgres", "mysql"} {
+		b.Run(driver, func(b *testing.B) {
+			newDB := func() *sql.DB { return newSite(b, subject{driver: driver}).machine(b).db(b) }
+			tuned := newDB()
+			tuned.SetMaxOpenConns(16)
+			tuned.SetMaxIdleConns(16)
+			pools := []func(){openBusy(b, newDB()), openBusy(b, tuned)}
+			took := make([]time.Duration, len(pools))
+			for _, writeAll := range pools {
+				writeAll() // which opens the connections
+			}
+			for b.Loop() {
+				for i, writeAll := range pools {
+					begin := time.Now()
+					writeAll()
+					took[i] += time.Since(begin)
+				}
+			}
+			b.ReportMetric(took[1].Seconds()/took[0].Seconds(), "default/tuned")
+		})
+	}
+}
