@@ -119,7 +119,7 @@ func run[T any](ctx context.Context, db *database, statement func(connection) (T
 		switch {
 		case err == nil || isBroken:
 		case disconnect != nil:
-			// err is not wrapped, because a rejection of this call says nothing about the earlier one.
+			// err is not wrapped: it may be a rejection, which does not cover the earlier call.
 			err = fmt.Errorf("%w; after a retry: %v", disconnect, err)
 		case outcome.IsRejection(err) && !isFinal:
 			err = notWritten(err)

@@ -6,6 +6,7 @@
 package detach
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime/debug"
@@ -44,11 +45,20 @@ func Call[T any](ctx context.Context, grace time.Duration, f func() (T, error)) 
 	if r.panicked != nil {
 		panic(r.panicked)
 	}
-	if r.err == nil && ctx.Err() != nil {
+	if err := contextError(ctx); err != nil && r.err == nil {
 		var zero T
-		return zero, ctx.Err()
+		return zero, err
 	}
 	return r.value, r.err
+}
+
+// contextError is like ctx.Err, but reads the clock. After a pause of the process, the context's timer
+// may not have fired yet.
+func contextError(ctx context.Context) error {
+	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
+		return cmp.Or(ctx.Err(), context.DeadlineExceeded)
+	}
+	return ctx.Err()
 }
 
 func run[T any](ctx context.Context, f func() (T, error), results chan<- result[T]) {

@@ -71,7 +71,7 @@ func Stored[T any](l *Log, v T) T {
 	defer l.mu.Unlock()
 	loaded, ok := l.loaded.(*T)
 	// An application may wrap the storage's functions, and pass on another value, such as an
-	// encrypted one. Then the record says nothing about v.
+	// encrypted one. Then the record does not apply to v.
 	if ok && reflect.DeepEqual(l.written, &v) {
 		return *loaded
 	}
