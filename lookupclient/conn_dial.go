@@ -8,8 +8,10 @@ import (
 
 	"google.golang.org/grpc"
 	grpcbackoff "google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/internal/dnsname"
 	"github.com/berth/berth/internal/mtls"
@@ -96,6 +98,23 @@ func (c *Conn) dialOptions(conns *balancer.ConnTracker) []grpc.DialOption {
 func (c *Conn) connectTo(address string) (*grpc.ClientConn, *balancer.ConnTracker, error) {
 	conns := balancer.NewConnTracker()
 	name, _ := dnsname.Split(address)
-	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), append(c.dialOptions(conns), grpc.WithAuthority(name))...)
+	options := append(c.dialOptions(conns), grpc.WithAuthority(name), grpc.WithStreamInterceptor(c.explainDialFailures(address)))
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), options...)
 	return conn, conns, err
+}
+
+// explainDialFailures returns an interceptor that names why a stream to address cannot be opened.
+// gRPC's own message, such as "error reading server preface: EOF", hides the cause.
+func (c *Conn) explainDialFailures(address string) grpc.StreamClientInterceptor {
+	return func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+		begin := time.Now()
+		stream, err := open(ctx, desc, cc, method, options...)
+		if status.Code(err) != codes.Unavailable {
+			return stream, err
+		}
+		if cause, ok := c.dials.describeAttempt(address, time.Since(begin)); ok {
+			return nil, status.Error(codes.Unavailable, cause)
+		}
+		return nil, err
+	}
 }

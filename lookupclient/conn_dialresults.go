@@ -85,6 +85,16 @@ func (d *dialResults) describe(servers []string) string {
 	return strings.Join(parts, "; ")
 }
 
+// describeAttempt returns why a member's attempt to connect has failed, or false if that is unknown.
+// The attempts of members overlap, so the caller measures how long its own took.
+func (d *dialResults) describeAttempt(address string, took time.Duration) (cause string, ok bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	r := d.results[address]
+	r.refused = took < connectTimeout
+	return r.String(), r.finished
+}
+
 func (r dialResult) String() string {
 	switch {
 	case r.err != nil:
