@@ -11,19 +11,18 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
-	"github.com/berth/berth/lookupclient/internal/examplecluster"
+	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 )
 
 // A member serves carts over HTTP, and a caller reaches a cart without knowing its owner.
 func Example() {
-	servers, stopCluster := examplecluster.Start()
-	defer stopCluster()
-	client, err := lookupclient.Open(lookupclient.Config{Servers: servers, Cache: 1000})
+	cluster, err := lookuptest.Open(lookuptest.Config{Servers: 1})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer client.Close()
+	defer cluster.Close()
+	client := cluster.Client() // in a service, lookupclient.Open with a Config.Cache
 	ctx := context.Background()
 
 	// The member registers the address of its HTTP server.

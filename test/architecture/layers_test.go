@@ -13,7 +13,7 @@ var layers = []string{
 	"lookupclient/apiv1", "internal", "placement/placementtest",
 	"raftnode/internal", "raftnode", "lookupclient/internal", "lookupclient",
 	"raftnode/raftnodetest", "raftnode/internal/grouptest", "raftnode/internal/nodetest", "lookupclient/lookuptest",
-	"lookupclient/service/servicetest", "lookupclient/internal/examplecluster",
+	"lookupclient/service/servicetest",
 	"internal/localcluster", "internal/proctest", "jepsen-lite", "cmd", "test",
 }
 
