@@ -60,12 +60,13 @@ func TestInstall_Wallet(t *testing.T) {
 	m := installPackage(t)
 	m.upload(walletBinary(), "/tmp")
 	m.upload(walletFile("deploy/wallet.service"), "/tmp")
-	m.run("ln -s /etc/systemd/system/wallet.service /run/units/") // the machine's only directory of units
 	m.run(postgresScript("127.0.0.1"))
 	m.configureTLS()
 	m.run(manual(t, "service.md", "systemd")[0])
 	m.run(manual(t, "install.md", "Debian and Ubuntu")[1] + "install -m 644 certs/ca.crl /etc/berth/; systemctl enable --now berth")
-	m.run("cp /tmp/wallet /tmp/wallet.service .\n" + walletVariables("127.0.0.1") + manual(t, "service.md", "systemd")[1])
+	// The machine reads units only from /run/units.
+	install := strings.Replace(manual(t, "service.md", "systemd")[1], "/etc/systemd/system/", "/run/units/", 1)
+	m.run("cp /tmp/wallet /tmp/wallet.service .\n" + walletVariables("127.0.0.1") + install)
 
 	curl := "curl --silent --show-error --fail -u ann:" + walletPassword("ann")
 	m.await("curl --silent --fail localhost:8082/readyz")
