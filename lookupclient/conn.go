@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
@@ -26,18 +25,11 @@ import (
 type Conn struct {
 	config       Config        // with its defaults; never changes
 	placeTimeout time.Duration // replaces config.Timeout for calls that may place an identity
-	keys         *mtls.Keys    // nil without TLS
 	tracing      *tracing      // nil without Config.TracerProvider
 	warnings     *warnings
 
-	cc          *grpc.ClientConn      // balances over all servers
-	dials       dialResults           // explains why no server is reachable
-	endpoints   *balancer.EndpointSet // the configured and discovered addresses
-	conns       *balancer.ConnTracker // the network connections of cc
-	stats       *balancer.ServerStats // each server's health and latency, and which one leads
-	prober      *balancer.Prober      // checks slow and unhealthy servers
-	leaders     *leaderWatcher        // makes slow calls leave a deposed leader
-	pipelines   *pipeline.Pool        // the streams that carry first attempts
+	cluster     *balancer.Cluster // knows the servers, and connects to them
+	pipelines   *pipeline.Pool    // the streams that carry first attempts
 	hedgeBudget hedgeBudget
 	batchWindow *semaphore.Weighted // identities in BatchPlace calls
 
@@ -52,7 +44,6 @@ type Conn struct {
 	mu          sync.Mutex
 	index       uint64    // the highest log index seen in a response
 	indexSeenAt time.Time // when a response last carried an index
-	cluster     string    // the cluster's ID; empty until it is known
 }
 
 func newConn(c Config) (*Conn, error) {
@@ -61,33 +52,40 @@ func newConn(c Config) (*Conn, error) {
 		return nil, fmt.Errorf("config: %w", err)
 	}
 	conn := &Conn{
-		config: c, keys: keys, cluster: c.Cluster, dials: dialResults{results: map[string]dialResult{}},
-		conns: balancer.NewConnTracker(), stats: balancer.NewServerStats(), batchWindow: semaphore.NewWeighted(batchWindow),
+		config:      c,
+		tracing:     newTracing(c.TracerProvider),
+		warnings:    newWarnings(c.Logger),
 		hedgeBudget: hedgeBudget{refunds: make(chan struct{})},
-		warnings:    newWarnings(c.Logger), tracing: newTracing(c.TracerProvider),
+		batchWindow: semaphore.NewWeighted(batchWindow),
 	}
-	r, update := conn.initEndpoints()
-	opts := append(conn.dialOptions(conn.conns), grpc.WithResolvers(r), grpc.WithDefaultServiceConfig(balancer.ServiceConfig))
-	if conn.cc, err = grpc.NewClient("berth:///servers", opts...); err != nil {
+	conn.cluster, err = balancer.NewCluster(balancer.Config{
+		Servers:     c.Servers,
+		ServersOnly: c.ServersOnly,
+		ID:          c.Cluster,
+		Keys:        keys,
+		OnReload:    conn.warnings.reloadFailed,
+		Dial:        c.Dial,
+		LookupHost:  c.LookupHost,
+		DialOptions: conn.tracing.dialOptions(),
+	})
+	if err != nil {
 		return nil, err
 	}
-	conn.prober = balancer.NewProber(conn.cc, conn.stats, conn.conns, update)
-	conn.leaders = &leaderWatcher{conn: conn, leaders: map[string]*watchedLeader{}}
 	conn.pipelines = pipeline.NewPool(pipeline.Config{Open: conn.openPipeline, Observe: conn.observeResults, Untraced: conn.tracing != nil})
 	conn.ctx, conn.cancel = context.WithCancel(context.Background())
 	return conn, nil
 }
 
-// streamWindow and connWindow are the HTTP/2 flow-control windows. They are fixed, because gRPC sizes
-// a dynamic window with pings, which double the packets of a lone call.
-const streamWindow, connWindow = 1 << 20, 4 << 20
+// Cluster returns the ID of the cluster: [Config.Cluster] if it is set, and otherwise the ID of the
+// first cluster that responded. It is empty before any has responded.
+func (c *Conn) Cluster() string { return c.cluster.ID.Get() }
 
 // classify converts err to an *Error. If no server was reachable, nothing was sent, and the message
 // describes each address.
 func (c *Conn) classify(ctx context.Context, err error, isWrite bool) *Error {
-	unreachable := status.Code(err) == codes.Unavailable && c.cc.GetState() != connectivity.Ready && !balancer.MaybeSent(err)
-	if r, _, _ := apiv1.ReasonOf(err); err == errForeignCluster || r == "" && (unreachable || ctx.Err() != nil && c.cc.GetState() != connectivity.Ready && !balancer.MaybeSent(err)) {
-		return &Error{Reason: apiv1.ReasonUnreachable, Message: "no server could be reached: " + c.dials.describe(c.endpoints.All()), err: err}
+	unreachable := status.Code(err) == codes.Unavailable && c.cluster.Conn.GetState() != connectivity.Ready && !balancer.MaybeSent(err)
+	if r, _, _ := apiv1.ReasonOf(err); err == balancer.ErrSkipped || r == "" && (unreachable || ctx.Err() != nil && c.cluster.Conn.GetState() != connectivity.Ready && !balancer.MaybeSent(err)) {
+		return &Error{Reason: apiv1.ReasonUnreachable, Message: "no server could be reached: " + c.cluster.DescribeDials(), err: err}
 	}
 	return toError(err, isWrite && balancer.MaybeSent(err))
 }
@@ -140,20 +138,14 @@ func (c *Conn) freshIndex(ctx context.Context, now time.Time) uint64 {
 	return c.knownIndex()
 }
 
-// errForeignCluster is the retryable error that skipForeignCluster returns for a skipped address.
-var errForeignCluster = status.Error(codes.Unavailable, balancer.ErrOtherCluster.Error())
-
 // Close closes the connection. Writes in flight that may have been sent fail with [ErrOutcomeUnknown]. All
 // other calls in flight, and later calls, fail with [ErrClosed]. Close is idempotent and always
 // returns nil.
 func (c *Conn) Close() error {
 	c.closed.Store(true)
-	c.conns.CloseAll()
+	c.cluster.Disconnect()
 	c.cancel()
 	c.pipelines.Close()
-	c.prober.Close()
-	c.leaders.close()
-	c.endpoints.Close()
-	_ = c.cc.Close() // fails only if it is already closed
+	c.cluster.Close()
 	return nil
 }

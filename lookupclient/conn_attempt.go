@@ -38,7 +38,7 @@ func (c *Conn) mayHedge(method string, args any) bool {
 // calls go to any healthy server.
 func (c *Conn) attempt(ctx context.Context, rpc *call) (metadata.MD, error) {
 	first, method, args := rpc.first, rpc.method, rpc.args
-	c.prober.ProbeUnhealthy()
+	c.cluster.Prober.ProbeUnhealthy()
 	if batch, ok := args.(*apiv1.BatchPlaceRequest); ok {
 		n := int64(min(len(batch.GetIdentities()), BatchMax))
 		if err := c.enterBatchWindow(ctx, n); err != nil {
@@ -49,7 +49,7 @@ func (c *Conn) attempt(ctx context.Context, rpc *call) (metadata.MD, error) {
 	}
 	atLeader := ctx.Value(atLeaderKey{}) != nil
 	near := !atLeader && c.prefersNear(method, args)
-	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && (atLeader || rpcinfo.Of(method).Direct), Explore: first.explore}
+	route := &balancer.Route{Stats: c.cluster.Servers, PreferNear: near, PreferLeader: !near && (atLeader || rpcinfo.Of(method).Direct), Explore: first.explore}
 	if first.call != nil {
 		route.SentTo(first.call.Server())
 	}
@@ -76,21 +76,21 @@ func (c *Conn) invokeOnce(ctx context.Context, rpc *call, r *balancer.Route) (he
 	if !rpc.last && canFailOver(method, args) { // the last attempt has nothing to gain from a failover
 		failOver = cancel
 	}
-	watched := c.prober.Watch(ctx, r, failOver)
+	watched := c.cluster.Prober.Watch(ctx, r, failOver)
 	defer watched.Stop()
 	if r.PreferLeader && failOver != nil {
-		defer c.leaders.guard(r, watched, first.elapsed())()
+		defer c.cluster.Leaders.Guard(r, watched, first.elapsed())()
 	}
 	pipelined, err := first.await(ctx, r, reply)
 	if !pipelined {
-		err = c.cc.Invoke(c.withClusterID(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, rpc.opts...)...)
+		err = c.cluster.Conn.Invoke(c.cluster.ID.Attach(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, rpc.opts...)...)
 	}
-	err = c.skipForeignCluster(r.Server(), r.WrapError(markInvalidRequest(args, err)))
+	err = c.cluster.SkipForeignCluster(r.Server(), r.WrapError(markInvalidRequest(args, err)))
 	if r.PreferLeader {
 		c.observeLeader(r.Server(), reply, err)
 	}
 	if at := r.Server(); at != "" && suggestsBadServer(err) {
-		c.prober.ProbeFailed(at)
+		c.cluster.Prober.ProbeFailed(at)
 	}
 	if reason, _, _ := apiv1.ReasonOf(err); reason == "" && err != nil { // the error did not come from the server
 		if at := r.Server(); watched.FailedOver() {
@@ -101,14 +101,14 @@ func (c *Conn) invokeOnce(ctx context.Context, rpc *call, r *balancer.Route) (he
 		return header, err
 	}
 	if !r.PreferNear || !isDefinitive(err) {
-		c.stats.ObserveResponse(r.Server())
+		c.cluster.Servers.ObserveResponse(r.Server())
 		return header, err
 	}
 	took := time.Duration(0)
 	if err == nil && measuresLatency(reply) {
 		took = max(1, time.Since(begin))
 	}
-	c.stats.ObserveLookup(r.Server(), took)
+	c.cluster.Servers.ObserveLookup(r.Server(), took)
 	return header, err
 }
 
@@ -123,13 +123,13 @@ func suggestsBadServer(err error) bool {
 func (c *Conn) observeLeader(at string, reply any, err error) {
 	if a, ok := reply.(readResponse); err == nil && ok {
 		leads := servedByLeader(a.GetRead())
-		c.stats.SetLeader(at, leads)
+		c.cluster.Servers.SetLeader(at, leads)
 		if leads && a.GetRead().GetTerm() != 0 {
-			c.leaders.observe(at, a.GetRead())
+			c.cluster.Leaders.Observe(at, a.GetRead())
 		}
 	}
 	if reason, _, _ := apiv1.ReasonOf(err); reason == apiv1.ReasonNoLeader || reason == "" && err != nil && status.Code(err) != codes.Canceled {
-		c.stats.SetLeader(at, false)
+		c.cluster.Servers.SetLeader(at, false)
 	}
 }
 

@@ -78,7 +78,7 @@ func (h *hedgeBudget) refund() {
 
 // hedgeDelay returns how long a lookup waits for one server before it is also sent to another.
 func (c *Conn) hedgeDelay() time.Duration {
-	return max(c.config.HedgeAfter, hedgeLatencyFactor*c.stats.MinLatency())
+	return max(c.config.HedgeAfter, hedgeLatencyFactor*c.cluster.Servers.MinLatency())
 }
 
 // onlyStaticOptions reports whether opts has only options that are safe to use with hedging and
@@ -158,13 +158,13 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 		x.lookUpInstead(ctx, place, slow)
 		return
 	}
-	c.stats.MarkUnhealthy(slow)
+	c.cluster.Servers.MarkUnhealthy(slow)
 	if !c.hedgeBudget.await(x.firstDone) {
 		return
 	}
 	defer x.maybeRefund(slow, time.Now())
-	c.prober.Probe(slow)
-	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
+	c.cluster.Prober.Probe(slow)
+	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.cluster.Servers, true, slow
 	x.secondResult.reply = x.replyType.New().Interface()
 	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, &call{method: x.rpc.method, args: x.rpc.args, reply: x.secondResult.reply, last: x.rpc.last}, &x.second)
 }
@@ -172,7 +172,7 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 // maybeRefund refunds a hedge that was sent at begin, if it has won quickly against a silent server.
 func (x *hedgedCall) maybeRefund(slow string, begin time.Time) {
 	c := x.conn
-	if isDefinitive(x.secondResult.err) && time.Since(begin) < c.hedgeDelay() && c.stats.Stalls(slow) >= silentStalls {
+	if isDefinitive(x.secondResult.err) && time.Since(begin) < c.hedgeDelay() && c.cluster.Servers.Stalls(slow) >= silentStalls {
 		c.hedgeBudget.refund()
 	}
 }
@@ -185,14 +185,14 @@ func (x *hedgedCall) lookUpInstead(ctx context.Context, place *apiv1.PlaceReques
 		return
 	}
 	defer x.maybeRefund(slow, time.Now())
-	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
+	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.cluster.Servers, true, slow
 	req, found := &apiv1.LookupRequest{Kind: place.Kind, Key: place.Key}, &apiv1.LookupResponse{}
 	header, err := c.invokeOnce(ctx, &call{method: apiv1.Placements_Lookup_FullMethodName, args: req, reply: found, last: x.rpc.last}, &x.second)
 	if err != nil {
 		return
 	}
-	c.stats.MarkUnhealthy(slow) // it should have responded by now
-	c.prober.Probe(slow)
+	c.cluster.Servers.MarkUnhealthy(slow) // it should have responded by now
+	c.cluster.Prober.Probe(slow)
 	x.secondResult.header, x.secondResult.err = header, nil
 	x.secondResult.reply = &apiv1.PlaceResponse{Placement: found.Placement, Read: found.Read}
 }

@@ -41,9 +41,9 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc 
 	}
 	first, address := firstAttempt{started: now}, ""
 	if c.prefersNear(method, args) {
-		address, first.explore = c.stats.LookupServer(now)
+		address, first.explore = c.cluster.Servers.LookupServer(now)
 	} else {
-		address = c.stats.Leader()
+		address = c.cluster.Servers.Leader()
 	}
 	if address == "" || balancer.IsSpare(address) { // a pipeline would outlast the spare
 		return first
@@ -68,10 +68,10 @@ func (c *Conn) succeedsQuickly(rpc *call) bool {
 		c.hedgeBudget.countLookup()
 	}
 	if first.call.Alone() && measuresLatency(reply) {
-		c.stats.ObserveLookup(server, max(1, time.Since(first.started)))
+		c.cluster.Servers.ObserveLookup(server, max(1, time.Since(first.started)))
 	}
 	if !rpcinfo.Of(method).Hedged && !servedByLeader(read) {
-		c.stats.SetLeader(server, false)
+		c.cluster.Servers.SetLeader(server, false)
 	}
 	first.call.Release()
 	return true
@@ -100,7 +100,7 @@ func (f firstAttempt) elapsed() time.Duration {
 
 // openPipeline opens a stream to a server of this client's cluster.
 func (c *Conn) openPipeline(ctx context.Context, address string) (pipeline.Transport, *apiv1.ResultBatch, error) {
-	stream, err := apiv1.NewPipelineClient(c.cc).Exchange(c.withClusterID(balancer.Only(address).Context(ctx)))
+	stream, err := apiv1.NewPipelineClient(c.cluster.Conn).Exchange(c.cluster.ID.Attach(balancer.Only(address).Context(ctx)))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -108,7 +108,7 @@ func (c *Conn) openPipeline(ctx context.Context, address string) (pipeline.Trans
 	if err != nil {
 		return nil, nil, err
 	}
-	if own, err := c.checkStreamClusterID(stream); !own {
+	if own, err := c.cluster.ID.CheckStream(stream); !own {
 		return nil, nil, errors.Join(errors.New("the server does not belong to the cluster"), err)
 	}
 	return stream, first, nil
@@ -117,9 +117,9 @@ func (c *Conn) openPipeline(ctx context.Context, address string) (pipeline.Trans
 // observeResults does once for a message what a unary call does for each response.
 func (c *Conn) observeResults(address string, batch *apiv1.ResultBatch) {
 	if batch.Read.GetLevel() == apiv1.Level_LEASED {
-		c.stats.ObserveLookup(address, 0)
+		c.cluster.Servers.ObserveLookup(address, 0)
 	} else {
-		c.stats.ObserveResponse(address)
+		c.cluster.Servers.ObserveResponse(address)
 	}
 	if batch.Read != nil {
 		c.observeIndex(batch)
@@ -132,6 +132,6 @@ func (c *Conn) observeResults(address string, batch *apiv1.ResultBatch) {
 			}
 		}
 	}
-	c.endpoints.MaybeRefresh()
-	c.prober.ProbeUnhealthy()
+	c.cluster.Endpoints.MaybeRefresh()
+	c.cluster.Prober.ProbeUnhealthy()
 }

@@ -179,11 +179,11 @@ func (x *retrier) run(ctx context.Context, inFlight bool, attempt func() (metada
 		}
 		x.attempts++
 		header, err := attempt()
-		if _, mismatch := c.checkClusterID(header); mismatch != nil && err == nil {
+		if _, mismatch := c.cluster.ID.Check(header); mismatch != nil && err == nil {
 			err = mismatch
 		}
 		if len(header) > 0 {
-			c.endpoints.MaybeRefresh()
+			c.cluster.Endpoints.MaybeRefresh()
 		}
 		if err == nil {
 			return nil
@@ -283,7 +283,7 @@ func (c *Conn) givesUp(o outage) bool {
 	if limit := c.config.GiveUpAfter; limit == 0 || o.since.IsZero() || time.Since(o.since) < limit {
 		return false
 	}
-	return !c.config.GiveUpOnlyIfRefused || c.dials.allRefused(c.endpoints.All())
+	return !c.config.GiveUpOnlyIfRefused || c.cluster.AllRefused()
 }
 
 func isUnknown(e *Error) bool { return e.Reason == apiv1.ReasonOutcomeUnknown }

@@ -19,10 +19,10 @@ import (
 // [io.EOF] or an [*Error]. If the client leaves the server before a stream of responses has started, or
 // at any time during a watch, the stream fails with [ErrUnavailable]. The next goes to another server.
 func (c *Conn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	c.prober.ProbeUnhealthy()
-	r := &balancer.Route{Stats: c.stats}
+	c.cluster.Prober.ProbeUnhealthy()
+	r := &balancer.Route{Stats: c.cluster.Servers}
 	streamCtx, cancel := context.WithCancel(ctx)
-	s, err := c.cc.NewStream(c.withClusterID(r.Context(streamCtx)), d, method, append(opts, grpc.WaitForReady(false))...)
+	s, err := c.cluster.Conn.NewStream(c.cluster.ID.Attach(r.Context(streamCtx)), d, method, append(opts, grpc.WaitForReady(false))...)
 	if err != nil {
 		cancel()
 		return nil, c.streamError(ctx, r.WrapError(err))
@@ -89,9 +89,9 @@ func (s *clientStream) receive(m any) error {
 		return s.ClientStream.RecvMsg(m)
 	}
 	s.mayFailOver = s.resumable
-	watch := s.conn.prober.Watch
+	watch := s.conn.cluster.Prober.Watch
 	if s.clusterChecked {
-		watch = s.conn.prober.WatchMessage
+		watch = s.conn.cluster.Prober.WatchMessage
 	}
 	waiting, stop := context.WithCancel(s.callerCtx)
 	defer stop()
@@ -116,20 +116,20 @@ func (s *clientStream) RecvMsg(m any) error {
 	}
 	if err == nil && !s.clusterChecked {
 		s.clusterChecked = true
-		_, err = s.conn.checkStreamClusterID(s.ClientStream)
+		_, err = s.conn.cluster.ID.CheckStream(s.ClientStream)
 	}
 	if err == nil {
-		s.conn.stats.ObserveMessage(s.route.Server())
-		s.conn.endpoints.MaybeRefresh()
+		s.conn.cluster.Servers.ObserveMessage(s.route.Server())
+		s.conn.cluster.Endpoints.MaybeRefresh()
 	}
 	if err == nil || err == io.EOF {
 		return err
 	}
-	err = s.conn.streamError(s.callerCtx, s.conn.skipForeignCluster(s.route.Server(), s.route.WrapError(err)))
+	err = s.conn.streamError(s.callerCtx, s.conn.cluster.SkipForeignCluster(s.route.Server(), s.route.WrapError(err)))
 	var e *Error
 	if server := s.route.Server(); server != "" && errors.As(err, &e) && e.Reason == apiv1.ReasonNoLeader {
-		s.conn.stats.MarkUnhealthy(server) // open the next stream on another server
-		s.conn.prober.Probe(server)
+		s.conn.cluster.Servers.MarkUnhealthy(server) // open the next stream on another server
+		s.conn.cluster.Prober.Probe(server)
 	}
 	return err
 }

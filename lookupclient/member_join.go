@@ -18,10 +18,8 @@ import (
 
 // newDialer returns the dialer for the member's streams.
 func (m *Member) newDialer(stopped func() bool) *leaderdial.Dialer {
-	c := m.client.conn
 	return &leaderdial.Dialer{
-		Endpoints: c.endpoints, Now: m.config.Now, Tasks: &m.tasks, Stopped: stopped,
-		Connect: c.connectTo, WithClusterID: c.withClusterID, CheckClusterID: c.checkStreamClusterID, AwaitSuccessor: c.awaitSuccessor,
+		Cluster: m.client.conn.cluster, Now: m.config.Now, Tasks: &m.tasks, Stopped: stopped,
 		Classify: func(err error) (apiv1.Reason, error) {
 			e := toError(err, false)
 			return e.Reason, e
@@ -170,7 +168,7 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 	}
 	l.stream, l.ttl = s, ttl
 	l.successor = ""
-	l.m.client.conn.endpoints.Update(w.Servers)
+	l.m.client.conn.cluster.Endpoints.Update(w.Servers)
 	l.watch.Start(l.m.ctx, l.dialer, s, w)
 	l.keepalives.Began(lease.Instant(s.RequestedAt))
 	l.backoff.Reset()

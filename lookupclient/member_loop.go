@@ -250,7 +250,7 @@ func (l *memberLoop) closeStream() {
 func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 	switch x := msg.Message.(type) {
 	case *apiv1.ToMember_Alive:
-		l.m.client.conn.endpoints.Update(x.Alive.Servers)
+		l.m.client.conn.cluster.Endpoints.Update(x.Alive.Servers)
 		if requestedAt, ok := l.keepalives.Answered(x.Alive.Nonce); ok {
 			l.renewLease(time.Duration(requestedAt), x.Alive.Ttl.AsDuration())
 		}

@@ -130,7 +130,7 @@ func (w *watcher) request() *apiv1.WatchRequest {
 // historyLost reports whether the events after position are unavailable: every server was tried, or
 // the cluster was restored.
 func (w *watcher) historyLost() bool {
-	return w.restored || w.compacted >= 2*len(w.client.conn.endpoints.All())
+	return w.restored || w.compacted >= 2*len(w.client.conn.cluster.Endpoints.All())
 }
 
 // readStream opens one stream and yields its updates. It returns nil if the caller's loop exited.

@@ -15,8 +15,8 @@ import (
 const (
 	// balancerName is the name under which the balancer is registered with gRPC.
 	balancerName = "berth_nearest"
-	// ServiceConfig is the gRPC service config that selects this package's balancer.
-	ServiceConfig = `{"loadBalancingConfig":[{"` + balancerName + `":{}}]}`
+	// serviceConfig is the gRPC service config that selects this package's balancer.
+	serviceConfig = `{"loadBalancingConfig":[{"` + balancerName + `":{}}]}`
 	// One in exploreEvery lookups goes to any healthy server, so that all latencies stay measured.
 	exploreEvery = 64
 )

@@ -53,8 +53,8 @@ func (d *Dialer) dialOne(member, search context.Context, r route, turns *semapho
 	search, cancel := context.WithTimeout(search, streamOpenTimeout)
 	defer cancel()
 	left, inFlight := 1, 0
-	if first.GetResume() != nil && d.Endpoints.MayBeBalancer(r.address) {
-		left += spareConnections / max(1, len(d.Endpoints.Configured()))
+	if first.GetResume() != nil && d.Cluster.Endpoints.MayBeBalancer(r.address) {
+		left += spareConnections / max(1, len(d.Cluster.Endpoints.Configured()))
 	}
 	results, sender := make(chan dialResult, left), newSenderSlot()
 	open := func(count int) {
@@ -113,7 +113,7 @@ func closeStreams(results <-chan dialResult, count int) {
 
 // open connects to a server, and returns a stream on which nothing has been sent.
 func (d *Dialer) open(member, search context.Context, r route) dialResult {
-	conn, conns, err := d.Connect(r.address)
+	conn, conns, err := d.Cluster.ConnectTo(r.address)
 	if err != nil {
 		return dialResult{route: r, err: err}
 	}
@@ -123,7 +123,7 @@ func (d *Dialer) open(member, search context.Context, r route) dialResult {
 	}
 	s.ctx, s.cancel = context.WithCancel(member)
 	defer context.AfterFunc(search, s.cancel)()
-	ctx := d.WithClusterID(s.ctx)
+	ctx := d.Cluster.ID.Attach(s.ctx)
 	if s.Relayed {
 		ctx = metadata.AppendToOutgoingContext(ctx, apiv1.RelayHeader, r.relayTo)
 	}
@@ -156,7 +156,7 @@ func (d *Dialer) exchange(search context.Context, s *Stream, r route, turns *sem
 	if err != nil {
 		return d.fail(s, r, err)
 	}
-	own, err := d.CheckClusterID(s.rpc)
+	own, err := d.Cluster.ID.CheckStream(s.rpc)
 	if err != nil {
 		return d.fail(s, r, err)
 	}

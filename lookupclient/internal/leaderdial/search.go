@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-	"google.golang.org/grpc"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
@@ -29,17 +28,10 @@ const (
 
 // Dialer opens the streams of one member. All fields are required.
 type Dialer struct {
-	Endpoints *balancer.EndpointSet
-	Now       func() time.Duration // the member's clock
-	Tasks     *sync.WaitGroup      // runs all goroutines, except those of a Stream
+	Cluster *balancer.Cluster
+	Now     func() time.Duration // the member's clock
+	Tasks   *sync.WaitGroup      // runs all goroutines, except those of a Stream
 
-	// Connect returns a new connection to one server.
-	Connect func(address string) (*grpc.ClientConn, *balancer.ConnTracker, error)
-	// WithClusterID adds the expected cluster to a call, and CheckClusterID checks the response.
-	WithClusterID  func(context.Context) context.Context
-	CheckClusterID func(grpc.ClientStream) (own bool, err error)
-	// AwaitSuccessor waits until the server at cc reports a term after term. It returns nil on failure.
-	AwaitSuccessor func(ctx context.Context, cc grpc.ClientConnInterface, leader string, term uint64) *apiv1.WatchLeaderResponse
 	// Classify converts the error of a stream to a reason, and to the error for the caller.
 	Classify func(error) (apiv1.Reason, error)
 	// IsFinal reports whether every server would respond with such a converted error.
@@ -98,10 +90,10 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 		d.Tasks.Go(func() { x.results <- d.dialOne(member, ctx, r, turns, first) })
 		return true
 	}
-	d.Endpoints.AwaitNames(ctx)
-	list := moveToEnd(d.Endpoints.Configured(), prevAddress)
+	d.Cluster.Endpoints.AwaitNames(ctx)
+	list := moveToEnd(d.Cluster.Endpoints.Configured(), prevAddress)
 	tryDiscovered := func() {
-		for _, address := range d.Endpoints.Discovered() {
+		for _, address := range d.Cluster.Endpoints.Discovered() {
 			try(route{address: address}, false)
 		}
 	}
@@ -133,7 +125,7 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 			if d.IsFinal(res.err) {
 				return nil, res.err
 			}
-			x.record(res, d.Endpoints)
+			x.record(res, d.Cluster.Endpoints)
 			if res.relayTo != "" {
 				if time.Since(begin) >= streamOpenTimeout {
 					continue // servers that disagree about the leader must not prolong the search

@@ -72,8 +72,8 @@ func (d *Dialer) followerAddresses(leaderAddress string) []string {
 	others := func(list []string) []string {
 		return slices.DeleteFunc(shuffled(list), func(address string) bool { return address == leaderAddress })
 	}
-	list, discovered := others(d.Endpoints.Configured()), d.Endpoints.Discovered()
-	if d.Endpoints.MayBeBalancer(leaderAddress) && len(discovered) > 1 {
+	list, discovered := others(d.Cluster.Endpoints.Configured()), d.Cluster.Endpoints.Discovered()
+	if d.Cluster.Endpoints.MayBeBalancer(leaderAddress) && len(discovered) > 1 {
 		list = append(list, slices.Repeat([]string{leaderAddress}, balancerTries)...)
 	}
 	return append(list, others(discovered)...)
@@ -81,7 +81,7 @@ func (d *Dialer) followerAddresses(leaderAddress string) []string {
 
 // watchFollower watches one server, on a connection of its own.
 func (d *Dialer) watchFollower(ctx context.Context, address string, w *apiv1.Welcome) *apiv1.WatchLeaderResponse {
-	conn, conns, err := d.Connect(address)
+	conn, conns, err := d.Cluster.ConnectTo(address)
 	if err != nil {
 		return nil
 	}
@@ -89,7 +89,7 @@ func (d *Dialer) watchFollower(ctx context.Context, address string, w *apiv1.Wel
 		conns.CloseAll()
 		_ = conn.Close()
 	}()
-	return d.AwaitSuccessor(ctx, conn, w.Server, w.Term)
+	return d.Cluster.AwaitSuccessor(ctx, conn, w.Server, w.Term)
 }
 
 func shuffled(list []string) []string {

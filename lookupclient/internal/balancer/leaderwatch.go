@@ -1,4 +1,4 @@
-package lookupclient
+package balancer
 
 import (
 	"context"
@@ -8,15 +8,14 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
-// awaitSuccessor waits until a server reports a leader whose term is later than term. It returns nil
+// AwaitSuccessor waits until a server reports a leader whose term is later than term. It returns nil
 // if the stream fails, or if that server is the named leader, which cannot report its own failure.
-func (c *Conn) awaitSuccessor(ctx context.Context, cc grpc.ClientConnInterface, leader string, term uint64) *apiv1.WatchLeaderResponse {
+func (c *Cluster) AwaitSuccessor(ctx context.Context, cc grpc.ClientConnInterface, leader string, term uint64) *apiv1.WatchLeaderResponse {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := apiv1.NewClusterClient(cc).WatchLeader(c.withClusterID(ctx), &apiv1.WatchLeaderRequest{})
+	stream, err := apiv1.NewClusterClient(cc).WatchLeader(c.ID.Attach(ctx), &apiv1.WatchLeaderRequest{})
 	if err != nil {
 		return nil
 	}
@@ -25,7 +24,7 @@ func (c *Conn) awaitSuccessor(ctx context.Context, cc grpc.ClientConnInterface, 
 		if err != nil {
 			return nil
 		}
-		if own, _ := c.checkStreamClusterID(stream); !own {
+		if own, _ := c.ID.CheckStream(stream); !own {
 			return nil
 		}
 		if resp.Term > term {
@@ -49,29 +48,29 @@ const (
 	deposedFor = time.Second
 )
 
-// leaderWatcher makes calls leave a leader as soon as a follower reports its successor. The health
+// LeaderWatcher makes calls leave a leader as soon as a follower reports its successor. The health
 // probes would take two seconds for an unresponsive leader, and do not detect one with a slow disk.
 // It sends nothing while calls are quick.
-type leaderWatcher struct {
-	conn  *Conn
-	tasks sync.WaitGroup
+type LeaderWatcher struct {
+	cluster *Cluster
+	tasks   sync.WaitGroup
 
 	mu      sync.Mutex
 	closed  bool
 	leaders map[string]*watchedLeader // by address: the latest leader, and those just deposed
 }
 
-// watchedLeader is a server that has responded as the leader. leaderWatcher.mu guards it.
+// watchedLeader is a server that has responded as the leader. LeaderWatcher.mu guards it.
 type watchedLeader struct {
 	address, name string
 	term          uint64
-	waiting       map[*balancer.WatchedCall]bool // the slow calls
-	watching      bool                           // leaderWatcher.watch is running
-	deposedAt     time.Time                      // zero until a successor is known
+	waiting       map[*WatchedCall]bool // the slow calls
+	watching      bool                  // LeaderWatcher.watch is running
+	deposedAt     time.Time             // zero until a successor is known
 }
 
-// observe records that the server at address has served a call as the leader.
-func (w *leaderWatcher) observe(address string, read *apiv1.Read) {
+// Observe records that the server at address has served a call as the leader.
+func (w *LeaderWatcher) Observe(address string, read *apiv1.Read) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if l := w.leaders[address]; l != nil && (l.deposedAt.IsZero() || read.GetTerm() <= l.term) {
@@ -85,12 +84,12 @@ func (w *leaderWatcher) observe(address string, read *apiv1.Read) {
 			delete(w.leaders, other)
 		}
 	}
-	w.leaders[address] = &watchedLeader{address: address, name: read.GetServedBy(), term: read.GetTerm(), waiting: map[*balancer.WatchedCall]bool{}}
+	w.leaders[address] = &watchedLeader{address: address, name: read.GetServedBy(), term: read.GetTerm(), waiting: map[*WatchedCall]bool{}}
 }
 
-// guard makes a call on route r fail over if it is slow and its server has lost leadership. The call
+// Guard makes a call on route r fail over if it is slow and its server has lost leadership. The call
 // has been in flight for elapsed. Call finish when it returns.
-func (w *leaderWatcher) guard(r *balancer.Route, call *balancer.WatchedCall, elapsed time.Duration) (finish func()) {
+func (w *LeaderWatcher) Guard(r *Route, call *WatchedCall, elapsed time.Duration) (finish func()) {
 	var leader *watchedLeader // guarded by mu, like finished
 	finished := false
 	timer := time.AfterFunc(watchLeaderAfter-elapsed, func() {
@@ -115,7 +114,7 @@ func (w *leaderWatcher) guard(r *balancer.Route, call *balancer.WatchedCall, ela
 }
 
 // addLocked handles a slow call to l.
-func (w *leaderWatcher) addLocked(l *watchedLeader, call *balancer.WatchedCall) {
+func (w *LeaderWatcher) addLocked(l *watchedLeader, call *WatchedCall) {
 	if !l.deposedAt.IsZero() {
 		if time.Since(l.deposedAt) <= deposedFor {
 			call.FailOver()
@@ -130,11 +129,11 @@ func (w *leaderWatcher) addLocked(l *watchedLeader, call *balancer.WatchedCall) 
 }
 
 // deposeLocked makes the slow calls to l fail over.
-func (w *leaderWatcher) deposeLocked(l *watchedLeader) {
+func (w *LeaderWatcher) deposeLocked(l *watchedLeader) {
 	l.deposedAt = time.Now()
-	w.conn.stats.SetLeader(l.address, false)
+	w.cluster.Servers.SetLeader(l.address, false)
 	if len(l.waiting) > 0 {
-		w.conn.stats.MarkUnhealthy(l.address)
+		w.cluster.Servers.MarkUnhealthy(l.address)
 	}
 	for call := range l.waiting {
 		call.FailOver()
@@ -143,16 +142,16 @@ func (w *leaderWatcher) deposeLocked(l *watchedLeader) {
 }
 
 // watch waits at other servers for the successor of l, for as long as calls are waiting for l.
-func (w *leaderWatcher) watch(l *watchedLeader) {
-	c := w.conn
+func (w *LeaderWatcher) watch(l *watchedLeader) {
+	c := w.cluster
 	for {
 		name, term, ok := w.continueWatch(l)
 		if !ok {
 			return
 		}
 		pause := time.After(watchLeaderEvery)
-		ctx, cancel := context.WithTimeout((&balancer.Route{Stats: c.stats, Avoid: l.address}).Context(c.ctx), watchLeaderFor)
-		next := c.awaitSuccessor(ctx, c.cc, name, term)
+		ctx, cancel := context.WithTimeout((&Route{Stats: c.Servers, Avoid: l.address}).Context(c.ctx), watchLeaderFor)
+		next := c.AwaitSuccessor(ctx, c.Conn, name, term)
 		cancel()
 		if next != nil {
 			w.handleSuccessor(l, next)
@@ -166,15 +165,15 @@ func (w *leaderWatcher) watch(l *watchedLeader) {
 }
 
 // continueWatch returns the name and term of l if it must be watched, and otherwise ends the watch.
-func (w *leaderWatcher) continueWatch(l *watchedLeader) (name string, term uint64, ok bool) {
+func (w *LeaderWatcher) continueWatch(l *watchedLeader) (name string, term uint64, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	l.watching = len(l.waiting) > 0 && w.conn.ctx.Err() == nil
+	l.watching = len(l.waiting) > 0 && w.cluster.ctx.Err() == nil
 	return l.name, l.term, l.watching
 }
 
 // handleSuccessor deposes l, unless it has been elected again.
-func (w *leaderWatcher) handleSuccessor(l *watchedLeader, next *apiv1.WatchLeaderResponse) {
+func (w *LeaderWatcher) handleSuccessor(l *watchedLeader, next *apiv1.WatchLeaderResponse) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -186,7 +185,7 @@ func (w *leaderWatcher) handleSuccessor(l *watchedLeader, next *apiv1.WatchLeade
 }
 
 // close waits for the watches. The connection's context must have been canceled.
-func (w *leaderWatcher) close() {
+func (w *LeaderWatcher) close() {
 	w.mu.Lock()
 	w.closed = true
 	w.mu.Unlock()

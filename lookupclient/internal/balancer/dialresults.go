@@ -1,4 +1,4 @@
-package lookupclient
+package balancer
 
 import (
 	"context"

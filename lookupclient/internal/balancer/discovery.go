@@ -1,4 +1,4 @@
-package lookupclient
+package balancer
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
 // discoverTimeout limits one Discover call.
@@ -21,19 +20,19 @@ const discoverTimeout = 2 * time.Second
 
 // discoverServers fetches the server list from any healthy server. The call runs no hooks and has
 // no span.
-func (c *Conn) discoverServers() (*apiv1.Servers, bool) {
-	if c.Cluster() == "" {
+func (c *Cluster) discoverServers() (*apiv1.Servers, bool) {
+	if c.ID.Get() == "" {
 		return nil, false // the application's first call decides which cluster the client belongs to
 	}
-	ctx, cancel := context.WithTimeout((&balancer.Route{Stats: c.stats}).Context(c.ctx), discoverTimeout)
+	ctx, cancel := context.WithTimeout((&Route{Stats: c.Servers}).Context(c.ctx), discoverTimeout)
 	defer cancel()
 	var header metadata.MD
-	resp, err := apiv1.NewClusterClient(c.cc).Discover(c.withClusterID(ctx), &apiv1.DiscoverRequest{}, grpc.Header(&header))
+	resp, err := apiv1.NewClusterClient(c.Conn).Discover(c.ID.Attach(ctx), &apiv1.DiscoverRequest{}, grpc.Header(&header))
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		return nil, false
 	}
-	if own, other := c.checkClusterID(header); err != nil || other != nil || !own {
+	if own, other := c.ID.Check(header); err != nil || other != nil || !own {
 		return nil, true
 	}
 	return resp.Servers, true
@@ -41,7 +40,7 @@ func (c *Conn) discoverServers() (*apiv1.Servers, bool) {
 
 // initEndpoints creates the set of server addresses, and returns the resolver through which gRPC
 // learns them. update makes gRPC choose its connections again.
-func (c *Conn) initEndpoints() (_ resolver.Builder, update func()) {
+func (c *Cluster) initEndpoints() (_ resolver.Builder, update func()) {
 	lookup := c.config.LookupHost
 	if lookup == nil && c.config.Dial == nil {
 		lookup = net.DefaultResolver.LookupHost
@@ -51,31 +50,31 @@ func (c *Conn) initEndpoints() (_ resolver.Builder, update func()) {
 	update = func() {
 		updating <- struct{}{}
 		defer func() { <-updating }()
-		c.retainServers(c.endpoints.All())
-		r.UpdateState(c.endpoints.ResolverState())
+		c.retainServers(c.Endpoints.All())
+		r.UpdateState(c.Endpoints.ResolverState())
 	}
-	c.endpoints = balancer.NewEndpointSet(balancer.EndpointConfig{
+	c.Endpoints = NewEndpointSet(EndpointConfig{
 		Servers: c.config.Servers, ServersOnly: c.config.ServersOnly, Lookup: lookup, Discover: c.discoverServers, OnChange: update,
-		HasLeft: c.stats.HasLeft, OnConnect: func(endpoint string) { c.prober.ProbeNew(endpoint) },
+		HasLeft: c.Servers.HasLeft, OnConnect: func(endpoint string) { c.Prober.ProbeNew(endpoint) },
 	})
-	if !c.endpoints.HasNames() {
-		r.InitialState(c.endpoints.ResolverState())
+	if !c.Endpoints.HasNames() {
+		r.InitialState(c.Endpoints.ResolverState())
 		return r, update
 	}
 	// gRPC builds the resolver on first use, and calls ResolveNow whenever a connection fails.
 	r.BuildCallback = func(resolver.Target, resolver.ClientConn, resolver.BuildOptions) {
 		go func() {
-			c.endpoints.AwaitNames(c.ctx)
+			c.Endpoints.AwaitNames(c.ctx)
 			update()
 		}()
 	}
-	r.ResolveNowCallback = func(resolver.ResolveNowOptions) { c.endpoints.Resolve() }
+	r.ResolveNowCallback = func(resolver.ResolveNowOptions) { c.Endpoints.Resolve() }
 	return r, update
 }
 
 // retainServers discards the state of all servers that are not in keep.
-func (c *Conn) retainServers(keep []string) {
+func (c *Cluster) retainServers(keep []string) {
 	c.dials.retain(keep)
 	c.conns.Retain(keep)
-	c.stats.Retain(keep)
+	c.Servers.Retain(keep)
 }

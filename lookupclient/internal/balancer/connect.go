@@ -1,9 +1,10 @@
-package lookupclient
+package balancer
 
 import (
 	"context"
 	"net"
 	"net/url"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -17,7 +18,6 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/protocodec"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
 // This file connects to servers.
@@ -25,15 +25,19 @@ import (
 // connectTimeout limits one attempt to connect, up to the server's first HTTP/2 frame.
 const connectTimeout = 2 * time.Second
 
+// streamWindow and connWindow are the HTTP/2 flow-control windows. They are fixed, because gRPC sizes
+// a dynamic window with pings, which double the packets of a lone call.
+const streamWindow, connWindow = 1 << 20, 4 << 20
+
 // dial connects to a server, and records the result.
-func (c *Conn) dial(ctx context.Context, address string) (conn net.Conn, err error) {
-	name, target := dnsname.Split(balancer.AddressOf(address))
-	conn, err = c.endpoints.Dial(ctx, target, c.dialTCP)
+func (c *Cluster) dial(ctx context.Context, address string) (conn net.Conn, err error) {
+	name, target := dnsname.Split(AddressOf(address))
+	conn, err = c.Endpoints.Dial(ctx, target, c.dialTCP)
 	if err == nil {
-		c.warnings.reloadFailed(c.keys.Reload())
-		conn, err = c.keys.Client(ctx, conn, name, "h2")
+		c.config.OnReload(c.config.Keys.Reload())
+		conn, err = c.config.Keys.Client(ctx, conn, name, "h2")
 	}
-	if err == nil && c.keys != nil {
+	if err == nil && c.config.Keys != nil {
 		c.dials.connected(address)
 		return &tlsAlertConn{Conn: conn, dials: &c.dials, address: address}, nil
 	}
@@ -41,7 +45,7 @@ func (c *Conn) dial(ctx context.Context, address string) (conn net.Conn, err err
 	return conn, err
 }
 
-func (c *Conn) dialTCP(ctx context.Context, address string) (net.Conn, error) {
+func (c *Cluster) dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	if c.config.Dial != nil {
 		return c.config.Dial(ctx, address)
 	}
@@ -70,10 +74,10 @@ func (b *tlsAlertConn) Read(p []byte) (int, error) {
 
 // dialOptions returns the options for both the load-balanced connection and connections to a single
 // server.
-func (c *Conn) dialOptions(conns *balancer.ConnTracker) []grpc.DialOption {
+func (c *Cluster) dialOptions(conns *ConnTracker) []grpc.DialOption {
 	params := grpc.ConnectParams{MinConnectTimeout: connectTimeout,
 		Backoff: grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}}
-	return append(c.tracing.dialOptions(),
+	return append(slices.Clone(c.config.DialOptions),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // dial does the TLS handshake
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			if conns == c.conns { // the attempts of members overlap
@@ -93,10 +97,10 @@ func (c *Conn) dialOptions(conns *balancer.ConnTracker) []grpc.DialOption {
 	)
 }
 
-// connectTo returns a connection to a single server. The caller must call CloseAll on the tracker,
+// ConnectTo returns a connection to a single server. The caller must call CloseAll on the tracker,
 // then close the connection.
-func (c *Conn) connectTo(address string) (*grpc.ClientConn, *balancer.ConnTracker, error) {
-	conns := balancer.NewConnTracker()
+func (c *Cluster) ConnectTo(address string) (*grpc.ClientConn, *ConnTracker, error) {
+	conns := NewConnTracker()
 	name, _ := dnsname.Split(address)
 	options := append(c.dialOptions(conns), grpc.WithAuthority(name), grpc.WithStreamInterceptor(c.explainDialFailures(address)))
 	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), options...)
@@ -105,7 +109,7 @@ func (c *Conn) connectTo(address string) (*grpc.ClientConn, *balancer.ConnTracke
 
 // explainDialFailures returns an interceptor that names why a stream to address cannot be opened.
 // gRPC's own message, such as "error reading server preface: EOF", hides the cause.
-func (c *Conn) explainDialFailures(address string) grpc.StreamClientInterceptor {
+func (c *Cluster) explainDialFailures(address string) grpc.StreamClientInterceptor {
 	return func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
 		begin := time.Now()
 		stream, err := open(ctx, desc, cc, method, options...)
