@@ -30,7 +30,7 @@ type Config struct {
 type Cluster struct {
 	Conn      *grpc.ClientConn // sends each call to the server that its Route selects
 	ID        *ClusterID
-	Servers   *ServerStats
+	Servers   *Registry
 	Endpoints *EndpointSet
 	Prober    *Prober
 	Leaders   *LeaderWatcher
@@ -46,7 +46,7 @@ type Cluster struct {
 func NewCluster(config Config) (*Cluster, error) {
 	c := &Cluster{
 		ID:      &ClusterID{id: config.ID},
-		Servers: NewServerStats(),
+		Servers: NewRegistry(),
 		config:  config,
 		dials:   dialResults{results: map[string]dialResult{}},
 		conns:   NewConnTracker(),

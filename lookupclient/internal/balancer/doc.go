@@ -6,7 +6,7 @@
 //
 //   - [EndpointSet] holds the configured and discovered server addresses. The balancer connects to
 //     discovered servers and spares only while too few configured ones work.
-//   - [ServerStats] tracks the latency and health of each server, and which one is the leader.
+//   - [Registry] tracks the latency and health of each server, and which one is the leader.
 //   - [Route] travels in a call's context. It states the call's preferences, and records which
 //     server the call went to and whether it was sent.
 //   - [Prober] sends the health checks, and makes waiting calls fail over.

@@ -56,7 +56,7 @@ func TestRoute_MaybeSent(t *testing.T) {
 }
 
 // chosen counts how many of n lookups go to each server.
-func chosen(p *picker, d *ServerStats, n int) map[string]int {
+func chosen(p *picker, d *Registry, n int) map[string]int {
 	list := map[string]int{}
 	for turn := range uint32(n) {
 		list[p.choose(&Route{Stats: d, PreferNear: true}, turn).address]++
@@ -76,7 +76,7 @@ func servers(n int) *picker {
 // share the rest.
 func TestPicker_PrefersNearAndExplores(t *testing.T) {
 	for n := 1; n <= 9; n++ {
-		p, d := servers(n), NewServerStats()
+		p, d := servers(n), NewRegistry()
 		for i, s := range p.servers {
 			d.ObserveLookup(s.address, 10*time.Millisecond)
 			if i == n/2 {
@@ -97,7 +97,7 @@ func TestPicker_PrefersNearAndExplores(t *testing.T) {
 			t.Errorf("%d servers: lookups = %v, want some for each", n, list)
 		}
 	}
-	p, d := servers(4), NewServerStats()
+	p, d := servers(4), NewRegistry()
 	// the last exceeds twice the lowest plus nearSlack
 	for i, took := range []time.Duration{1000, 1100, 2400, 2600} {
 		d.ObserveLookup(p.servers[i].address, took*time.Microsecond)
@@ -113,7 +113,7 @@ func TestPicker_PrefersNearAndExplores(t *testing.T) {
 // An unhealthy server is avoided until it reports ready, and is not near until it has served its
 // probation. If all servers are unhealthy, all are used.
 func TestPicker_AvoidsUnhealthy(t *testing.T) {
-	p, d := servers(3), NewServerStats()
+	p, d := servers(3), NewRegistry()
 	for _, s := range p.servers {
 		d.ObserveLookup(s.address, time.Millisecond)
 	}

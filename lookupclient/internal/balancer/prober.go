@@ -27,7 +27,7 @@ const (
 // probes, its calls would wait that long.
 type Prober struct {
 	cc       grpc.ClientConnInterface
-	stats    *ServerStats
+	stats    *Registry
 	conns    *ConnTracker
 	onChange func()
 
@@ -54,8 +54,8 @@ type WatchedCall struct {
 
 // NewProber returns a Prober that sends its health checks on cc, which must use this package's
 // balancer. It records the results in stats, and finds the connections to close in conns. It calls
-// onChange after [ServerStats.HasLeft] has changed.
-func NewProber(cc grpc.ClientConnInterface, stats *ServerStats, conns *ConnTracker, onChange func()) *Prober {
+// onChange after [Registry.HasLeft] has changed.
+func NewProber(cc grpc.ClientConnInterface, stats *Registry, conns *ConnTracker, onChange func()) *Prober {
 	p := &Prober{cc: cc, stats: stats, conns: conns, onChange: onChange, probing: map[string]bool{}, waiting: map[string]map[*WatchedCall]bool{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p

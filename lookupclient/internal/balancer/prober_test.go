@@ -11,7 +11,7 @@ import (
 // A waiting call is registered with its current server, and unregistered when it finishes.
 func TestProber_TracksWaitingCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := NewProber(nil, NewServerStats(), NewConnTracker(), nil)
+		p := NewProber(nil, NewRegistry(), NewConnTracker(), nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &WatchedCall{ctx: ctx}
 		r := &Route{}

@@ -26,15 +26,15 @@ type stickyChoice struct {
 
 // LookupServer returns the address for a pipelined lookup. If it returns "", the lookup should be a
 // unary call, and explore is the value for [Route.Explore].
-func (st *ServerStats) LookupServer(now time.Time) (address string, explore bool) {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	s := &st.sticky
+func (r *Registry) LookupServer(now time.Time) (address string, explore bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := &r.sticky
 	if now.Sub(s.chosen) >= stickyPeriod {
 		s.address, s.valid, s.chosen = "", false, now
 	}
 	if !s.valid {
-		s.address, s.valid = st.chooseSticky(), true
+		s.address, s.valid = r.chooseSticky(), true
 	}
 	if s.lookups++; s.address != "" && s.lookups >= exploreEvery && now.Sub(s.explored) >= exploreInterval {
 		s.lookups, s.explored = 0, now
@@ -45,21 +45,21 @@ func (st *ServerStats) LookupServer(now time.Time) (address string, explore bool
 
 // chooseSticky keeps the current server while it is near. It chooses none until each near server
 // has served a lookup, so that unary calls measure them first. The caller holds mu.
-func (st *ServerStats) chooseSticky() string {
-	isNear := st.near(st.connected, func(*readyServer) bool { return true })
+func (r *Registry) chooseSticky() string {
+	isNear := r.near(r.connected, func(*readyServer) bool { return true })
 	var near []string
 	keep := false
-	for i := range st.connected {
-		if s := &st.connected[i]; isNear(s) {
-			if !st.get(s.address).servedLookup {
+	for i := range r.connected {
+		if s := &r.connected[i]; isNear(s) {
+			if !r.get(s.address).servedLookup {
 				return ""
 			}
-			near, keep = append(near, s.address), keep || s.address == st.sticky.address
+			near, keep = append(near, s.address), keep || s.address == r.sticky.address
 		}
 	}
 	switch {
 	case keep:
-		return st.sticky.address
+		return r.sticky.address
 	case len(near) == 0:
 		return ""
 	}
@@ -67,12 +67,12 @@ func (st *ServerStats) chooseSticky() string {
 }
 
 // Leader returns the leader's address if it is known, healthy and connected, and otherwise "".
-func (st *ServerStats) Leader() string {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	for i := range st.connected {
-		if st.connected[i].address == st.leader && !st.get(st.leader).unhealthy {
-			return st.leader
+func (r *Registry) Leader() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.connected {
+		if r.connected[i].address == r.leader && !r.get(r.leader).unhealthy {
+			return r.leader
 		}
 	}
 	return ""
