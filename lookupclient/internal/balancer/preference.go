@@ -10,16 +10,16 @@ const nearSlack = 500 * time.Microsecond
 // healthy narrows fits to the healthy servers or, if there are none, to those that the client has not
 // left. A spare that is not healthy comes last, because it may be closed. The caller holds mu.
 func (r *Registry) healthy(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
-	fits = narrow(servers, fits, func(s *readyServer) bool { return !IsSpare(s.address) || !r.get(s.address).unhealthy })
-	fits = narrow(servers, fits, func(s *readyServer) bool { return !r.get(s.address).left })
-	return narrow(servers, fits, func(s *readyServer) bool { return !r.get(s.address).unhealthy })
+	fits = narrow(servers, fits, func(s *readyServer) bool { return !IsSpare(s.address) || !r.get(s.address).isAvoided() })
+	fits = narrow(servers, fits, func(s *readyServer) bool { return r.get(s.address).health != healthLeft })
+	return narrow(servers, fits, func(s *readyServer) bool { return !r.get(s.address).isAvoided() })
 }
 
 // near narrows fits to the near servers. It prefers healthy servers that are not on probation.
 // Among those, a server is near if its latency is close to the lowest or has not been measured. The
 // caller holds mu.
 func (r *Registry) near(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
-	proven := narrow(servers, r.healthy(servers, fits), func(s *readyServer) bool { return r.get(s.address).probation == 0 })
+	proven := narrow(servers, r.healthy(servers, fits), func(s *readyServer) bool { return r.get(s.address).lookupsOwed == 0 })
 	best := time.Duration(0)
 	for i := range servers {
 		if x := r.get(servers[i].address).latency; x > 0 && (best == 0 || x < best) && proven(&servers[i]) {

@@ -71,7 +71,7 @@ func (r *Registry) Leader() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.connected {
-		if r.connected[i].address == r.leader && !r.get(r.leader).unhealthy {
+		if r.connected[i].address == r.leader && !r.get(r.leader).isAvoided() {
 			return r.leader
 		}
 	}

@@ -1,0 +1,153 @@
+package balancer
+
+import "time"
+
+// This file has all states of a server and all transitions. TestServerStates compares the tables with
+// the code.
+
+// health says whether a server should get calls. A call goes to a server in the best state that any
+// connected one has: healthy or probation, then unhealthy, then left.
+//
+//	state      event                                  function       next state
+//	unknown    the client first considers it          onFirstUse     healthy
+//	unknown    the same, for a spare                  onFirstUse     unhealthy
+//	healthy    a call stalls there                    onStall        unhealthy
+//	probation  a call stalls there                    onStall        unhealthy
+//	healthy    it fails a probe                       onProbeFailed  left
+//	probation  it fails a probe                       onProbeFailed  left
+//	unhealthy  it fails a probe                       onProbeFailed  left
+//	unhealthy  it passes a probe                      onProbePassed  probation
+//	left       it passes a probe                      onProbePassed  probation
+//	unhealthy  the same, and it owes no lookup        onProbePassed  healthy
+//	left       the same, and it owes no lookup        onProbePassed  healthy
+//	unhealthy  it serves a lookup                     onLookup       probation
+//	unhealthy  the same, and it then owes no lookup   onLookup       healthy
+//	probation  it serves the last lookup it owes      onLookup       healthy
+//	any        the observations no longer apply       onForget       unknown
+//
+// A call stalls if it is a lookup that gets hedged, a stream that finds no leader, or a call that is
+// still waiting when its server is deposed. A probe is a health check, which the [Prober] sends if a call
+// is slow or has failed. A server fails it if it is not ready, or sends nothing for a second.
+//
+// Observations no longer apply if the server has left the cluster. Those of a spare also end when the
+// client leaves the spare's address, because they concern an earlier connection.
+type health uint8
+
+const (
+	healthUnknown   health = iota // nothing has been observed
+	healthHealthy                 // it gets any call
+	healthProbation               // it has recovered, but counts as near only once it owes no lookup
+	healthUnhealthy               // it gets calls only if no server is better, and is probed once a second while calls are made
+	healthLeft                    // likewise; also, waiting calls fail over, and the client connects to other servers
+)
+
+const (
+	// probationLookups is how many lookups a server owes after a stall or a failed probe.
+	probationLookups = 3
+	// reprobeInterval is the minimum time between probes of an unhealthy server.
+	reprobeInterval = time.Second
+)
+
+// server is all that the client knows of one endpoint. The mutex of its [Registry] guards it.
+type server struct {
+	endpoint string
+
+	health health
+	observations
+}
+
+// observations are the figures behind a server's health.
+type observations struct {
+	latency      time.Duration // smoothed; zero until measured
+	lookupsOwed  int           // lookups that it must still serve before it can be near
+	stalls       int           // stalls and failed probes since it last served a lookup
+	servedLookup bool
+	probedAt     time.Time // when a probe last became due
+	responses    uint64    // number of responses of any kind
+	messages     uint64    // number of messages of watches and other streams
+}
+
+// isAvoided reports whether calls should go to another server if there is one.
+func (s *server) isAvoided() bool { return s.health == healthUnhealthy || s.health == healthLeft }
+
+// onFirstUse gives a server its first state, unless it has one.
+func (s *server) onFirstUse() {
+	switch {
+	case s.health != healthUnknown:
+	case IsSpare(s.endpoint):
+		s.health = healthUnhealthy // it may lead to the server that was left
+	default:
+		s.health = healthHealthy
+	}
+}
+
+func (s *server) onStall(now time.Time) {
+	s.lookupsOwed = probationLookups
+	s.stalls++
+	s.probedAt = now
+	if s.health != healthLeft { // only a probe ends that state
+		s.health = healthUnhealthy
+	}
+}
+
+func (s *server) onProbeFailed(now time.Time) {
+	s.onStall(now)
+	s.health = healthLeft
+}
+
+func (s *server) onProbePassed() {
+	if s.isAvoided() {
+		s.stopAvoiding()
+	}
+}
+
+// onLookup records a lookup that the server has served. took is the round-trip time, or zero if that
+// is not a valid latency sample.
+func (s *server) onLookup(took time.Duration) {
+	s.responses++
+	s.servedLookup = true
+	s.stalls = 0
+	s.lookupsOwed = max(0, s.lookupsOwed-1)
+	if s.health != healthLeft { // a partitioned server serves some lookups too
+		s.stopAvoiding()
+	}
+
+	// The estimate rises by an eighth of the difference and falls by half of it, so one slow response
+	// has little effect. At 1 ms, a sample of 9 ms makes it 2 ms, and the next one of 1 ms 1.5 ms.
+	switch {
+	case took <= 0:
+	case s.latency == 0:
+		s.latency = took
+	case took < s.latency:
+		s.latency -= (s.latency - took) / 2
+	default:
+		s.latency += (took - s.latency) / 8
+	}
+}
+
+func (s *server) stopAvoiding() {
+	if s.lookupsOwed > 0 {
+		s.health = healthProbation
+	} else {
+		s.health = healthHealthy
+	}
+}
+
+func (s *server) onForget() {
+	s.health = healthUnknown
+	s.observations = observations{}
+}
+
+// claimProbe reports whether the server was not probed recently, and if so marks it as probed.
+func (s *server) claimProbe(now time.Time) bool {
+	if now.Sub(s.probedAt) < reprobeInterval {
+		return false
+	}
+	s.probedAt = now
+	return true
+}
+
+// isBlank reports whether the record holds nothing that a new one would lack.
+func (s *server) isBlank() bool {
+	return s.health == healthUnknown
+}
