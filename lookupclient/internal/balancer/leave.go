@@ -30,7 +30,7 @@ const (
 // them, and a watch that is cut off starts its snapshot or log entry again, so it might never finish.
 func (p *Prober) probeOnce(address string) (connected bool) {
 	conn := p.conns.newest(address)
-	responses, messages := p.stats.received(address)
+	responses, messages := p.servers.received(address)
 	done := make(chan error, 1)
 	go func() { done <- p.checkReady(address) }() // runs for at most deadConnTimeout
 	for timely := true; ; timely = false {
@@ -38,13 +38,13 @@ func (p *Prober) probeOnce(address string) (connected bool) {
 		case err := <-done:
 			switch status.Code(err) {
 			case codes.OK:
-				p.stats.ObserveResponse(address)
+				p.servers.ObserveResponse(address)
 				p.handleReady(address, timely)
 			case codes.FailedPrecondition:
-				p.stats.ObserveResponse(address)
+				p.servers.ObserveResponse(address)
 				p.leave(address)
 			case codes.DeadlineExceeded:
-				if r, m := p.stats.received(address); r == responses && m == messages { // otherwise it is slow, but alive
+				if r, m := p.servers.received(address); r == responses && m == messages { // otherwise it is slow, but alive
 					_ = conn.Close()
 				}
 			case codes.Unavailable:
@@ -55,7 +55,7 @@ func (p *Prober) probeOnce(address string) (connected bool) {
 			}
 			return true
 		case <-time.After(probeTimeout):
-			if r, _ := p.stats.received(address); r == responses {
+			if r, _ := p.servers.received(address); r == responses {
 				p.leave(address)
 			}
 		}
@@ -82,7 +82,7 @@ func (p *Prober) checkReady(address string) error {
 
 // leave keeps new calls from a server, and looks for another one for the calls that are waiting.
 func (p *Prober) leave(address string) {
-	if p.stats.markLeft(address) {
+	if p.servers.markLeft(address) {
 		p.onChange()
 	}
 	if p.hasWaiters(address) {
@@ -97,11 +97,11 @@ func (p *Prober) leave(address string) {
 // handleReady returns to a server that has passed a probe. If it did so in time, the calls that are
 // waiting for servers that the client has left fail over.
 func (p *Prober) handleReady(address string, timely bool) {
-	if p.stats.markReady(address) {
+	if p.servers.markReady(address) {
 		p.onChange()
 	}
 	if timely {
-		for _, other := range p.stats.left() {
+		for _, other := range p.servers.left() {
 			p.failOver(other)
 		}
 	}

@@ -27,7 +27,7 @@ const (
 // probes, its calls would wait that long.
 type Prober struct {
 	cc       grpc.ClientConnInterface
-	stats    *Registry
+	servers  *Registry
 	conns    *ConnTracker
 	onChange func()
 
@@ -35,9 +35,8 @@ type Prober struct {
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 
-	mu      sync.Mutex
+	// The mutex of servers guards these.
 	closed  bool
-	probing map[string]bool                  // servers with a running probe loop
 	waiting map[string]map[*WatchedCall]bool // calls in flight for longer than probeAfter, by server
 }
 
@@ -48,15 +47,15 @@ type WatchedCall struct {
 	failedOver atomic.Bool        // failOver was called
 	timer      *time.Timer        // starts the probes
 
-	address string // the call's server, if any; guarded by the prober's mu, like done
+	address string // the call's server, if any; guarded by the registry's mu, like done
 	done    bool   // the call has finished
 }
 
 // NewProber returns a Prober that sends its health checks on cc, which must use this package's
-// balancer. It records the results in stats, and finds the connections to close in conns. It calls
+// balancer. It records the results in servers, and finds the connections to close in conns. It calls
 // onChange after [Registry.HasLeft] has changed.
-func NewProber(cc grpc.ClientConnInterface, stats *Registry, conns *ConnTracker, onChange func()) *Prober {
-	p := &Prober{cc: cc, stats: stats, conns: conns, onChange: onChange, probing: map[string]bool{}, waiting: map[string]map[*WatchedCall]bool{}}
+func NewProber(cc grpc.ClientConnInterface, servers *Registry, conns *ConnTracker, onChange func()) *Prober {
+	p := &Prober{cc: cc, servers: servers, conns: conns, onChange: onChange, waiting: map[string]map[*WatchedCall]bool{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -64,12 +63,13 @@ func NewProber(cc grpc.ClientConnInterface, stats *Registry, conns *ConnTracker,
 // begin reports whether the caller should start a probe loop for address. It returns false if one
 // is running.
 func (p *Prober) begin(address string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed || p.probing[address] {
+	p.servers.mu.Lock()
+	defer p.servers.mu.Unlock()
+	s := p.servers.record(address)
+	if p.closed || s.probing {
 		return false
 	}
-	p.probing[address] = true
+	s.probing = true
 	p.tasks.Add(1)
 	return true
 }
@@ -77,34 +77,34 @@ func (p *Prober) begin(address string) bool {
 // waitForNext waits until the next probe is due. Unless a call is waiting for the server, or the
 // client waits to return to it, it unregisters the probe loop and returns false.
 func (p *Prober) waitForNext(address string, connected bool) bool {
-	returning := connected && !IsSpare(address) && p.stats.HasLeft(address)
+	returning := connected && !IsSpare(address) && p.servers.HasLeft(address)
 	if returning || p.hasWaiters(address) {
 		select {
 		case <-time.After(probeAfter):
 		case <-p.ctx.Done():
 		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.servers.mu.Lock()
+	defer p.servers.mu.Unlock()
 	if (returning || len(p.waiting[address]) > 0) && !p.closed {
 		return true
 	}
-	delete(p.probing, address)
+	p.servers.record(address).probing = false
 	p.tasks.Done()
 	return false
 }
 
 // hasWaiters reports whether any call is waiting for the server.
 func (p *Prober) hasWaiters(address string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.servers.mu.Lock()
+	defer p.servers.mu.Unlock()
 	return len(p.waiting[address]) > 0 && !p.closed
 }
 
 // addWaiter registers w as waiting for address, instead of its previous server.
 func (p *Prober) addWaiter(address string, w *WatchedCall) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.servers.mu.Lock()
+	defer p.servers.mu.Unlock()
 	if w.done || w.address == address {
 		return
 	}
@@ -118,8 +118,8 @@ func (p *Prober) addWaiter(address string, w *WatchedCall) {
 
 // finishWaiter unregisters a finished call.
 func (p *Prober) finishWaiter(w *WatchedCall) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.servers.mu.Lock()
+	defer p.servers.mu.Unlock()
 	p.removeLocked(w)
 	w.done = true
 }
@@ -133,9 +133,9 @@ func (p *Prober) removeLocked(w *WatchedCall) {
 
 // failOver cancels the calls that are waiting for address and can be retried on another server.
 func (p *Prober) failOver(address string) {
-	p.mu.Lock()
+	p.servers.mu.Lock()
 	waiting := slices.Collect(maps.Keys(p.waiting[address]))
-	p.mu.Unlock()
+	p.servers.mu.Unlock()
 	for _, w := range waiting {
 		w.FailOver()
 	}
@@ -143,9 +143,9 @@ func (p *Prober) failOver(address string) {
 
 // Close cancels all probes, and waits for them.
 func (p *Prober) Close() {
-	p.mu.Lock()
+	p.servers.mu.Lock()
 	p.closed = true
-	p.mu.Unlock()
+	p.servers.mu.Unlock()
 	p.cancel()
 	p.tasks.Wait()
 }
@@ -214,21 +214,21 @@ func (p *Prober) Probe(address string) {
 
 // ProbeFailed probes a server at which a call has failed, unless it was probed recently.
 func (p *Prober) ProbeFailed(address string) {
-	if p.stats.claimProbe(address) {
+	if p.servers.claimProbe(address) {
 		p.Probe(address)
 	}
 }
 
 // ProbeUnhealthy probes the unhealthy servers that were not probed recently.
 func (p *Prober) ProbeUnhealthy() {
-	for _, address := range p.stats.dueForProbe() {
+	for _, address := range p.servers.dueForProbe() {
 		p.Probe(address)
 	}
 }
 
 // ProbeNew probes a new connection if the client has left a server, whose calls may be waiting for it.
 func (p *Prober) ProbeNew(address string) {
-	if len(p.stats.left()) > 0 {
+	if len(p.servers.left()) > 0 {
 		p.Probe(address)
 	}
 }

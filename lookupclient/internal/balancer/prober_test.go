@@ -22,7 +22,7 @@ func TestProber_TracksWaitingCall(t *testing.T) {
 				t.Fatal(err)
 			}
 			// no server was ever connected, so none is probed
-			if !p.hasWaiters(to) || len(p.waiting) != 1 || len(p.probing) != 0 {
+			if !p.hasWaiters(to) || len(p.waiting) != 1 || p.servers.record(to).probing {
 				t.Errorf("after a pick of %s, waiting = %v, want only that server and no probe", to, p.waiting)
 			}
 		}

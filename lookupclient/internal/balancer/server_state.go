@@ -54,6 +54,8 @@ type server struct {
 
 	health health
 	observations
+
+	probing bool // a probe loop is running
 }
 
 // observations are the figures behind a server's health.
@@ -149,5 +151,5 @@ func (s *server) claimProbe(now time.Time) bool {
 
 // isBlank reports whether the record holds nothing that a new one would lack.
 func (s *server) isBlank() bool {
-	return s.health == healthUnknown
+	return s.health == healthUnknown && !s.probing
 }
