@@ -35,9 +35,7 @@ type Prober struct {
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 
-	// The mutex of servers guards these.
-	closed  bool
-	waiting map[string]map[*WatchedCall]bool // calls in flight for longer than probeAfter, by server
+	closed bool // guarded by the mutex of servers
 }
 
 // WatchedCall is a call in flight whose server is probed if the call is slow.
@@ -47,15 +45,15 @@ type WatchedCall struct {
 	failedOver atomic.Bool        // failOver was called
 	timer      *time.Timer        // starts the probes
 
-	address string // the call's server, if any; guarded by the registry's mu, like done
-	done    bool   // the call has finished
+	server *server // that the call waits for, if any; guarded by the registry's mu, like done
+	done   bool    // the call has finished
 }
 
 // NewProber returns a Prober that sends its health checks on cc, which must use this package's
 // balancer. It records the results in servers, and finds the connections to close in conns. It calls
 // onChange after [Registry.HasLeft] has changed.
 func NewProber(cc grpc.ClientConnInterface, servers *Registry, conns *ConnTracker, onChange func()) *Prober {
-	p := &Prober{cc: cc, servers: servers, conns: conns, onChange: onChange, waiting: map[string]map[*WatchedCall]bool{}}
+	p := &Prober{cc: cc, servers: servers, conns: conns, onChange: onChange}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -86,10 +84,11 @@ func (p *Prober) waitForNext(address string, connected bool) bool {
 	}
 	p.servers.mu.Lock()
 	defer p.servers.mu.Unlock()
-	if (returning || len(p.waiting[address]) > 0) && !p.closed {
+	s := p.servers.record(address)
+	if (returning || len(s.waiting) > 0) && !p.closed {
 		return true
 	}
-	p.servers.record(address).probing = false
+	s.probing = false
 	p.tasks.Done()
 	return false
 }
@@ -98,43 +97,44 @@ func (p *Prober) waitForNext(address string, connected bool) bool {
 func (p *Prober) hasWaiters(address string) bool {
 	p.servers.mu.Lock()
 	defer p.servers.mu.Unlock()
-	return len(p.waiting[address]) > 0 && !p.closed
+	return len(p.servers.record(address).waiting) > 0 && !p.closed
 }
 
 // addWaiter registers w as waiting for address, instead of its previous server.
 func (p *Prober) addWaiter(address string, w *WatchedCall) {
 	p.servers.mu.Lock()
 	defer p.servers.mu.Unlock()
-	if w.done || w.address == address {
+	s := p.servers.record(address)
+	if w.done || w.server == s {
 		return
 	}
-	p.removeLocked(w)
-	w.address = address
-	if p.waiting[address] == nil {
-		p.waiting[address] = map[*WatchedCall]bool{}
+	w.stopWaiting()
+	w.server = s
+	if s.waiting == nil {
+		s.waiting = map[*WatchedCall]bool{}
 	}
-	p.waiting[address][w] = true
+	s.waiting[w] = true
 }
 
 // finishWaiter unregisters a finished call.
 func (p *Prober) finishWaiter(w *WatchedCall) {
 	p.servers.mu.Lock()
 	defer p.servers.mu.Unlock()
-	p.removeLocked(w)
+	w.stopWaiting()
 	w.done = true
 }
 
-// removeLocked removes w from its server's waiting calls. The caller holds mu.
-func (p *Prober) removeLocked(w *WatchedCall) {
-	if delete(p.waiting[w.address], w); len(p.waiting[w.address]) == 0 {
-		delete(p.waiting, w.address)
+// stopWaiting removes w from its server's waiting calls. The caller holds the registry's mu.
+func (w *WatchedCall) stopWaiting() {
+	if w.server != nil {
+		delete(w.server.waiting, w)
 	}
 }
 
 // failOver cancels the calls that are waiting for address and can be retried on another server.
 func (p *Prober) failOver(address string) {
 	p.servers.mu.Lock()
-	waiting := slices.Collect(maps.Keys(p.waiting[address]))
+	waiting := slices.Collect(maps.Keys(p.servers.record(address).waiting))
 	p.servers.mu.Unlock()
 	for _, w := range waiting {
 		w.FailOver()

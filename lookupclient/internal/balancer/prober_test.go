@@ -15,6 +15,14 @@ func TestProber_TracksWaitingCall(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &WatchedCall{ctx: ctx}
 		r := &Route{}
+		waitedFor := func() (list []string) {
+			for address := range p.servers.servers {
+				if p.hasWaiters(address) {
+					list = append(list, address)
+				}
+			}
+			return list
+		}
 		p.followCall(w, r)                        // no server is picked yet
 		for _, to := range []string{"s1", "s2"} { // gRPC moves a call that it could not send
 			r.only = to
@@ -22,17 +30,17 @@ func TestProber_TracksWaitingCall(t *testing.T) {
 				t.Fatal(err)
 			}
 			// no server was ever connected, so none is probed
-			if !p.hasWaiters(to) || len(p.waiting) != 1 || p.servers.record(to).probing {
-				t.Errorf("after a pick of %s, waiting = %v, want only that server and no probe", to, p.waiting)
+			if !p.hasWaiters(to) || len(waitedFor()) != 1 || p.servers.record(to).probing {
+				t.Errorf("after a pick of %s, waiting = %v, want only that server and no probe", to, waitedFor())
 			}
 		}
 		cancel()
 		synctest.Wait()
-		if len(p.waiting) != 0 {
-			t.Errorf("after the call, waiting = %v, want none", p.waiting)
+		if len(waitedFor()) != 0 {
+			t.Errorf("after the call, waiting = %v, want none", waitedFor())
 		}
 		p.addWaiter("s1", w)
-		if len(p.waiting) != 0 {
+		if len(waitedFor()) != 0 {
 			t.Error("a finished call is still registered")
 		}
 		p.Close()

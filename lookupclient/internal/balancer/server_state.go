@@ -55,7 +55,8 @@ type server struct {
 	health health
 	observations
 
-	probing bool // a probe loop is running
+	probing bool                  // a probe loop is running
+	waiting map[*WatchedCall]bool // the calls that have been in flight there for longer than probeAfter
 }
 
 // observations are the figures behind a server's health.
@@ -151,5 +152,6 @@ func (s *server) claimProbe(now time.Time) bool {
 
 // isBlank reports whether the record holds nothing that a new one would lack.
 func (s *server) isBlank() bool {
-	return s.health == healthUnknown && !s.probing
+	inUse := s.probing || len(s.waiting) > 0
+	return s.health == healthUnknown && !inUse
 }
