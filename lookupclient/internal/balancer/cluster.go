@@ -36,7 +36,6 @@ type Cluster struct {
 	Leaders   *LeaderWatcher
 
 	config Config
-	dials  dialResults
 	conns  *ConnTracker    // the network connections of Conn
 	ctx    context.Context // canceled by Disconnect
 	cancel context.CancelFunc
@@ -48,7 +47,6 @@ func NewCluster(config Config) (*Cluster, error) {
 		ID:      &ClusterID{id: config.ID},
 		Servers: NewRegistry(),
 		config:  config,
-		dials:   dialResults{results: map[string]dialResult{}},
 		conns:   NewConnTracker(),
 	}
 	resolver, update := c.initEndpoints()
@@ -65,10 +63,10 @@ func NewCluster(config Config) (*Cluster, error) {
 }
 
 // DescribeDials returns the result of the last attempt to connect to each server.
-func (c *Cluster) DescribeDials() string { return c.dials.describe(c.Endpoints.All()) }
+func (c *Cluster) DescribeDials() string { return c.Servers.describeDials(c.Endpoints.All()) }
 
 // AllRefused reports whether the last attempt to connect to each server has failed definitely.
-func (c *Cluster) AllRefused() bool { return c.dials.allRefused(c.Endpoints.All()) }
+func (c *Cluster) AllRefused() bool { return c.Servers.allRefused(c.Endpoints.All()) }
 
 // Disconnect closes the network connections, which ends all calls in flight. It does not block.
 func (c *Cluster) Disconnect() {

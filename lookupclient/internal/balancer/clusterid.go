@@ -69,7 +69,7 @@ func (c *Cluster) SkipForeignCluster(server string, err error) error {
 	if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonClusterMismatch || !c.Endpoints.SkipForeign(server) {
 		return err
 	}
-	c.dials.record(server, ErrOtherCluster)
+	c.Servers.finishDial(server, ErrOtherCluster)
 	return ErrSkipped
 }
 

@@ -38,10 +38,10 @@ func (c *Cluster) dial(ctx context.Context, address string) (conn net.Conn, err 
 		conn, err = c.config.Keys.Client(ctx, conn, name, "h2")
 	}
 	if err == nil && c.config.Keys != nil {
-		c.dials.connected(address)
-		return &tlsAlertConn{Conn: conn, dials: &c.dials, address: address}, nil
+		c.Servers.finishHandshake(address)
+		return &tlsAlertConn{Conn: conn, servers: c.Servers, address: address}, nil
 	}
-	c.dials.record(address, err)
+	c.Servers.finishDial(address, err)
 	return conn, err
 }
 
@@ -57,7 +57,7 @@ func (c *Cluster) dialTCP(ctx context.Context, address string) (net.Conn, error)
 // the client's certificate, the alert arrives on that read, not during the handshake.
 type tlsAlertConn struct {
 	net.Conn
-	dials    *dialResults
+	servers  *Registry
 	address  string
 	recorded bool // needs no lock: gRPC reads on one goroutine
 }
@@ -67,7 +67,7 @@ func (b *tlsAlertConn) Read(p []byte) (int, error) {
 	n, err := b.Conn.Read(p)
 	if !b.recorded && (err == nil || mtls.Failed(err)) {
 		b.recorded = true
-		b.dials.record(b.address, err)
+		b.servers.finishDial(b.address, err)
 	}
 	return n, err
 }
@@ -81,7 +81,7 @@ func (c *Cluster) dialOptions(conns *ConnTracker) []grpc.DialOption {
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // dial does the TLS handshake
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			if conns == c.conns { // the attempts of members overlap
-				c.dials.begin(address)
+				c.Servers.beginDial(address)
 			}
 			conn, err := c.dial(ctx, address)
 			if err == nil {
@@ -116,7 +116,7 @@ func (c *Cluster) explainDialFailures(address string) grpc.StreamClientIntercept
 		if status.Code(err) != codes.Unavailable {
 			return stream, err
 		}
-		if cause, ok := c.dials.describeAttempt(address, time.Since(begin)); ok {
+		if cause, ok := c.Servers.describeAttempt(address, time.Since(begin)); ok {
 			return nil, status.Error(codes.Unavailable, cause)
 		}
 		return nil, err

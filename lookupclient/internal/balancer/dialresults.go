@@ -4,22 +4,16 @@ import (
 	"context"
 	"errors"
 	"io"
-	"maps"
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
 )
 
-// dialResults records the attempts to connect to each address, to explain why no server is reachable.
-type dialResults struct {
-	mu      sync.Mutex
-	results map[string]dialResult
-}
+// This file records the attempts to connect to each server, to explain why none is reachable.
 
 // dialResult is what is known of the attempts to connect to one address.
 type dialResult struct {
@@ -29,70 +23,67 @@ type dialResult struct {
 	refused   bool      // the attempt before that has failed definitely
 }
 
-func (d *dialResults) update(address string, change func(*dialResult)) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	r := d.results[address]
-	change(&r)
-	d.results[address] = r
+func (r *Registry) updateDial(address string, change func(*dialResult)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	change(&r.record(address).dial)
 }
 
-// begin records the start of an attempt. gRPC does not report why its handshake on an open connection
+// beginDial records the start of an attempt. gRPC does not report why its handshake on an open connection
 // has failed, but it starts the next attempt sooner than connectTimeout only if the peer has ended it.
-func (d *dialResults) begin(address string) {
-	d.update(address, func(r *dialResult) {
-		r.refused = time.Since(r.startedAt) < connectTimeout && !isTimeout(r.err) && !isHangUp(r.err)
-		r.startedAt = time.Now()
+func (r *Registry) beginDial(address string) {
+	r.updateDial(address, func(d *dialResult) {
+		endedByPeer := time.Since(d.startedAt) < connectTimeout
+		d.refused = endedByPeer && !isTimeout(d.err) && !isHangUp(d.err)
+		d.startedAt = time.Now()
 	})
 }
 
-func (d *dialResults) record(address string, err error) {
-	d.update(address, func(r *dialResult) { r.finished, r.err = true, err })
+// finishDial records the result of an attempt.
+func (r *Registry) finishDial(address string, err error) {
+	r.updateDial(address, func(d *dialResult) {
+		d.finished = true
+		d.err = err
+	})
 }
 
-// connected records a TLS connection on which nothing has been read yet. It keeps an earlier TLS
+// finishHandshake records a TLS connection on which nothing has been read yet. It keeps an earlier TLS
 // error, because the server may reject the client's certificate again.
-func (d *dialResults) connected(address string) {
-	d.update(address, func(r *dialResult) {
-		if !mtls.Failed(r.err) {
-			r.finished, r.err = true, nil
+func (r *Registry) finishHandshake(address string) {
+	r.updateDial(address, func(d *dialResult) {
+		if !mtls.Failed(d.err) {
+			d.finished = true
+			d.err = nil
 		}
 	})
 }
 
-// retain discards the results of all addresses that are not in keep.
-func (d *dialResults) retain(keep []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	maps.DeleteFunc(d.results, func(address string, _ dialResult) bool { return !slices.Contains(keep, address) })
-}
-
 // allRefused reports whether the last attempt on each server has failed definitely.
-func (d *dialResults) allRefused(servers []string) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return !slices.ContainsFunc(servers, func(s string) bool { return !d.results[s].refused })
+func (r *Registry) allRefused(servers []string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !slices.ContainsFunc(servers, func(s string) bool { return !r.record(s).dial.refused })
 }
 
-// describe returns a summary of the last result for each server.
-func (d *dialResults) describe(servers []string) string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+// describeDials returns a summary of the last result for each server.
+func (r *Registry) describeDials(servers []string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	var parts []string
 	for _, s := range servers {
-		parts = append(parts, s+": "+d.results[s].String())
+		parts = append(parts, s+": "+r.record(s).dial.String())
 	}
 	return strings.Join(parts, "; ")
 }
 
 // describeAttempt returns why a member's attempt to connect has failed, or false if that is unknown.
 // The attempts of members overlap, so the caller measures how long its own took.
-func (d *dialResults) describeAttempt(address string, took time.Duration) (cause string, ok bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	r := d.results[address]
-	r.refused = took < connectTimeout
-	return r.String(), r.finished
+func (r *Registry) describeAttempt(address string, took time.Duration) (cause string, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	d := r.record(address).dial
+	d.refused = took < connectTimeout
+	return d.String(), d.finished
 }
 
 func (r dialResult) String() string {

@@ -74,7 +74,6 @@ func (c *Cluster) initEndpoints() (_ resolver.Builder, update func()) {
 
 // retainServers discards the state of all servers that are not in keep.
 func (c *Cluster) retainServers(keep []string) {
-	c.dials.retain(keep)
 	c.conns.Retain(keep)
 	c.Servers.Retain(keep)
 }

@@ -46,7 +46,8 @@ func (r *Registry) Retain(keep []string) {
 			continue
 		}
 		s.onForget()
-		if s.isBlank() {
+		s.dial = dialResult{}
+		if !s.isInUse() {
 			delete(r.servers, endpoint)
 		}
 	}

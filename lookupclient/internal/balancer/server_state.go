@@ -54,6 +54,7 @@ type server struct {
 
 	health health
 	observations
+	dial dialResult // explains why it is not reachable
 
 	probing bool                  // a probe loop is running
 	waiting map[*WatchedCall]bool // the calls that have been in flight there for longer than probeAfter
@@ -150,8 +151,7 @@ func (s *server) claimProbe(now time.Time) bool {
 	return true
 }
 
-// isBlank reports whether the record holds nothing that a new one would lack.
-func (s *server) isBlank() bool {
-	inUse := s.probing || len(s.waiting) > 0
-	return s.health == healthUnknown && !inUse
+// isInUse reports whether the record must stay although its server is no longer one of the client's.
+func (s *server) isInUse() bool {
+	return s.probing || len(s.waiting) > 0
 }
