@@ -57,7 +57,7 @@ func NewCluster(config Config) (*Cluster, error) {
 	}
 	c.Conn = conn
 	c.Prober = NewProber(conn, c.Servers, c.conns, update)
-	c.Leaders = &LeaderWatcher{cluster: c, leaders: map[string]*watchedLeader{}}
+	c.Leaders = &LeaderWatcher{cluster: c, servers: c.Servers}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c, nil
 }

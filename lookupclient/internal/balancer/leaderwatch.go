@@ -53,49 +53,42 @@ const (
 // It sends nothing while calls are quick.
 type LeaderWatcher struct {
 	cluster *Cluster
+	servers *Registry // its mutex guards closed, and all tenures
 	tasks   sync.WaitGroup
-
-	mu      sync.Mutex
 	closed  bool
-	leaders map[string]*watchedLeader // by address: the latest leader, and those just deposed
-}
-
-// watchedLeader is a server that has responded as the leader. LeaderWatcher.mu guards it.
-type watchedLeader struct {
-	address, name string
-	term          uint64
-	waiting       map[*WatchedCall]bool // the slow calls
-	watching      bool                  // LeaderWatcher.watch is running
-	deposedAt     time.Time             // zero until a successor is known
 }
 
 // Observe records that the server at address has served a call as the leader.
 func (w *LeaderWatcher) Observe(address string, read *apiv1.Read) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if l := w.leaders[address]; l != nil && (l.deposedAt.IsZero() || read.GetTerm() <= l.term) {
-		l.name, l.term = read.GetServedBy(), max(l.term, read.GetTerm())
+	w.servers.mu.Lock()
+	defer w.servers.mu.Unlock()
+	s := w.servers.record(address)
+	if isNew := s.onServedAsLeader(read.GetServedBy(), read.GetTerm()); !isNew {
 		return
 	}
-	for other, l := range w.leaders {
-		if l.deposedAt.IsZero() && l.term < read.GetTerm() {
-			w.deposeLocked(l)
-		} else if l.deposedAt.IsZero() || time.Since(l.deposedAt) > deposedFor {
-			delete(w.leaders, other)
+	for _, other := range w.servers.servers {
+		t := other.tenure
+		switch {
+		case t == nil || other == s:
+		case other.role() == roleLeader && t.term < read.GetTerm():
+			w.deposeLocked(t)
+		case other.role() == roleLeader: // perhaps the same leader, under another address
+			other.onTenureOutdated()
+		case time.Since(t.deposedAt) > deposedFor:
+			other.onTenureOutdated()
 		}
 	}
-	w.leaders[address] = &watchedLeader{address: address, name: read.GetServedBy(), term: read.GetTerm(), waiting: map[*WatchedCall]bool{}}
 }
 
 // Guard makes a call on route r fail over if it is slow and its server has lost leadership. The call
 // has been in flight for elapsed. Call finish when it returns.
 func (w *LeaderWatcher) Guard(r *Route, call *WatchedCall, elapsed time.Duration) (finish func()) {
-	var leader *watchedLeader // guarded by mu, like finished
+	var leader *tenure // guarded by the registry's mu, like finished
 	finished := false
 	timer := time.AfterFunc(watchLeaderAfter-elapsed, func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		leader = w.leaders[r.Server()]
+		w.servers.mu.Lock()
+		defer w.servers.mu.Unlock()
+		leader = w.servers.record(r.Server()).tenure
 		if leader != nil && !finished {
 			w.addLocked(leader, call)
 		}
@@ -104,8 +97,8 @@ func (w *LeaderWatcher) Guard(r *Route, call *WatchedCall, elapsed time.Duration
 		if timer.Stop() {
 			return
 		}
-		w.mu.Lock()
-		defer w.mu.Unlock()
+		w.servers.mu.Lock()
+		defer w.servers.mu.Unlock()
 		finished = true
 		if leader != nil {
 			delete(leader.waiting, call)
@@ -114,8 +107,8 @@ func (w *LeaderWatcher) Guard(r *Route, call *WatchedCall, elapsed time.Duration
 }
 
 // addLocked handles a slow call to l.
-func (w *LeaderWatcher) addLocked(l *watchedLeader, call *WatchedCall) {
-	if !l.deposedAt.IsZero() {
+func (w *LeaderWatcher) addLocked(l *tenure, call *WatchedCall) {
+	if l.isDeposed() {
 		if time.Since(l.deposedAt) <= deposedFor {
 			call.FailOver()
 		}
@@ -129,11 +122,13 @@ func (w *LeaderWatcher) addLocked(l *watchedLeader, call *WatchedCall) {
 }
 
 // deposeLocked makes the slow calls to l fail over.
-func (w *LeaderWatcher) deposeLocked(l *watchedLeader) {
-	l.deposedAt = time.Now()
-	w.cluster.Servers.SetLeader(l.address, false)
+func (w *LeaderWatcher) deposeLocked(l *tenure) {
+	l.onDeposed(time.Now())
+	if w.servers.leader == l.address {
+		w.servers.leader = ""
+	}
 	if len(l.waiting) > 0 {
-		w.cluster.Servers.MarkUnhealthy(l.address)
+		w.servers.markUnhealthyLocked(l.address)
 	}
 	for call := range l.waiting {
 		call.FailOver()
@@ -142,7 +137,7 @@ func (w *LeaderWatcher) deposeLocked(l *watchedLeader) {
 }
 
 // watch waits at other servers for the successor of l, for as long as calls are waiting for l.
-func (w *LeaderWatcher) watch(l *watchedLeader) {
+func (w *LeaderWatcher) watch(l *tenure) {
 	c := w.cluster
 	for {
 		name, term, ok := w.continueWatch(l)
@@ -165,29 +160,29 @@ func (w *LeaderWatcher) watch(l *watchedLeader) {
 }
 
 // continueWatch returns the name and term of l if it must be watched, and otherwise ends the watch.
-func (w *LeaderWatcher) continueWatch(l *watchedLeader) (name string, term uint64, ok bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (w *LeaderWatcher) continueWatch(l *tenure) (name string, term uint64, ok bool) {
+	w.servers.mu.Lock()
+	defer w.servers.mu.Unlock()
 	l.watching = len(l.waiting) > 0 && w.cluster.ctx.Err() == nil
 	return l.name, l.term, l.watching
 }
 
 // handleSuccessor deposes l, unless it has been elected again.
-func (w *LeaderWatcher) handleSuccessor(l *watchedLeader, next *apiv1.WatchLeaderResponse) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (w *LeaderWatcher) handleSuccessor(l *tenure, next *apiv1.WatchLeaderResponse) {
+	w.servers.mu.Lock()
+	defer w.servers.mu.Unlock()
 	switch {
 	case next.Leader == l.name:
 		l.term = max(l.term, next.Term)
-	case next.Term > l.term && l.deposedAt.IsZero():
+	case next.Term > l.term && !l.isDeposed():
 		w.deposeLocked(l)
 	}
 }
 
 // close waits for the watches. The connection's context must have been canceled.
 func (w *LeaderWatcher) close() {
-	w.mu.Lock()
+	w.servers.mu.Lock()
 	w.closed = true
-	w.mu.Unlock()
+	w.servers.mu.Unlock()
 	w.tasks.Wait()
 }

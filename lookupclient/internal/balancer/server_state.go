@@ -48,13 +48,31 @@ const (
 	reprobeInterval = time.Second
 )
 
+// role says whether a server has led, as far as its responses show. It decides only about calls that
+// are already waiting at a leader: see [LeaderWatcher]. New calls go to [Registry.Leader].
+//
+//	state    event                                         function          next state
+//	none     it serves a call as the leader                onServedAsLeader  leader
+//	leader   a follower or a new leader has a later term   onDeposed         deposed
+//	deposed  it serves as the leader in a later term       onServedAsLeader  leader
+//	leader   another address leads, in no later term       onTenureOutdated  none
+//	deposed  another address leads, after deposedFor       onTenureOutdated  none
+type role uint8
+
+const (
+	roleNone    role = iota // it has not led lately
+	roleLeader              // if a call is slow there, the client asks a follower for a successor
+	roleDeposed             // for deposedFor, a call that is slow there fails over
+)
+
 // server is all that the client knows of one endpoint. The mutex of its [Registry] guards it.
 type server struct {
 	endpoint string
 
 	health health
 	observations
-	dial dialResult // explains why it is not reachable
+	tenure *tenure    // nil unless it is the latest leader, or was just deposed
+	dial   dialResult // explains why it is not reachable
 
 	probing bool                  // a probe loop is running
 	waiting map[*WatchedCall]bool // the calls that have been in flight there for longer than probeAfter
@@ -69,6 +87,16 @@ type observations struct {
 	probedAt     time.Time // when a probe last became due
 	responses    uint64    // number of responses of any kind
 	messages     uint64    // number of messages of watches and other streams
+}
+
+// tenure is a period in which a server has responded as the leader. A watch can outlast its place in
+// the server's record.
+type tenure struct {
+	address, name string
+	term          uint64
+	deposedAt     time.Time             // zero until a successor is known
+	waiting       map[*WatchedCall]bool // the calls that have waited for longer than watchLeaderAfter
+	watching      bool                  // LeaderWatcher.watch is running
 }
 
 // isAvoided reports whether calls should go to another server if there is one.
@@ -142,6 +170,34 @@ func (s *server) onForget() {
 	s.observations = observations{}
 }
 
+func (s *server) role() role {
+	switch {
+	case s.tenure == nil:
+		return roleNone
+	case s.tenure.isDeposed():
+		return roleDeposed
+	}
+	return roleLeader
+}
+
+func (t *tenure) isDeposed() bool { return !t.deposedAt.IsZero() }
+
+// onServedAsLeader reports whether the response begins a tenure. A deposed leader's late response
+// does not.
+func (s *server) onServedAsLeader(name string, term uint64) (isNew bool) {
+	if t := s.tenure; t != nil && (!t.isDeposed() || term <= t.term) {
+		t.name = name
+		t.term = max(t.term, term)
+		return false
+	}
+	s.tenure = &tenure{address: s.endpoint, name: name, term: term, waiting: map[*WatchedCall]bool{}}
+	return true
+}
+
+func (t *tenure) onDeposed(now time.Time) { t.deposedAt = now }
+
+func (s *server) onTenureOutdated() { s.tenure = nil }
+
 // claimProbe reports whether the server was not probed recently, and if so marks it as probed.
 func (s *server) claimProbe(now time.Time) bool {
 	if now.Sub(s.probedAt) < reprobeInterval {
@@ -153,5 +209,5 @@ func (s *server) claimProbe(now time.Time) bool {
 
 // isInUse reports whether the record must stay although its server is no longer one of the client's.
 func (s *server) isInUse() bool {
-	return s.probing || len(s.waiting) > 0
+	return s.probing || len(s.waiting) > 0 || s.tenure != nil
 }

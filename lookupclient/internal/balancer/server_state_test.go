@@ -37,10 +37,30 @@ var stateTables = map[string]stateTable{
 			"onForget":      (*server).onForget,
 		},
 	},
+	"role": {
+		names: []string{"none", "leader", "deposed"},
+		state: func(s *server) int { return int(s.role()) },
+		events: map[string]func(*server){
+			"onServedAsLeader": func(s *server) { s.onServedAsLeader("s1", s.nextTerm()) },
+			"onTenureOutdated": (*server).onTenureOutdated,
+			"onDeposed": func(s *server) {
+				if s.tenure != nil {
+					s.tenure.onDeposed(time.Now())
+				}
+			},
+		},
+	},
+}
+
+func (s *server) nextTerm() uint64 {
+	if s.tenure == nil {
+		return 1
+	}
+	return s.tenure.term + 1
 }
 
 // stateFields are the fields that hold the states.
-var stateFields = []string{"health"}
+var stateFields = []string{"health", "tenure", "deposedAt"}
 
 // afterFirstUse skips an event that [Registry.get] precedes with onFirstUse.
 func afterFirstUse(event func(*server)) func(*server) {
@@ -58,6 +78,9 @@ func (table stateTable) reachable(s server, depth int, found map[string]bool) {
 	}
 	for function, event := range table.events {
 		next := s
+		if s.tenure != nil {
+			next.tenure = new(*s.tenure)
+		}
 		event(&next)
 		if from, to := table.state(&s), table.state(&next); from != to {
 			found[fmt.Sprint(table.names[from], " ", function, " ", table.names[to])] = true
