@@ -55,8 +55,8 @@ func (e *EndpointSet) expand(address string) (endpoints []string, several bool) 
 	for i, endpoint := range endpoints {
 		_, targets[i] = dnsname.Split(endpoint)
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
 	e.nameLocked(address).targets = targets
 	return endpoints, several
 }
@@ -80,8 +80,8 @@ func (e *EndpointSet) lookUpLocked(address string, maxAge time.Duration) {
 // refreshNames keeps the IP addresses of all servers up to date. A member may dial a server for the
 // first time when that becomes the leader.
 func (e *EndpointSet) refreshNames() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
 	for _, address := range slices.Concat(e.config.Servers, e.discovered) {
 		e.lookUpLocked(address, resolveMax)
 	}
@@ -89,8 +89,8 @@ func (e *EndpointSet) refreshNames() {
 
 // lastTargets returns the last IP addresses of a name, and starts to refresh them.
 func (e *EndpointSet) lastTargets(address string) []string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
 	e.lookUpLocked(address, resolveMin)
 	return e.nameLocked(address).targets
 }

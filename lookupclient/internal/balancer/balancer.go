@@ -67,7 +67,7 @@ func (b *fallbackBalancer) connect() error {
 	s := b.state
 	if b.useFallback && b.endpoints != nil {
 		s.ResolverState.Addresses = slices.Clone(s.ResolverState.Addresses)
-		left := slices.DeleteFunc(slices.Clone(b.endpoints.usableConfigured()), func(a string) bool { return !b.endpoints.config.HasLeft(a) })
+		left := slices.DeleteFunc(slices.Clone(b.endpoints.usableConfigured()), func(a string) bool { return !b.endpoints.servers.HasLeft(a) })
 		for _, a := range slices.Concat(b.endpoints.Discovered(), b.endpoints.Spares(left...)) {
 			s.ResolverState.Addresses = append(s.ResolverState.Addresses, resolverAddress(a))
 		}
@@ -119,7 +119,7 @@ func (b *fallbackBalancer) needsFallback() bool {
 	for _, a := range configured {
 		x := b.subConns[a]
 		failed := x != nil && x.failed
-		if !failed && !b.endpoints.config.HasLeft(a) && !b.endpoints.replaced(a) {
+		if !failed && !b.endpoints.servers.HasLeft(a) && !b.endpoints.replaced(a) {
 			working++
 		}
 	}

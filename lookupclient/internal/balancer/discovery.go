@@ -53,9 +53,9 @@ func (c *Cluster) initEndpoints() (_ resolver.Builder, update func()) {
 		c.retainServers(c.Endpoints.All())
 		r.UpdateState(c.Endpoints.ResolverState())
 	}
-	c.Endpoints = NewEndpointSet(EndpointConfig{
+	c.Endpoints = NewEndpointSet(c.Servers, EndpointConfig{
 		Servers: c.config.Servers, ServersOnly: c.config.ServersOnly, Lookup: lookup, Discover: c.discoverServers, OnChange: update,
-		HasLeft: c.Servers.HasLeft, OnConnect: func(endpoint string) { c.Prober.ProbeNew(endpoint) },
+		OnConnect: func(endpoint string) { c.Prober.ProbeNew(endpoint) },
 	})
 	if !c.Endpoints.HasNames() {
 		r.InitialState(c.Endpoints.ResolverState())

@@ -38,9 +38,6 @@ type EndpointConfig struct {
 	// OnChange is called, without locks held, when the usable addresses change. It must pass the
 	// new [EndpointSet.ResolverState] to gRPC.
 	OnChange func()
-	// HasLeft reports whether the client has left the server at an address. Call OnChange when that
-	// changes.
-	HasLeft func(address string) bool
 	// OnConnect is called when a connection has become ready. It must not block.
 	OnConnect func(endpoint string)
 }
@@ -50,24 +47,23 @@ type EndpointConfig struct {
 // work, because an advertised address may not be reachable from the client. It is safe for
 // concurrent use.
 type EndpointSet struct {
-	config EndpointConfig
-	ctx    context.Context // for lookups; canceled by Close
-	cancel context.CancelFunc
+	config  EndpointConfig
+	servers *Registry
+	ctx     context.Context // for lookups; canceled by Close
+	cancel  context.CancelFunc
 
 	start       time.Time
 	nextRefresh atomic.Int64 // as time since start
 	nextResolve atomic.Int64 // likewise
 	tasks       sync.WaitGroup
 
-	mu         sync.Mutex
+	// The mutex of servers guards the fields below.
 	closed     bool
 	refreshing bool
 	refreshDue bool          // a connection was lost, and no refresh has succeeded since
 	interval   time.Duration // until the next refresh
 	index      uint64        // log index of the current list
 	discovered []string
-	inCluster  map[string]bool // whether a configured address is still listed; absent if it never was
-	foreign    map[string]bool // discovered or replaced addresses where another cluster responded
 
 	configured []string              // config.Servers, with the names in pinned expanded
 	pinned     map[string][]string   // the endpoints of each name that stands for several servers
@@ -78,9 +74,9 @@ type EndpointSet struct {
 }
 
 // NewEndpointSet returns a set that holds only the configured addresses.
-func NewEndpointSet(c EndpointConfig) *EndpointSet {
+func NewEndpointSet(servers *Registry, c EndpointConfig) *EndpointSet {
 	e := &EndpointSet{
-		config: c, start: time.Now(), inCluster: map[string]bool{}, foreign: map[string]bool{}, configured: c.Servers, pinned: map[string][]string{},
+		config: c, servers: servers, start: time.Now(), configured: c.Servers, pinned: map[string][]string{},
 		names: map[string]*knownName{},
 	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
@@ -90,47 +86,36 @@ func NewEndpointSet(c EndpointConfig) *EndpointSet {
 	return e
 }
 
-// usableConfigured returns the configured addresses, without the skipped ones. The caller must not
-// modify the result.
+// usableConfigured returns the configured addresses, without the skipped ones.
 func (e *EndpointSet) usableConfigured() []string { return e.withoutForeign(&e.configured) }
 
-// Discovered returns the discovered addresses, without the skipped ones. The caller must not modify
-// the result.
+// Discovered returns the discovered addresses, without the skipped ones.
 func (e *EndpointSet) Discovered() []string { return e.withoutForeign(&e.discovered) }
 
 func (e *EndpointSet) withoutForeign(list *[]string) []string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if len(e.foreign) == 0 {
-		return *list
-	}
-	return slices.DeleteFunc(slices.Clone(*list), func(a string) bool { return e.foreign[a] })
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(*list), func(a string) bool { return e.servers.record(a).isSkipped() })
 }
 
 // replaced reports whether the cluster used to list a configured address and no longer does.
 func (e *EndpointSet) replaced(address string) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.replacedLocked(address)
-}
-
-func (e *EndpointSet) replacedLocked(address string) bool {
-	has, had := e.inCluster[address]
-	return had && !has
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
+	return e.servers.record(address).isReplaced()
 }
 
 // MayBeBalancer reports whether address is configured, and no server is known to have advertised it.
 func (e *EndpointSet) MayBeBalancer(address string) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	_, advertised := e.inCluster[address]
-	return !advertised && slices.Contains(e.configured, address)
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
+	return slices.Contains(e.configured, address) && e.servers.record(address).listing == listingNone
 }
 
 // All returns all known addresses.
 func (e *EndpointSet) All() []string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
 	return slices.Concat(e.configured, e.discovered)
 }
 
@@ -149,26 +134,26 @@ func (e *EndpointSet) MaybeRefresh() {
 // connectionLost starts a refresh, because the remaining servers may know a replacement for the
 // lost one. It does not block.
 func (e *EndpointSet) connectionLost() {
-	e.mu.Lock()
+	e.servers.mu.Lock()
 	e.refreshDue = true
-	e.mu.Unlock()
+	e.servers.mu.Unlock()
 	e.refresh()
 }
 
 // refresh fetches the server list in the background, unless a refresh is already in progress.
 func (e *EndpointSet) refresh() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
 	if e.config.ServersOnly || e.closed || e.refreshing {
 		return
 	}
 	e.refreshing = true
 	e.tasks.Go(func() {
 		for again := true; again; {
-			e.mu.Lock()
+			e.servers.mu.Lock()
 			wasDue := e.refreshDue
 			e.refreshDue = false
-			e.mu.Unlock()
+			e.servers.mu.Unlock()
 			s, ok := e.config.Discover()
 			e.Update(s)
 			again = e.finishRefresh(ok, wasDue)
@@ -180,8 +165,8 @@ func (e *EndpointSet) refresh() {
 // lost connection triggered this refresh. It returns true if another refresh must start
 // immediately, because a connection was lost during this one.
 func (e *EndpointSet) finishRefresh(ok, wasDue bool) (again bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
 	e.interval = min(2*e.interval, refreshMax)
 	if !ok || wasDue || e.interval == 0 {
 		e.interval = refreshMin
@@ -197,36 +182,50 @@ func (e *EndpointSet) finishRefresh(ok, wasDue bool) (again bool) {
 // or outdated. In any case it looks up the names whose IP addresses are old.
 func (e *EndpointSet) Update(s *apiv1.Servers) {
 	defer e.refreshNames()
-	e.mu.Lock()
-	if e.config.ServersOnly || s == nil || len(s.Addresses) == 0 || s.Index < e.index {
-		e.mu.Unlock()
+	if e.config.ServersOnly || len(s.GetAddresses()) == 0 {
 		return
 	}
-	e.index = s.Index
-	var list []string
-	for _, a := range s.Addresses {
-		if len(list) < discoveredMax && dialable(a) && !slices.Contains(e.config.Servers, a) && !slices.Contains(list, a) {
-			list = append(list, a)
-		}
-	}
-	changed := !slices.Equal(list, e.discovered)
-	e.discovered = list
-	for _, a := range e.config.Servers {
-		has := slices.Contains(s.Addresses, a)
-		if before, had := e.inCluster[a]; has || had {
-			e.inCluster[a] = has
-			changed = changed || had && has != before
-		}
-	}
-	for a := range e.foreign {
-		if !slices.Contains(list, a) && !e.replacedLocked(a) {
-			delete(e.foreign, a)
-		}
-	}
-	e.mu.Unlock()
-	if changed {
+	if e.applyList(s) {
 		e.config.OnChange()
 	}
+}
+
+// applyList records a server list, and reports whether the client must choose its connections again.
+func (e *EndpointSet) applyList(s *apiv1.Servers) (changed bool) {
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
+	if s.Index < e.index {
+		return false
+	}
+	e.index = s.Index
+
+	var discovered []string
+	for _, a := range s.Addresses {
+		isNew := !slices.Contains(e.config.Servers, a) && !slices.Contains(discovered, a)
+		if isNew && dialable(a) && len(discovered) < discoveredMax {
+			discovered = append(discovered, a)
+			e.servers.record(a).onDiscovered()
+		}
+	}
+	for _, a := range e.discovered {
+		if !slices.Contains(discovered, a) {
+			e.servers.record(a).onUnlisted()
+		}
+	}
+	changed = !slices.Equal(discovered, e.discovered)
+	e.discovered = discovered
+
+	for _, a := range e.config.Servers {
+		server := e.servers.record(a)
+		wasReplaced := server.isReplaced()
+		if slices.Contains(s.Addresses, a) {
+			server.onListed()
+		} else {
+			server.onUnlisted()
+		}
+		changed = changed || server.isReplaced() != wasReplaced
+	}
+	return changed
 }
 
 // dialable reports whether address can be dialed. A server that listens on all interfaces may
@@ -250,14 +249,13 @@ var ErrOtherCluster = errors.New("the server belongs to another cluster")
 // now skipped for a while. A configured address is skipped only if the cluster has reported that
 // its server was replaced.
 func (e *EndpointSet) SkipForeign(address string) (skipped bool) {
-	e.mu.Lock()
-	known := e.foreign[address]
-	skipped = slices.Contains(e.discovered, address) || e.replacedLocked(address)
-	if skipped {
-		e.foreign[address] = true
-	}
-	e.mu.Unlock()
-	if skipped && !known {
+	e.servers.mu.Lock()
+	s := e.servers.record(address)
+	wasSkipped := s.isSkipped()
+	s.onOtherCluster()
+	skipped = s.isSkipped()
+	e.servers.mu.Unlock()
+	if skipped && !wasSkipped {
 		e.config.OnChange()
 		time.AfterFunc(refreshMax, func() { e.unskip(address) })
 	}
@@ -266,10 +264,10 @@ func (e *EndpointSet) SkipForeign(address string) (skipped bool) {
 
 // unskip makes a skipped address usable again.
 func (e *EndpointSet) unskip(address string) {
-	e.mu.Lock()
-	delete(e.foreign, address)
+	e.servers.mu.Lock()
+	e.servers.record(address).onSkipExpired()
 	closed := e.closed
-	e.mu.Unlock()
+	e.servers.mu.Unlock()
 	if !closed {
 		e.config.OnChange()
 	}
@@ -278,9 +276,9 @@ func (e *EndpointSet) unskip(address string) {
 // Close prevents further refreshes, and waits for the one in progress. Cancel that one's call
 // first.
 func (e *EndpointSet) Close() {
-	e.mu.Lock()
+	e.servers.mu.Lock()
 	e.closed = true
-	e.mu.Unlock()
+	e.servers.mu.Unlock()
 	e.cancel()
 	e.tasks.Wait()
 }

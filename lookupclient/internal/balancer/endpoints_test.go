@@ -12,7 +12,7 @@ import (
 // newest index.
 func TestEndpointSet_Update(t *testing.T) {
 	changes := 0
-	f := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420"}})
+	f := NewEndpointSet(NewRegistry(), EndpointConfig{Servers: []string{"s1:7420"}})
 	f.config.OnChange = func() { changes++ }
 	f.Update(nil)
 	f.Update(&apiv1.Servers{Index: 9})
@@ -46,7 +46,7 @@ func TestEndpointSet_Update(t *testing.T) {
 		t.Errorf("discovered %v, want t3 again", got)
 	}
 
-	only := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420"}, ServersOnly: true})
+	only := NewEndpointSet(NewRegistry(), EndpointConfig{Servers: []string{"s1:7420"}, ServersOnly: true})
 	only.Update(&apiv1.Servers{Index: 7, Addresses: []string{"s2:7420"}})
 	if got := only.All(); len(got) != 1 {
 		t.Errorf("with ServersOnly, endpoints = %v, want only s1", got)
@@ -57,7 +57,7 @@ func TestEndpointSet_Update(t *testing.T) {
 // there as replaced.
 func TestEndpointSet_SkipsReplacedServer(t *testing.T) {
 	changes := 0
-	f := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420", "outside:7420"}})
+	f := NewEndpointSet(NewRegistry(), EndpointConfig{Servers: []string{"s1:7420", "outside:7420"}})
 	f.config.OnChange = func() { changes++ }
 	for i, step := range []struct {
 		servers []string

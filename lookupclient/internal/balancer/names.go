@@ -28,8 +28,8 @@ func (e *EndpointSet) HasNames() bool {
 // not block. The channel is closed when the latest lookups have finished, and is nil if there were
 // none.
 func (e *EndpointSet) Resolve() <-chan struct{} {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
 	if e.closed || e.resolving || e.resolved != nil && time.Since(e.resolvedAt) < resolveMin || !e.HasNames() {
 		return e.resolved
 	}
@@ -43,8 +43,8 @@ func (e *EndpointSet) Resolve() <-chan struct{} {
 			lookups.Go(func() { e.resolveName(address) })
 		}
 		lookups.Wait()
-		e.mu.Lock()
-		defer e.mu.Unlock()
+		e.servers.mu.Lock()
+		defer e.servers.mu.Unlock()
 		e.resolving = false
 	})
 	return done
@@ -66,7 +66,7 @@ func (e *EndpointSet) AwaitNames(ctx context.Context) {
 // the other addresses disappear.
 func (e *EndpointSet) resolveName(address string) {
 	endpoints, several := e.expand(address)
-	e.mu.Lock()
+	e.servers.mu.Lock()
 	before := e.pinned[address]
 	changed := len(endpoints) > 0 && (several || before != nil) && !slices.Equal(endpoints, before)
 	if changed {
@@ -79,7 +79,7 @@ func (e *EndpointSet) resolveName(address string) {
 			}
 		}
 	}
-	e.mu.Unlock()
+	e.servers.mu.Unlock()
 	if changed {
 		e.config.OnChange()
 	}
@@ -88,7 +88,7 @@ func (e *EndpointSet) resolveName(address string) {
 // Configured returns the endpoints of the configured addresses, in the form of package [dnsname].
 // The caller must not modify the result.
 func (e *EndpointSet) Configured() []string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.servers.mu.Lock()
+	defer e.servers.mu.Unlock()
 	return e.configured
 }

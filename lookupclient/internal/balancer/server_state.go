@@ -3,7 +3,42 @@ package balancer
 import "time"
 
 // This file has all states of a server and all transitions. TestServerStates compares the tables with
-// the code.
+// the code. A server has three independent states, and each can make the client avoid it:
+//
+//   - Its listing is foreign or reused, or it is discovered and not needed. There is no connection.
+//   - Its health is unhealthy or left, so new calls prefer other servers. On probation, or with more
+//     than twice the lowest latency, it gets only the few lookups that measure it.
+//   - Its role is deposed, so the calls that wait there fail over.
+//
+// A server also gets no calls while gRPC has no connection to it. Its field dial then says why.
+
+// listing says what the cluster's list of servers has said of an address. It decides whether the client
+// connects there at all.
+//
+//	state       event                                       function        next state
+//	none        the list has this configured address        onListed        listed
+//	listed      the list no longer has it                   onUnlisted      replaced
+//	replaced    the list has it again                       onListed        listed
+//	replaced    another cluster responds there              onOtherCluster  reused
+//	reused      refreshMax has passed                       onSkipExpired   replaced
+//	reused      the list has it again                       onListed        listed
+//	none        the list has this unconfigured address      onDiscovered    discovered
+//	discovered  the list no longer has it                   onUnlisted      none
+//	discovered  another cluster responds there              onOtherCluster  foreign
+//	foreign     refreshMax has passed                       onSkipExpired   discovered
+//	foreign     the list no longer has it                   onUnlisted      none
+//
+// Another cluster at any other configured address is the user's mistake, so the call fails instead.
+type listing uint8
+
+const (
+	listingNone       listing = iota // if it is configured, it is used, and may be a load balancer
+	listingListed                    // it is configured and used
+	listingReplaced                  // it is still used, but does not count as a configured server that works
+	listingReused                    // it is skipped
+	listingDiscovered                // it is used only while fewer than workingMin configured servers work
+	listingForeign                   // it is skipped
+)
 
 // health says whether a server should get calls. A call goes to a server in the best state that any
 // connected one has: healthy or probation, then unhealthy, then left.
@@ -69,7 +104,8 @@ const (
 type server struct {
 	endpoint string
 
-	health health
+	listing listing
+	health  health
 	observations
 	tenure *tenure    // nil unless it is the latest leader, or was just deposed
 	dial   dialResult // explains why it is not reachable
@@ -97,6 +133,52 @@ type tenure struct {
 	deposedAt     time.Time             // zero until a successor is known
 	waiting       map[*WatchedCall]bool // the calls that have waited for longer than watchLeaderAfter
 	watching      bool                  // LeaderWatcher.watch is running
+}
+
+// isSkipped reports whether the client must not connect to the server.
+func (s *server) isSkipped() bool { return s.listing == listingForeign || s.listing == listingReused }
+
+// isReplaced reports whether the cluster used to list this configured address, and no longer does.
+func (s *server) isReplaced() bool { return s.listing == listingReplaced || s.listing == listingReused }
+
+// onListed is for a configured address, and onDiscovered for any other.
+func (s *server) onListed() {
+	if s.listing == listingNone || s.isReplaced() {
+		s.listing = listingListed
+	}
+}
+
+func (s *server) onDiscovered() {
+	if s.listing == listingNone {
+		s.listing = listingDiscovered
+	}
+}
+
+func (s *server) onUnlisted() {
+	switch s.listing {
+	case listingListed:
+		s.listing = listingReplaced
+	case listingDiscovered, listingForeign:
+		s.listing = listingNone
+	}
+}
+
+func (s *server) onOtherCluster() {
+	switch s.listing {
+	case listingDiscovered:
+		s.listing = listingForeign
+	case listingReplaced:
+		s.listing = listingReused
+	}
+}
+
+func (s *server) onSkipExpired() {
+	switch s.listing {
+	case listingForeign:
+		s.listing = listingDiscovered
+	case listingReused:
+		s.listing = listingReplaced
+	}
 }
 
 // isAvoided reports whether calls should go to another server if there is one.
@@ -209,5 +291,6 @@ func (s *server) claimProbe(now time.Time) bool {
 
 // isInUse reports whether the record must stay although its server is no longer one of the client's.
 func (s *server) isInUse() bool {
-	return s.probing || len(s.waiting) > 0 || s.tenure != nil
+	hasCalls := s.probing || len(s.waiting) > 0 || s.tenure != nil
+	return hasCalls || s.listing != listingNone
 }

@@ -25,6 +25,17 @@ type stateTable struct {
 }
 
 var stateTables = map[string]stateTable{
+	"listing": {
+		names: []string{"none", "listed", "replaced", "reused", "discovered", "foreign"},
+		state: func(s *server) int { return int(s.listing) },
+		events: map[string]func(*server){
+			"onListed":       (*server).onListed,
+			"onDiscovered":   (*server).onDiscovered,
+			"onUnlisted":     (*server).onUnlisted,
+			"onOtherCluster": (*server).onOtherCluster,
+			"onSkipExpired":  (*server).onSkipExpired,
+		},
+	},
 	"health": {
 		names: []string{"unknown", "healthy", "probation", "unhealthy", "left"},
 		state: func(s *server) int { return int(s.health) },
@@ -60,7 +71,7 @@ func (s *server) nextTerm() uint64 {
 }
 
 // stateFields are the fields that hold the states.
-var stateFields = []string{"health", "tenure", "deposedAt"}
+var stateFields = []string{"listing", "health", "tenure", "deposedAt"}
 
 // afterFirstUse skips an event that [Registry.get] precedes with onFirstUse.
 func afterFirstUse(event func(*server)) func(*server) {
