@@ -21,26 +21,34 @@ const (
 	fallbackDelay = 200 * time.Millisecond
 )
 
-// knownName is what an EndpointSet retains about an address with a host name.
+// knownName is what the client retains about an address with a host name.
 type knownName struct {
 	targets    []string  // its last IP addresses, with the port
 	lookedUpAt time.Time // when lookUpLocked last started a lookup
 }
 
-// nameLocked returns the record of address, and creates it if necessary.
+// nameLocked returns what is known of the name in address. At namesMax, it first forgets the names that
+// are neither configured nor discovered, such as those in redirects.
 func (e *EndpointSet) nameLocked(address string) *knownName {
-	if n := e.names[address]; n != nil {
-		return n
+	s := e.servers.record(address)
+	if s.name != nil {
+		return s.name
 	}
-	if len(e.names) >= namesMax {
-		for a := range e.names {
-			if !slices.Contains(e.config.Servers, a) && !slices.Contains(e.discovered, a) {
-				delete(e.names, a)
+	var named []*server
+	for _, other := range e.servers.servers {
+		if other.name != nil {
+			named = append(named, other)
+		}
+	}
+	if len(named) >= namesMax {
+		for _, other := range named {
+			if !slices.Contains(e.config.Servers, other.endpoint) && !slices.Contains(e.discovered, other.endpoint) {
+				other.name = nil
 			}
 		}
 	}
-	e.names[address] = &knownName{}
-	return e.names[address]
+	s.name = &knownName{}
+	return s.name
 }
 
 // expand is like [dnsname.Lookup.Expand], and retains the result.

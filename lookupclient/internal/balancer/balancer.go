@@ -78,7 +78,8 @@ func (b *fallbackBalancer) connect() error {
 // onStateChange handles a state change of one connection.
 func (b *fallbackBalancer) onStateChange(endpoint string, x *subConnState, state connectivity.State) {
 	before := x.ready
-	switch x.ready = state == connectivity.Ready; state {
+	x.ready = state == connectivity.Ready
+	switch state {
 	case connectivity.Ready:
 		x.failed = false
 	case connectivity.TransientFailure:

@@ -1,16 +1,20 @@
-// Package balancer decides which server each call of a berth client goes to. It plugs into gRPC's
-// load balancing, so gRPC still manages the connections.
+// Package balancer knows the servers of a client's cluster, and decides which one each call goes to.
+// It plugs into gRPC's load balancing, so gRPC still manages the connections.
 //
-// One rule decides when the client leaves a server: it fails a health check, which is sent if a call
-// or a watch there is slow or fails. The client then uses other connections until the server passes one.
+// Start with server_state.go. It has the one record of each server, its states and their transitions,
+// and so every reason for which the client avoids a server.
 //
-//   - [EndpointSet] holds the configured and discovered server addresses. The balancer connects to
-//     discovered servers and spares only while too few configured ones work.
-//   - [Registry] tracks the latency and health of each server, and which one is the leader.
-//   - [Route] travels in a call's context. It states the call's preferences, and records which
-//     server the call went to and whether it was sent.
-//   - [Prober] sends the health checks, and makes waiting calls fail over.
+// [Cluster] combines these parts:
+//
+//   - [Registry] holds the records. Its mutex also guards the next three parts.
+//   - [EndpointSet] discovers servers and resolves their names. The client connects to discovered
+//     servers and spares only while too few configured ones work.
+//   - [Prober] sends a health check if a call or a watch is slow or fails. If the server fails it, the
+//     client leaves that server until it passes one, and the waiting calls fail over.
+//   - [LeaderWatcher] makes waiting calls fail over sooner if their leader has a successor.
+//   - [ClusterID] keeps the client with one cluster.
 //   - [ConnTracker] closes network connections without waiting for an unreachable peer.
 //
-// The package knows nothing about individual RPCs. Retries and hedging are up to the caller.
+// A [Route] travels in a call's context. It states the call's preferences to the picker, and records
+// which server the call went to and whether it was sent. Retries and hedging are up to the caller.
 package balancer

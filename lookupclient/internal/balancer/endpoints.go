@@ -65,9 +65,7 @@ type EndpointSet struct {
 	index      uint64        // log index of the current list
 	discovered []string
 
-	configured []string              // config.Servers, with the names in pinned expanded
-	pinned     map[string][]string   // the endpoints of each name that stands for several servers
-	names      map[string]*knownName // by address; for when DNS fails
+	configured []string // config.Servers, with each name that stands for several servers expanded
 	resolving  bool
 	resolved   chan struct{} // closed when the latest lookups have finished; nil before the first
 	resolvedAt time.Time     // when they started
@@ -75,10 +73,7 @@ type EndpointSet struct {
 
 // NewEndpointSet returns a set that holds only the configured addresses.
 func NewEndpointSet(servers *Registry, c EndpointConfig) *EndpointSet {
-	e := &EndpointSet{
-		config: c, servers: servers, start: time.Now(), configured: c.Servers, pinned: map[string][]string{},
-		names: map[string]*knownName{},
-	}
+	e := &EndpointSet{config: c, servers: servers, start: time.Now(), configured: c.Servers}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	if !e.HasNames() {
 		e.nextResolve.Store(math.MaxInt64)

@@ -67,22 +67,29 @@ func (e *EndpointSet) AwaitNames(ctx context.Context) {
 func (e *EndpointSet) resolveName(address string) {
 	endpoints, several := e.expand(address)
 	e.servers.mu.Lock()
-	before := e.pinned[address]
-	changed := len(endpoints) > 0 && (several || before != nil) && !slices.Equal(endpoints, before)
+	s := e.servers.record(address)
+	pins := several || s.pinned != nil
+	changed := pins && len(endpoints) > 0 && !slices.Equal(endpoints, s.pinned)
 	if changed {
-		e.pinned[address], e.configured = endpoints, nil
-		for _, a := range e.config.Servers {
-			if list := e.pinned[a]; list != nil {
-				e.configured = append(e.configured, list...)
-			} else {
-				e.configured = append(e.configured, a)
-			}
-		}
+		s.pinned = endpoints
+		e.configured = e.expandConfiguredLocked()
 	}
 	e.servers.mu.Unlock()
 	if changed {
 		e.config.OnChange()
 	}
+}
+
+// expandConfiguredLocked returns the configured addresses, with their pinned endpoints in place of names.
+func (e *EndpointSet) expandConfiguredLocked() (endpoints []string) {
+	for _, address := range e.config.Servers {
+		if pinned := e.servers.record(address).pinned; pinned != nil {
+			endpoints = append(endpoints, pinned...)
+		} else {
+			endpoints = append(endpoints, address)
+		}
+	}
+	return endpoints
 }
 
 // Configured returns the endpoints of the configured addresses, in the form of package [dnsname].

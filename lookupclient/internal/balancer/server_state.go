@@ -110,6 +110,9 @@ type server struct {
 	tenure *tenure    // nil unless it is the latest leader, or was just deposed
 	dial   dialResult // explains why it is not reachable
 
+	name   *knownName // its last IP addresses, for when DNS fails; nil unless it has a host name
+	pinned []string   // its endpoints, if it is a configured name that stands for several servers
+
 	probing bool                  // a probe loop is running
 	waiting map[*WatchedCall]bool // the calls that have been in flight there for longer than probeAfter
 }
@@ -292,5 +295,6 @@ func (s *server) claimProbe(now time.Time) bool {
 // isInUse reports whether the record must stay although its server is no longer one of the client's.
 func (s *server) isInUse() bool {
 	hasCalls := s.probing || len(s.waiting) > 0 || s.tenure != nil
-	return hasCalls || s.listing != listingNone
+	hasAddresses := s.name != nil || s.pinned != nil
+	return hasCalls || hasAddresses || s.listing != listingNone
 }

@@ -36,7 +36,9 @@ func (r *Registry) LookupServer(now time.Time) (address string, explore bool) {
 	if !s.valid {
 		s.address, s.valid = r.chooseSticky(), true
 	}
-	if s.lookups++; s.address != "" && s.lookups >= exploreEvery && now.Sub(s.explored) >= exploreInterval {
+	s.lookups++
+	explorationDue := s.lookups >= exploreEvery && now.Sub(s.explored) >= exploreInterval
+	if s.address != "" && explorationDue {
 		s.lookups, s.explored = 0, now
 		return "", true
 	}
