@@ -32,6 +32,7 @@ type dialResult struct {
 	ownCluster bool
 	err        error
 	reason     apiv1.Reason // of err
+	skipped    bool         // another cluster responded, and the client now skips the address
 }
 
 // triesAnotherBackend reports whether an attempt continues on a spare connection after this result.
@@ -40,7 +41,7 @@ func (res dialResult) triesAnotherBackend() bool {
 	if res.err != nil {
 		return res.reason == apiv1.ReasonUnreachable || res.reason == apiv1.ReasonNoLeader
 	}
-	return res.stream == nil && res.relayTo != "" && res.leaderName == ""
+	return res.stream == nil && res.isRelay() && res.leaderName == ""
 }
 
 // dialOne opens a stream on one route, and exchanges the first message. The search context limits
@@ -118,7 +119,7 @@ func (d *Dialer) open(member, search context.Context, r route) dialResult {
 		return dialResult{route: r, err: err}
 	}
 	s := &Stream{
-		Server: r.address, Address: r.address, Relayed: r.relayTo != "", Inbox: make(chan *apiv1.ToMember), Down: make(chan error, 1),
+		Server: r.address, Address: r.address, Relayed: r.isRelay(), Inbox: make(chan *apiv1.ToMember), Down: make(chan error, 1),
 		conn: conn, conns: conns, accepted: make(chan struct{}), signal: make(chan struct{}, 1), lastSent: map[string]time.Duration{},
 	}
 	s.ctx, s.cancel = context.WithCancel(member)

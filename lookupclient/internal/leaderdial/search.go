@@ -1,0 +1,317 @@
+package leaderdial
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
+)
+
+const (
+	// streamOpenTimeout limits the attempt to open a stream to one server. It is also how long a
+	// search reacts to news of an election: after that, it only waits for the attempts in flight.
+	streamOpenTimeout = 3 * time.Second
+	// dialStagger is how long the search waits for one server before it also tries the next.
+	// Waiting for two unresponsive servers in sequence would outlast a lease.
+	dialStagger = 300 * time.Millisecond
+	// relayDelay is how long an attempt may be in flight before the search also tries a relay. It
+	// lets a distant leader respond, and leaves a member time to renew its lease after an election.
+	relayDelay = 500 * time.Millisecond
+)
+
+// search decides where a member dials next. It reads no clock and starts no goroutine: each event is a
+// method that gets the situation, and returns a step. A search dials in this order:
+//
+//  1. The successor that a follower has reported, if there is one.
+//  2. The configured servers, one after each event. That is a round. The server of the last stream
+//     comes last, because it may have become unresponsive.
+//  3. The leader that a redirect names, before the round continues.
+//  4. All discovered servers concurrently, if a round has found no leader.
+//  5. A relay through a follower that has named the leader, if the direct attempts have failed or are
+//     overdue.
+//
+// While any attempt is in flight, rounds repeat at doubling intervals, because an election may have
+// finished. The search fails when none is in flight, and nothing is left to dial. The caller ends it
+// when a server accepts the member, or refuses it for good.
+type search struct {
+	began      time.Time
+	configured []string          // in the order of a round
+	untried    []string          // the rest of this round
+	timeout    time.Duration     // how long to wait for an event
+	inFlight   map[route]attempt // at most one on each route
+	started    []route           // the attempts that the current event has added
+
+	relays        []route   // through the followers that have redirected the member; not tried yet
+	relayBy       time.Time // when the first of relays is tried at the latest
+	relayFailedAt map[route]time.Time
+	named         map[string]bool // the addresses in redirects
+	leaderRefused bool            // the leader responded with an error, or is not ready
+
+	errs          map[string]error // by address
+	foreignErr    error            // set if a server of another cluster responded
+	sawOwnCluster bool             // a server of the member's own cluster responded
+}
+
+// route is a way to the leader: an endpoint, and the name of the leader if the server at that
+// endpoint is to relay the stream.
+type route struct{ address, relayTo string }
+
+func (r route) isRelay() bool { return r.relayTo != "" }
+
+// attempt is an attempt in flight.
+type attempt struct {
+	started    time.Time
+	redirected bool // it follows a redirect
+}
+
+// situation is what a search must know of the world at an event.
+type situation struct {
+	now        time.Time
+	discovered []string // the servers that are not configured
+	stopped    bool     // no further server may be dialed
+}
+
+// step is what the caller must do after an event.
+type step struct {
+	err     error         // if not nil, the search has failed, and the other fields are zero
+	dial    []route       // the attempts to start; each ends with onResult
+	timeout time.Duration // when to call onTimeout, if there is no other event
+	relayIn time.Duration // likewise for onRelayDue; zero if no relay is waiting
+}
+
+func newSearch(configured []string, prevAddress string) *search {
+	configured = moveToEnd(configured, prevAddress)
+	return &search{
+		configured:    configured,
+		untried:       configured,
+		timeout:       dialStagger,
+		inFlight:      map[route]attempt{},
+		relayFailedAt: map[route]time.Time{},
+		named:         map[string]bool{},
+		errs:          map[string]error{},
+	}
+}
+
+// onStart begins the search. successor may be empty.
+func (s *search) onStart(at situation, successor string) step {
+	s.began = at.now
+	if !s.dialLeader(at, successor) {
+		s.dialNextConfigured(at)
+	}
+	return s.finishEvent(at)
+}
+
+// onResult handles an attempt that has yielded no stream.
+func (s *search) onResult(at situation, res dialResult) step {
+	wasRedirect := s.inFlight[res.route].redirected
+	delete(s.inFlight, res.route)
+	s.recordError(res)
+
+	isYoung := at.now.Sub(s.began) < streamOpenTimeout
+	if res.isRelay() && !isYoung {
+		// Servers that disagree about the leader must not prolong the search.
+		s.dialNextConfigured(at)
+		return s.finishEvent(at)
+	}
+	if res.isRelay() {
+		s.timeout = dialStagger // an attempt that hangs must not delay the news of an election
+		s.relayFailedAt[res.route] = at.now
+	}
+	s.queueRelay(at, res)
+	s.noteLeader(res)
+
+	endsRound := len(s.untried) == 0 && !wasRedirect && slices.Contains(s.configured, res.address)
+	if endsRound && isYoung && res.leader == "" && !s.foundLeader() {
+		// The configured servers may be partitioned from the majority. Behind a load balancer the
+		// discovered ones hang, so they must not delay the next round.
+		s.dialDiscovered(at)
+		s.timeout = dialStagger
+	}
+
+	// A second redirect in a row could be a cycle. A relay that names the leader to which it was to
+	// relay has no news: that leader is what the member cannot reach.
+	repeatsLeader := res.isRelay() && res.relayTo == res.leaderName
+	follows := !wasRedirect && !repeatsLeader
+	if !follows || !s.dialLeader(at, res.leader) {
+		s.dialNextConfigured(at)
+	}
+	return s.finishEvent(at)
+}
+
+// onTimeout handles a step's timeout. It continues the round, or begins the next.
+func (s *search) onTimeout(at situation) step {
+	if len(s.untried) == 0 && s.timeout < streamOpenTimeout {
+		s.untried = s.configured
+		s.timeout *= 2
+		if !s.foundLeader() { // the lease may end before the attempts in flight time out
+			s.dialDiscovered(at)
+		}
+	}
+	s.dialNextConfigured(at)
+	return s.finishEvent(at)
+}
+
+// onRelayDue handles the end of a step's relayIn.
+func (s *search) onRelayDue(at situation) step {
+	s.dialNextConfigured(at)
+	return s.finishEvent(at)
+}
+
+// finishEvent starts the relays that are due, and returns the event's step.
+func (s *search) finishEvent(at situation) step {
+	var relayIn time.Duration
+	for len(s.relays) > 0 && !s.leaderRefused {
+		if relayIn = s.relayWait(at.now); relayIn > 0 {
+			break
+		}
+		s.dial(at, s.relays[0], attempt{})
+		s.relays = s.relays[1:]
+		s.relayBy = at.now.Add(relayDelay)
+		s.dialNextConfigured(at)
+	}
+	if len(s.inFlight) == 0 {
+		return step{err: s.err()}
+	}
+	next := step{dial: s.started, timeout: s.timeout, relayIn: relayIn}
+	s.started = nil
+	return next
+}
+
+// dial adds an attempt, and reports whether it did.
+func (s *search) dial(at situation, r route, a attempt) bool {
+	if _, isInFlight := s.inFlight[r]; isInFlight || r.address == "" || at.stopped {
+		return false
+	}
+	a.started = at.now
+	s.inFlight[r] = a
+	s.started = append(s.started, r)
+	return true
+}
+
+// dialLeader dials the address at which another server has reported the leader, if that is not empty.
+func (s *search) dialLeader(at situation, address string) bool {
+	return s.dial(at, route{address: address}, attempt{redirected: true})
+}
+
+// dialNextConfigured dials the round's next server that has no attempt in flight.
+func (s *search) dialNextConfigured(at situation) {
+	for len(s.untried) > 0 {
+		address := s.untried[0]
+		s.untried = s.untried[1:]
+		if s.dial(at, route{address: address}, attempt{}) {
+			return
+		}
+	}
+}
+
+func (s *search) dialDiscovered(at situation) {
+	for _, address := range at.discovered {
+		s.dial(at, route{address: address}, attempt{})
+	}
+}
+
+// queueRelay makes a server that has named the leader a candidate for a relay.
+func (s *search) queueRelay(at situation, res dialResult) {
+	relay := route{address: res.address, relayTo: res.leaderName}
+	if !relay.isRelay() || relay == res.route {
+		return
+	}
+	// While leadership moves, a relay and its leader can name each other's leader. Following them
+	// without a pause would be a busy loop.
+	if at.now.Sub(s.relayFailedAt[relay]) < dialStagger {
+		return
+	}
+	isNewLeader := !slices.ContainsFunc(s.relays, func(r route) bool { return r.relayTo == relay.relayTo })
+	if isNewLeader { // the direct attempt on it gets its time first
+		s.relayBy = at.now.Add(relayDelay)
+		if direct, ok := s.inFlight[route{address: res.leader}]; ok {
+			s.relayBy = direct.started.Add(relayDelay)
+		}
+	}
+	s.relays = slices.DeleteFunc(s.relays, func(r route) bool { return r.address == relay.address })
+	s.relays = append(s.relays, relay)
+}
+
+// relayWait returns how long the first of s.relays must still wait. Direct attempts come first,
+// including untried ones, but only until s.relayBy: waiting for each unreachable server would outlast
+// the lease. For example, if a follower names the leader at 0 ms and the leader hangs, the relay starts
+// at 500 ms, even though another server was dialed at 300 ms.
+func (s *search) relayWait(now time.Time) (wait time.Duration) {
+	if len(s.untried) > 0 {
+		wait = relayDelay
+	}
+	for _, a := range s.inFlight {
+		wait = max(wait, a.started.Add(relayDelay).Sub(now))
+	}
+	return min(wait, max(0, s.relayBy.Sub(now)))
+}
+
+// noteLeader records where a redirect has put the leader, and whether the leader itself has responded.
+// A relay would then merely repeat that response.
+func (s *search) noteLeader(res dialResult) {
+	if res.leader != "" {
+		s.named[res.leader] = true
+	}
+	if res.isRelay() {
+		return
+	}
+	// A leader that has not begun its tenure redirects to no server. It is reachable, and a relay that
+	// happened to arrive a moment later would stay in use.
+	redirectsNowhere := res.err == nil && res.leader == "" && res.leaderName == ""
+	if redirectsNowhere && s.named[res.address] {
+		s.leaderRefused = true
+	}
+	// Followers refuse a member for only these reasons. Any other comes from the leader.
+	switch reason, _, _ := apiv1.ReasonOf(res.err); reason {
+	case "", apiv1.ReasonClusterMismatch, apiv1.ReasonPermissionDenied:
+	default:
+		s.leaderRefused = true
+	}
+}
+
+// foundLeader reports whether the leader has responded, or a relay to it has yet to be tried.
+func (s *search) foundLeader() bool { return s.leaderRefused || len(s.relays) > 0 }
+
+// recordError keeps the latest error of each address.
+func (s *search) recordError(res dialResult) {
+	delete(s.errs, res.address)
+	switch {
+	case res.skipped:
+		s.errs[res.address] = fmt.Errorf("%s: %w", res.address, balancer.ErrOtherCluster) // not fatal, unlike a mismatch
+	case res.reason == apiv1.ReasonClusterMismatch:
+		s.foreignErr = fmt.Errorf("%s: %w", res.address, res.err)
+	case res.err != nil:
+		s.errs[res.address] = fmt.Errorf("%s: %w", res.address, res.err)
+	}
+	if res.ownCluster {
+		s.sawOwnCluster = true
+	}
+}
+
+var errNoServer = errors.New("no server accepted the member")
+
+// err returns the error of a failed search. It is a cluster mismatch only if another cluster responded
+// and the member's own did not. One wrong address must not stop a member whose cluster is available.
+func (s *search) err() error {
+	if s.foreignErr != nil && !s.sawOwnCluster {
+		return s.foreignErr
+	}
+	var errs []error
+	for _, address := range slices.Sorted(maps.Keys(s.errs)) {
+		errs = append(errs, s.errs[address])
+	}
+	return errors.Join(append(errs, errNoServer)...)
+}
+
+// moveToEnd returns servers with last, if present, moved to the end. It does not modify servers.
+func moveToEnd(servers []string, last string) []string {
+	i := slices.Index(servers, last)
+	if i < 0 {
+		return servers
+	}
+	return append(slices.Delete(slices.Clone(servers), i, i+1), last)
+}
