@@ -8,9 +8,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -79,16 +76,6 @@ func newConn(c Config) (*Conn, error) {
 // Cluster returns the ID of the cluster: [Config.Cluster] if it is set, and otherwise the ID of the
 // first cluster that responded. It is empty before any has responded.
 func (c *Conn) Cluster() string { return c.cluster.ID.Get() }
-
-// classify converts err to an *Error. If no server was reachable, nothing was sent, and the message
-// describes each address.
-func (c *Conn) classify(ctx context.Context, err error, isWrite bool) *Error {
-	unreachable := status.Code(err) == codes.Unavailable && c.cluster.Conn.GetState() != connectivity.Ready && !balancer.MaybeSent(err)
-	if r, _, _ := apiv1.ReasonOf(err); err == balancer.ErrSkipped || r == "" && (unreachable || ctx.Err() != nil && c.cluster.Conn.GetState() != connectivity.Ready && !balancer.MaybeSent(err)) {
-		return &Error{Reason: apiv1.ReasonUnreachable, Message: "no server could be reached: " + c.cluster.DescribeDials(), err: err}
-	}
-	return toError(err, isWrite && balancer.MaybeSent(err))
-}
 
 func (c *Conn) knownIndex() uint64 {
 	c.mu.Lock()
