@@ -16,31 +16,13 @@ import (
 	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
-// looksUpFirst reports whether args is a Place request that any server can serve as a lookup.
-func looksUpFirst(args any) bool {
-	req, ok := args.(*apiv1.PlaceRequest)
-	return ok && req.GetLookupFirst()
-}
+// This file has one attempt of a call, in the order of its steps: choose a server, send, record the
+// outcome, and classify the error. conn_retry.go decides whether another attempt follows.
 
-// atLeaderKey marks the context of a lookup that should go to the leader.
-type atLeaderKey struct{}
-
-// prefersNear reports whether a call should go to a near server.
-func (c *Conn) prefersNear(method string, args any) bool {
-	return rpcinfo.Of(method).Hedged || looksUpFirst(args) && !c.reachPlaces.Load()
-}
-
-// mayHedge reports whether a second server is queried if the first is slow.
-func (c *Conn) mayHedge(method string, args any) bool {
-	return c.config.HedgeAfter >= 0 && (rpcinfo.Of(method).Hedged || looksUpFirst(args))
-}
-
-// attempt makes one attempt of a call. A lookup goes to a near server and may be hedged; other
-// calls go to any healthy server.
+// attempt makes one attempt of a call.
 func (c *Conn) attempt(ctx context.Context, rpc *call) (metadata.MD, error) {
-	first, method, args := rpc.first, rpc.method, rpc.args
-	c.cluster.Prober.ProbeUnhealthy()
-	if batch, ok := args.(*apiv1.BatchPlaceRequest); ok {
+	c.cluster.Prober.ProbeUnhealthy() // calls drive the probes, so that an idle client sends nothing
+	if batch, ok := rpc.args.(*apiv1.BatchPlaceRequest); ok {
 		n := int64(min(len(batch.GetIdentities()), BatchMax))
 		if err := c.enterBatchWindow(ctx, n); err != nil {
 			return nil, err
@@ -48,94 +30,90 @@ func (c *Conn) attempt(ctx context.Context, rpc *call) (metadata.MD, error) {
 		defer c.batchWindow.Release(n)
 		c.advanceKnownIndex(batch)
 	}
-	atLeader := ctx.Value(atLeaderKey{}) != nil
-	near := !atLeader && c.prefersNear(method, args)
-	route := &balancer.Route{Stats: c.cluster.Servers, PreferNear: near, PreferLeader: !near && (atLeader || rpcinfo.Of(method).Direct), Explore: first.explore}
-	if first.call != nil {
-		route.SentTo(first.call.Server())
-	}
-	message, ok := rpc.reply.(proto.Message)
-	if !ok || !c.mayHedge(method, args) || !onlyStaticOptions(rpc.opts) {
+
+	route := c.chooseRoute(ctx, rpc)
+	reply, isMessage := rpc.reply.(proto.Message)
+	hedges := isMessage && c.mayHedge(rpc.method, rpc.args) && onlyStaticOptions(rpc.opts)
+	if !hedges {
 		return c.invokeOnce(ctx, rpc, route)
 	}
 	c.hedgeBudget.countLookup()
 	// Get the response type now: when the hedge is sent, the first response may be being written
 	// into reply.
-	x := &hedgedCall{conn: c, rpc: *rpc, reply: message, replyType: message.ProtoReflect().Type(), first: route}
+	x := &hedgedCall{conn: c, rpc: *rpc, reply: reply, replyType: reply.ProtoReflect().Type(), first: route}
 	return x.run(ctx)
 }
 
-// invokeOnce sends a call to one server. If the call is slow, the server is probed. If the server
-// is then unresponsive or not ready, and another server is ready, a call that can fail over is
-// canceled with errNotReady. So is one whose server is no longer the leader.
-func (c *Conn) invokeOnce(ctx context.Context, rpc *call, r *balancer.Route) (header metadata.MD, err error) {
-	first, method, args, reply := rpc.first, rpc.method, rpc.args, rpc.reply
+// invokeOnce makes an attempt on one server. A hedged lookup calls it for each of two.
+func (c *Conn) invokeOnce(ctx context.Context, rpc *call, route *balancer.Route) (metadata.MD, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	begin := time.Now().Add(-first.elapsed())
+	begin := time.Now().Add(-rpc.first.elapsed())
+
+	// A server that has vanished sends no error. So the call is canceled if it is slow, and its server
+	// fails a probe while another passes one, or its server is no longer the leader.
 	var failOver context.CancelFunc
-	if !rpc.last && canFailOver(method, args) { // the last attempt has nothing to gain from a failover
+	if !rpc.last && canFailOver(rpc.method, rpc.args) { // the last attempt has nothing to gain from that
 		failOver = cancel
 	}
-	watched := c.cluster.Prober.Watch(ctx, r, failOver)
+	watched := c.cluster.Prober.Watch(ctx, route, failOver)
 	defer watched.Stop()
-	if r.PreferLeader && failOver != nil {
-		defer c.cluster.Leaders.Guard(r, watched, first.elapsed())()
+	if route.PreferLeader && failOver != nil {
+		stopGuard := c.cluster.Leaders.Guard(route, watched, rpc.first.elapsed())
+		defer stopGuard()
 	}
-	pipelined, err := first.await(ctx, r, reply)
-	if !pipelined {
-		err = c.cluster.Conn.Invoke(c.cluster.ID.Attach(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, rpc.opts...)...)
+
+	header, err := c.send(ctx, rpc, route)
+	c.recordOutcome(route, rpc.reply, err, begin)
+	if isUnanswered(err) {
+		err = explainNoResponse(route, watched, err)
 	}
-	err = c.cluster.SkipForeignCluster(r.Server(), r.WrapError(markInvalidRequest(args, err)))
-	if r.PreferLeader {
-		c.observeLeader(r.Server(), reply, err)
-	}
-	if at := r.Server(); at != "" && suggestsBadServer(err) {
-		c.cluster.Prober.ProbeFailed(at)
-	}
-	if reason, _, _ := apiv1.ReasonOf(err); reason == "" && err != nil { // the error did not come from the server
-		if at := r.Server(); watched.FailedOver() {
-			err = errNotReady
-		} else if at != "" && balancer.MaybeSent(err) && status.Code(err) == codes.DeadlineExceeded {
-			err = status.Error(codes.DeadlineExceeded, balancer.AddressOf(at)+" did not respond: "+status.Convert(err).Message())
-		}
-		return header, err
-	}
-	if !r.PreferNear || !isDefinitive(err) {
-		c.cluster.Servers.ObserveResponse(r.Server())
-		return header, err
-	}
-	took := time.Duration(0)
-	if err == nil && measuresLatency(reply) {
-		took = max(1, time.Since(begin))
-	}
-	c.cluster.Servers.ObserveLookup(r.Server(), took)
 	return header, err
 }
 
-// suggestsBadServer reports whether a call has timed out, or its server has found no leader.
-func suggestsBadServer(err error) bool {
-	code := status.Code(err)
-	return code == codes.DeadlineExceeded || code == codes.Unavailable
+// Step 1: choose a server.
+
+// atLeaderKey marks the context of a lookup that should go to the leader.
+type atLeaderKey struct{}
+
+// chooseRoute returns the servers that an attempt prefers. gRPC's picker takes one of them when the
+// call is sent. A lookup goes to a near server, a call that a follower would only forward goes to the
+// leader, and others go to any healthy server.
+func (c *Conn) chooseRoute(ctx context.Context, rpc *call) *balancer.Route {
+	route := &balancer.Route{Servers: c.cluster.Servers, Explore: rpc.first.explore}
+	switch {
+	case ctx.Value(atLeaderKey{}) != nil:
+		route.PreferLeader = true
+	case c.prefersNear(rpc.method, rpc.args):
+		route.PreferNear = true
+	default:
+		route.PreferLeader = rpcinfo.Of(rpc.method).Direct
+	}
+	if pipelined := rpc.first.call; pipelined != nil { // it already has its server
+		route.SentTo(pipelined.Server())
+	}
+	return route
 }
 
-// observeLeader infers from the result of a leader-only call whether the server that received it is
-// the leader.
-func (c *Conn) observeLeader(at string, reply any, err error) {
-	if a, ok := reply.(readResponse); err == nil && ok {
-		leads := servedByLeader(a.GetRead())
-		c.cluster.Servers.SetLeader(at, leads)
-		if leads && a.GetRead().GetTerm() != 0 {
-			c.cluster.Leaders.Observe(at, a.GetRead())
-		}
-	}
-	if reason, _, _ := apiv1.ReasonOf(err); reason == apiv1.ReasonNoLeader || reason == "" && err != nil && status.Code(err) != codes.Canceled {
-		c.cluster.Servers.SetLeader(at, false)
-	}
+// looksUpFirst reports whether args is a Place request that any server can serve as a lookup.
+func looksUpFirst(args any) bool {
+	req, ok := args.(*apiv1.PlaceRequest)
+	return ok && req.GetLookupFirst()
 }
 
-// errNotReady is the error of an attempt that was canceled in order to fail over to another server.
-var errNotReady = status.Error(codes.Unavailable, "the server is not ready or not responding, and another server is ready")
+// prefersNear reports whether a call should go to a near server.
+func (c *Conn) prefersNear(method string, args any) bool {
+	if rpcinfo.Of(method).Hedged {
+		return true
+	}
+	return looksUpFirst(args) && !c.reachPlaces.Load()
+}
+
+// mayHedge reports whether a second server is queried if the first is slow.
+func (c *Conn) mayHedge(method string, args any) bool {
+	isLookup := rpcinfo.Of(method).Hedged || looksUpFirst(args)
+	return isLookup && c.config.HedgeAfter >= 0
+}
 
 // canFailOver reports whether a call may be canceled on one server and retried on another. The call
 // must be retryable, and canceling it must have no side effect. Canceling an AcquireLock call gives
@@ -148,10 +126,86 @@ func canFailOver(method string, args any) bool {
 	return !info.Write || info.RequestID || apiv1.Repeatable(args)
 }
 
+// Step 2: send.
+
+// send waits for the call's pipeline, or else makes a unary call. [balancer.MaybeSent] tells from its
+// error whether a server can have received the request.
+func (c *Conn) send(ctx context.Context, rpc *call, route *balancer.Route) (header metadata.MD, err error) {
+	pipelined, err := rpc.first.await(ctx, route, rpc.reply)
+	if !pipelined {
+		ctx = c.cluster.ID.Attach(route.Context(ctx))
+		options := append([]grpc.CallOption{grpc.Header(&header)}, rpc.opts...)
+		err = c.cluster.Conn.Invoke(ctx, rpc.method, rpc.args, rpc.reply, options...)
+	}
+	err = markInvalidRequest(rpc.args, err)
+	err = route.WrapError(err)
+	return header, c.cluster.SkipForeignCluster(route.Server(), err)
+}
+
+// isUnanswered reports whether err comes from gRPC or this client. Every error of a server has a reason.
+func isUnanswered(err error) bool {
+	reason, _, _ := apiv1.ReasonOf(err)
+	return err != nil && reason == ""
+}
+
+// Step 3: record the outcome.
+
+// recordOutcome updates the record of the attempt's server. begin is when the attempt was sent.
+func (c *Conn) recordOutcome(route *balancer.Route, reply any, err error, begin time.Time) {
+	server := route.Server()
+	if route.PreferLeader {
+		c.observeLeader(server, reply, err)
+	}
+	if server != "" && suggestsBadServer(err) {
+		c.cluster.Prober.ProbeFailed(server)
+	}
+
+	servedLookup := route.PreferNear && isDefinitive(err)
+	switch {
+	case isUnanswered(err):
+	case !servedLookup:
+		c.cluster.Servers.ObserveResponse(server)
+	case err == nil && measuresLatency(reply):
+		c.cluster.Servers.ObserveLookup(server, max(1, time.Since(begin))) // zero would mean no sample
+	default:
+		c.cluster.Servers.ObserveLookup(server, 0)
+	}
+}
+
+// observeLeader infers from the result of a leader-only call whether the server that received it is
+// the leader.
+func (c *Conn) observeLeader(server string, reply any, err error) {
+	if err != nil {
+		reason, _, _ := apiv1.ReasonOf(err)
+		// A canceled call says nothing about its server.
+		isUnresponsive := reason == "" && status.Code(err) != codes.Canceled
+		if isUnresponsive || reason == apiv1.ReasonNoLeader {
+			c.cluster.Servers.SetLeader(server, false)
+		}
+		return
+	}
+	response, ok := reply.(readResponse)
+	if !ok {
+		return
+	}
+	read := response.GetRead()
+	leads := servedByLeader(read)
+	c.cluster.Servers.SetLeader(server, leads)
+	if leads && read.GetTerm() != 0 { // without a term, no successor could be recognized
+		c.cluster.Leaders.Observe(server, read)
+	}
+}
+
 // servedByLeader reports whether the server that received a leader-only call is the leader. Any
 // server may respond to a Place that looks up first, so its role counts too.
 func servedByLeader(r *apiv1.Read) bool {
 	return r.GetForwardedBy() == "" && r.GetRole() != apiv1.Role_FOLLOWER && r.GetRole() != apiv1.Role_NONVOTER
+}
+
+// suggestsBadServer reports whether a call has timed out, or its server has found no leader.
+func suggestsBadServer(err error) bool {
+	code := status.Code(err)
+	return code == codes.DeadlineExceeded || code == codes.Unavailable
 }
 
 // latencySampleResultsMax is the largest batch that yields a latency sample. A server needs about
@@ -168,12 +222,35 @@ func measuresLatency(reply any) bool {
 	return ok && a.GetRead().GetLevel() == apiv1.Level_LEASED
 }
 
-// classify converts err to an *Error. If no server was reachable, nothing was sent, and the message
-// describes each address.
-func (c *Conn) classify(ctx context.Context, err error, isWrite bool) *Error {
-	unreachable := status.Code(err) == codes.Unavailable && c.cluster.Conn.GetState() != connectivity.Ready && !balancer.MaybeSent(err)
-	if r, _, _ := apiv1.ReasonOf(err); err == balancer.ErrSkipped || r == "" && (unreachable || ctx.Err() != nil && c.cluster.Conn.GetState() != connectivity.Ready && !balancer.MaybeSent(err)) {
-		return &Error{Reason: apiv1.ReasonUnreachable, Message: "no server could be reached: " + c.cluster.DescribeDials(), err: err}
+// Step 4: classify the error.
+
+// errNotReady is the error of an attempt that was canceled in order to fail over to another server.
+var errNotReady = status.Error(codes.Unavailable, "the server is not ready or not responding, and another server is ready")
+
+// explainNoResponse replaces gRPC's error for an attempt without a response, if the client knows more.
+func explainNoResponse(route *balancer.Route, watched *balancer.WatchedCall, err error) error {
+	if watched.FailedOver() {
+		return errNotReady // gRPC's Canceled would not be retried
 	}
-	return toError(err, isWrite && balancer.MaybeSent(err))
+	server := route.Server()
+	timedOutAtServer := server != "" && balancer.MaybeSent(err) && status.Code(err) == codes.DeadlineExceeded
+	if timedOutAtServer {
+		return status.Error(codes.DeadlineExceeded, balancer.AddressOf(server)+" did not respond: "+status.Convert(err).Message())
+	}
+	return err
+}
+
+// classify converts the error of an attempt or a stream to an *Error. The outcome of a write is unknown
+// only if it may have been sent.
+func (c *Conn) classify(ctx context.Context, err error, isWrite bool) *Error {
+	maybeSent := balancer.MaybeSent(err)
+	connected := c.cluster.Conn.GetState() == connectivity.Ready
+	gaveUp := status.Code(err) == codes.Unavailable || ctx.Err() != nil
+	reachedNoServer := isUnanswered(err) && gaveUp && !connected && !maybeSent
+	if reachedNoServer || err == balancer.ErrSkipped {
+		// gRPC's message would name only one address, and often not its cause.
+		message := "no server could be reached: " + c.cluster.DescribeDials()
+		return &Error{Reason: apiv1.ReasonUnreachable, Message: message, err: err}
+	}
+	return toError(err, isWrite && maybeSent)
 }

@@ -164,7 +164,7 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 	}
 	defer x.maybeRefund(slow, time.Now())
 	c.cluster.Prober.Probe(slow)
-	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.cluster.Servers, true, slow
+	x.second = balancer.Route{Servers: c.cluster.Servers, PreferNear: true, Avoid: slow}
 	x.secondResult.reply = x.replyType.New().Interface()
 	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, &call{method: x.rpc.method, args: x.rpc.args, reply: x.secondResult.reply, last: x.rpc.last}, &x.second)
 }
@@ -185,7 +185,7 @@ func (x *hedgedCall) lookUpInstead(ctx context.Context, place *apiv1.PlaceReques
 		return
 	}
 	defer x.maybeRefund(slow, time.Now())
-	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.cluster.Servers, true, slow
+	x.second = balancer.Route{Servers: c.cluster.Servers, PreferNear: true, Avoid: slow}
 	req, found := &apiv1.LookupRequest{Kind: place.Kind, Key: place.Key}, &apiv1.LookupResponse{}
 	header, err := c.invokeOnce(ctx, &call{method: apiv1.Placements_Lookup_FullMethodName, args: req, reply: found, last: x.rpc.last}, &x.second)
 	if err != nil {

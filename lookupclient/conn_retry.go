@@ -188,7 +188,8 @@ func (x *retrier) run(ctx context.Context, inFlight bool, attempt func() (metada
 		if err == nil {
 			return nil
 		}
-		if c.closed.Load() && (!x.isWrite || !balancer.MaybeSent(err)) {
+		mayHaveWritten := x.isWrite && balancer.MaybeSent(err)
+		if c.closed.Load() && !mayHaveWritten {
 			return x.closedError()
 		}
 		e := c.classify(ctx, err, x.isWrite)
@@ -250,10 +251,12 @@ func (x *retrier) closedError() error {
 // ctx, which is less informative.
 func (x *retrier) recordFailure(ctx context.Context, e *Error) {
 	x.conn.warnings.failed(x.method, e)
-	if x.last == nil || !isUnknown(x.last) && !e.interrupted(ctx) || e.conclusive() {
+	keepsEarlier := x.last != nil && (isUnknown(x.last) || e.interrupted(ctx))
+	if !keepsEarlier || e.conclusive() {
 		x.last = e
 	}
-	x.last.Attempts, x.last.LastReason = x.attempts, e.Reason
+	x.last.Attempts = x.attempts
+	x.last.LastReason = e.Reason
 	x.outage.observe(e)
 }
 
@@ -293,7 +296,11 @@ func (e *Error) isUnavailable() bool { return errors.Is(e, ErrUnavailable) }
 // interrupted reports whether e only indicates that ctx was done while a server had the call, and
 // that nothing was changed.
 func (e *Error) interrupted(ctx context.Context) bool {
-	return ctx.Err() != nil && e.Reason == apiv1.ReasonUnreachable && status.FromContextError(ctx.Err()).Code() == status.Code(e.err) && balancer.MaybeSent(e.err)
+	if ctx.Err() == nil || e.Reason != apiv1.ReasonUnreachable {
+		return false
+	}
+	causedByContext := status.Code(e.err) == status.FromContextError(ctx.Err()).Code()
+	return causedByContext && balancer.MaybeSent(e.err)
 }
 
 // conclusive reports whether e also settles the outcome of earlier attempts. That is so if the

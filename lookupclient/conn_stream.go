@@ -20,7 +20,7 @@ import (
 // at any time during a watch, the stream fails with [ErrUnavailable]. The next goes to another server.
 func (c *Conn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	c.cluster.Prober.ProbeUnhealthy()
-	r := &balancer.Route{Stats: c.cluster.Servers}
+	r := &balancer.Route{Servers: c.cluster.Servers}
 	streamCtx, cancel := context.WithCancel(ctx)
 	s, err := c.cluster.Conn.NewStream(c.cluster.ID.Attach(r.Context(streamCtx)), d, method, append(opts, grpc.WaitForReady(false))...)
 	if err != nil {

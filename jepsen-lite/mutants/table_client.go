@@ -89,7 +89,7 @@ func clientMutants() []Mutant {
 		{
 			Name: "pipeline-applies-twice", About: "after a pipeline breaks, a client sends its calls again as new requests", Checkers: append([]string{"lock"}, wrongResult...),
 			patches: []patch{{"lookupclient/conn_attempt.go", "	if !pipelined {\n",
-				"	if req, ok := args.(apiv1.Retried); ok && pipelined && apiv1.HidesOutcome(err) {\n		id := []byte(req.GetRetry().RequestId)\n		id[12], id[13], id[14] = 'Z', 'Z', 'Z'\n		req.GetRetry().RequestId, pipelined = string(id), false\n		r.NotSent()\n	}\n	if !pipelined {\n"}},
+				"	if req, ok := rpc.args.(apiv1.Retried); ok && pipelined && apiv1.HidesOutcome(err) {\n		id := []byte(req.GetRetry().RequestId)\n		id[12], id[13], id[14] = 'Z', 'Z', 'Z'\n		req.GetRetry().RequestId, pipelined = string(id), false\n		route.NotSent()\n	}\n	if !pipelined {\n"}},
 		},
 		{
 			Name: "cache-believed", About: "a client keeps serving from its cache although it no longer receives invalidations", Checkers: []string{"order", "linearizable"},

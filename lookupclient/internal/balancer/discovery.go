@@ -24,7 +24,7 @@ func (c *Cluster) discoverServers() (*apiv1.Servers, bool) {
 	if c.ID.Get() == "" {
 		return nil, false // the application's first call decides which cluster the client belongs to
 	}
-	ctx, cancel := context.WithTimeout((&Route{Stats: c.Servers}).Context(c.ctx), discoverTimeout)
+	ctx, cancel := context.WithTimeout((&Route{Servers: c.Servers}).Context(c.ctx), discoverTimeout)
 	defer cancel()
 	var header metadata.MD
 	resp, err := apiv1.NewClusterClient(c.Conn).Discover(c.ID.Attach(ctx), &apiv1.DiscoverRequest{}, grpc.Header(&header))

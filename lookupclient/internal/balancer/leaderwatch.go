@@ -145,7 +145,7 @@ func (w *LeaderWatcher) watch(l *tenure) {
 			return
 		}
 		pause := time.After(watchLeaderEvery)
-		ctx, cancel := context.WithTimeout((&Route{Stats: c.Servers, Avoid: l.address}).Context(c.ctx), watchLeaderFor)
+		ctx, cancel := context.WithTimeout((&Route{Servers: c.Servers, Avoid: l.address}).Context(c.ctx), watchLeaderFor)
 		next := c.AwaitSuccessor(ctx, c.Conn, name, term)
 		cancel()
 		if next != nil {

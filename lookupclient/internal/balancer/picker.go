@@ -86,24 +86,24 @@ func (p *picker) Pick(info grpcbalancer.PickInfo) (grpcbalancer.PickResult, erro
 // is none.
 func (p *picker) choose(r *Route, turn uint32) *readyServer {
 	allowed := r.allows
-	if stats := r.Stats; stats != nil {
-		stats.mu.Lock()
-		defer stats.mu.Unlock()
-		if !slices.Equal(stats.connected, p.servers) {
-			stats.connected, stats.sticky.valid = p.servers, false
+	if registry := r.Servers; registry != nil {
+		registry.mu.Lock()
+		defer registry.mu.Unlock()
+		if !slices.Equal(registry.connected, p.servers) {
+			registry.connected, registry.sticky.valid = p.servers, false
 		}
 		switch {
 		case r.Explore:
-			stats.sticky.turn++
-			allowed, turn = stats.healthy(p.servers, r.allows), stats.sticky.turn
+			registry.sticky.turn++
+			allowed, turn = registry.healthy(p.servers, r.allows), registry.sticky.turn
 		case r.PreferLeader:
-			allowed = stats.leaderOrHealthy(p.servers, r.allows)
+			allowed = registry.leaderOrHealthy(p.servers, r.allows)
 		case !r.PreferNear:
-			allowed = stats.healthy(p.servers, r.allows)
+			allowed = registry.healthy(p.servers, r.allows)
 		case turn%exploreEvery == 0:
-			allowed, turn = stats.healthy(p.servers, r.allows), turn/exploreEvery // exploration is round-robin too
+			allowed, turn = registry.healthy(p.servers, r.allows), turn/exploreEvery // exploration is round-robin too
 		default:
-			allowed = stats.near(p.servers, r.allows)
+			allowed = registry.near(p.servers, r.allows)
 		}
 	}
 	count := uint32(0)

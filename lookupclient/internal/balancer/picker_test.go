@@ -59,7 +59,7 @@ func TestRoute_MaybeSent(t *testing.T) {
 func chosen(p *picker, d *Registry, n int) map[string]int {
 	list := map[string]int{}
 	for turn := range uint32(n) {
-		list[p.choose(&Route{Stats: d, PreferNear: true}, turn).address]++
+		list[p.choose(&Route{Servers: d, PreferNear: true}, turn).address]++
 	}
 	return list
 }
@@ -151,17 +151,17 @@ func TestPicker_AvoidsUnhealthy(t *testing.T) {
 	}
 	d.ObserveLookup("s2", time.Millisecond)
 	for turn := range uint32(300) { // writes go to healthy servers
-		if s := p.choose(&Route{Stats: d}, turn); s.address != "s2" {
+		if s := p.choose(&Route{Servers: d}, turn); s.address != "s2" {
 			t.Fatalf("chose the unhealthy %s, want s2", s.address)
 		}
 	}
-	r := &Route{Stats: d, PreferNear: true, Avoid: "s2"}
+	r := &Route{Servers: d, PreferNear: true, Avoid: "s2"}
 	for turn := range uint32(300) {
 		if s := p.choose(r, turn); s.address == "s2" {
 			t.Fatal("chose s2, which the route avoids")
 		}
 	}
-	if s := servers(1).choose(&Route{Stats: d, PreferNear: true, Avoid: "s1"}, 1); s != nil {
+	if s := servers(1).choose(&Route{Servers: d, PreferNear: true, Avoid: "s1"}, 1); s != nil {
 		t.Errorf("chose %v, want nil if the only server is avoided", s)
 	}
 	if s := p.choose(&Route{only: "s4"}, 1); s != nil {

@@ -11,10 +11,10 @@ import (
 // Route restricts which servers a call may go to, and records where it went. Use a new route for
 // each attempt. The zero value selects all connected servers in round-robin order.
 type Route struct {
-	Stats        *Registry // if not nil, prefer healthy servers
-	PreferNear   bool      // with Stats: prefer servers with low latency
-	PreferLeader bool      // with Stats: prefer the leader, if it is known
-	Explore      bool      // with Stats: use the next healthy server, whatever its latency
+	Servers      *Registry // if not nil, prefer healthy servers
+	PreferNear   bool      // with Servers: prefer servers with low latency
+	PreferLeader bool      // with Servers: prefer the leader, if it is known
+	Explore      bool      // with Servers: use the next healthy server, whatever its latency
 	Avoid        string    // never use this address
 	only         string    // use only this address
 
