@@ -135,7 +135,7 @@ func (a *Activation) requestStop(cause error) {
 	}
 	a.closeGate(cause)
 	t := a.kind.table
-	go t.m.post(func() { t.stopActivation(a, cause) })
+	go t.host.post(func() { t.stopActivation(a, cause) })
 }
 
 // Stopping returns a channel that is closed when the activation begins to stop, for any reason. A
@@ -204,7 +204,7 @@ func (a *Activation) Fail(err error) {
 	}
 	text := err.Error()
 	if a.failure.CompareAndSwap(nil, &text) {
-		a.kind.table.m.client.conn.warnings.activationFailed(a.Identity, err)
+		a.host().warnings.activationFailed(a.Identity, err)
 	}
 }
 

@@ -50,7 +50,7 @@ func (a *Activation) EndAlarm(ctx context.Context) error {
 		return nil // it has no alarm
 	}
 	if err == nil {
-		_, err = a.kind.table.m.loop.alarms.set(ctx, a, 0, version)
+		_, err = a.host().alarms.set(ctx, a, 0, version)
 	}
 	return err
 }
@@ -60,7 +60,7 @@ func (a *Activation) limitAlarmWait(ctx context.Context) (context.Context, conte
 	if !a.kind.Serial || !a.hasRequests() { // the caller holds no turn
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, max(a.kind.table.m.client.conn.config.Timeout, a.kind.QueueTimeout/2))
+	return context.WithTimeout(ctx, max(a.host().callTimeout, a.kind.QueueTimeout/2))
 }
 
 // setAlarm implements WakeBy. It returns the alarm's new version, or zero if it has made no call.
@@ -75,11 +75,10 @@ func (a *Activation) setAlarm(ctx context.Context, t time.Time) (version uint64,
 	if err != nil {
 		return 0, a.alarmError(apiv1.ReasonInvalidArgument, err)
 	}
-	m := a.kind.table.m
 	if a.state() == stateConfirming {
 		ctx, cancel := a.limitAlarmWait(ctx)
 		defer cancel()
-		if _, err := m.awaitConfirmation(ctx, a, 0); err != nil {
+		if err := a.awaitConfirmation(ctx); err != nil {
 			return 0, a.alarmTimeoutError(ctx)
 		}
 	}
@@ -89,7 +88,7 @@ func (a *Activation) setAlarm(ctx context.Context, t time.Time) (version uint64,
 	if a.alarmBound.Covers(atMs) {
 		return 0, nil
 	}
-	return m.loop.alarms.set(ctx, a, atMs, 0)
+	return a.host().alarms.set(ctx, a, atMs, 0)
 }
 
 func (a *Activation) alarmError(reason apiv1.Reason, cause error) *Error {

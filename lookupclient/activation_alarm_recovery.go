@@ -23,7 +23,7 @@ func (t *activationTable) reserveAlarmRecovery(a *Activation) *request {
 		return nil
 	}
 	isDue := a.alarmBound.Covers(time.Now().UnixMilli())
-	if isDue || t.m.loop.alarms.tracker.HasCall(keyOf(a)) {
+	if isDue || t.host.alarms.hasCall(a) {
 		return nil // the leader orders a call, and repeats it until it succeeds
 	}
 	r := newRequest(context.Background(), a, modeInternal)
@@ -39,7 +39,7 @@ func (t *activationTable) reserveAlarmRecovery(a *Activation) *request {
 func (a *Activation) recoverAlarm(r *request) {
 	at, err := a.recoverAlarmInTurn(r)
 	for err != nil && !errors.Is(err, ErrFenced) {
-		a.kind.table.m.client.conn.warnings.callbackFailed("cannot set the alarm for a stored deadline", a.Identity, err)
+		a.host().warnings.callbackFailed("cannot set the alarm for a stored deadline", a.Identity, err)
 		if !ctxtime.Wait(a.Context(), alarmRecoveryBackoff) || a.alarmBound.Disabled() {
 			return
 		}
@@ -54,7 +54,7 @@ func (a *Activation) recoverAlarmInTurn(r *request) (at time.Time, err error) {
 	defer a.crashOnPanic()
 	switch nextMs, err := a.callAlarm(r); {
 	case err != nil:
-		a.kind.table.m.client.conn.warnings.callbackFailed("alarm failed", a.Identity, err)
+		a.host().warnings.callbackFailed("alarm failed", a.Identity, err)
 		at = time.Now() // the leader then retries, with its backoff
 	case nextMs == 0 || a.alarmBound.Disabled(): // no deadline remains, or it has called EndAlarm
 		return at, nil

@@ -51,16 +51,15 @@ func (c *activateCall) Run(overflow bool) {
 	if a.scope.Cause() != nil {
 		return
 	}
-	m := a.kind.table.m
 	a.kind.starts.add(a)
 	if overflow {
-		m.post(func() { a.kind.table.reportOverflow(a) })
+		a.host().post(func() { a.kind.table.reportOverflow(a) })
 	}
 	c.ran, c.err = true, errNoReturn
 	c.err = a.callActivate(contextWithSpan(c, c.span))
 	failed := c.err != nil && !errors.Is(c.err, ErrNoSuchIdentity)
 	if failed && c.Err() == nil && !isPanic(c.err) {
-		m.client.conn.warnings.activationFailed(a.Identity, c.err)
+		a.host().warnings.activationFailed(a.Identity, c.err)
 	}
 }
 
@@ -70,7 +69,7 @@ func (c *activateCall) Finish() {
 		c.err = c.activation.scope.Cause()
 	}
 	if t := c.activation.kind.table; t.finished.add(c.activation) {
-		t.m.post(t.handleFinishedCalls)
+		t.host.post(t.handleFinishedCalls)
 	}
 }
 
@@ -89,7 +88,7 @@ func (a *Activation) callActivate(ctx context.Context) (err error) {
 		if x := recover(); x != nil {
 			stack := debug.Stack()
 			err = &PanicError{Value: x, Stack: stack}
-			a.kind.table.m.client.logPanic(a.Identity, err, stack)
+			a.host().logPanic(a.Identity, err, stack)
 		}
 	}()
 	return a.kind.Activate(ctx, a)
@@ -162,13 +161,4 @@ func (a *Activation) crashOnPanic() {
 	if x := recover(); x != nil {
 		_ = a.crash(x)
 	}
-}
-
-// goCallback runs the Kind callback f on a new goroutine. It then calls after, even if f exited the
-// goroutine with runtime.Goexit, as t.FailNow does.
-func (m *Member) goCallback(f, after func()) {
-	m.tasks.Go(func() {
-		defer after()
-		f()
-	})
 }

@@ -155,7 +155,7 @@ func (t *activationTable) passivate(k *hostedKind) {
 	if !k.passivates() {
 		return
 	}
-	connected := t.m.State().Server != ""
+	connected := t.host.isConnected()
 	for _, a := range k.recent.takeExcess(&k.Kind, k.freeSlots(), connected) {
 		t.stopActivation(a, a.stopCause())
 	}

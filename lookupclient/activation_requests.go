@@ -67,7 +67,7 @@ func (a *Activation) admit(r *request) error {
 	}
 	err = a.awaitTurn(r, turn)
 	if cause := a.stopCause(); cause != nil {
-		err = a.kind.table.m.gone(a.Identity, cause)
+		err = goneError(a.host().name, a.Identity, cause)
 	}
 	if err != nil {
 		a.finish(r)
@@ -83,7 +83,7 @@ func (a *Activation) awaitTurn(r *request, turn <-chan struct{}) error {
 	var deadlocked <-chan struct{}
 	if callers := routing.Turns(r.Parent); len(callers) > 0 {
 		var stop func()
-		deadlocked, stop = a.kind.table.m.deadlocks.Watch(callers, func() uint64 { return a.turnAhead(r) })
+		deadlocked, stop = a.host().deadlocks.Watch(callers, func() uint64 { return a.turnAhead(r) })
 		defer stop()
 	}
 	for {
@@ -138,7 +138,7 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 	defer a.mu.Unlock()
 	switch cause := a.stopCause(); {
 	case cause != nil && (!callback || a.gate.calls.first == nil || a.scope.Cause() != nil):
-		return nil, a.kind.table.m.gone(a.Identity, cause)
+		return nil, goneError(a.host().name, a.Identity, cause)
 	case cause != nil:
 		// The stop waits for a handler that waits for r, so r must not wait for the next owner.
 		if a.kind.Serial || r.mode == modeSubscriber || isPanic(cause) {
@@ -177,11 +177,11 @@ func (a *Activation) finish(r *request) {
 	a.mu.Unlock()
 	switch t := a.kind.table; {
 	case last && !abandoned:
-		t.m.post(func() { t.advanceStop(a) })
+		t.host.post(func() { t.advanceStop(a) })
 	case last && a.kind.Deactivate != nil:
 		go a.deactivate(a.scope.Context())
 	case unused: // the loop's next tick could find the next call running
-		t.m.post(func() { t.passivate(a.kind) })
+		t.host.post(func() { t.passivate(a.kind) })
 	}
 }
 

@@ -96,7 +96,7 @@ func (t *activationTable) onStartAborted(a *Activation, err error) {
 func (t *activationTable) onConfirmed(a *Activation) {
 	a.endSpan(nil)
 	a.setState(stateActive)
-	a.activeSince = t.m.config.Now()
+	a.activeSince = t.host.now()
 	if t.stoppingAll {
 		a.closeGate(ErrLeaving)
 	}
@@ -111,9 +111,9 @@ func (t *activationTable) onConfirmed(a *Activation) {
 	cause := a.stopCause()
 	if a.kind.Run != nil {
 		a.running = true
-		t.m.goCallback(a.callRun, func() {
+		t.host.goCallback(a.callRun, func() {
 			a.closeGate(cmp.Or(a.stopCause(), ErrStopped)) // the loop may not have seen a lost lease yet
-			t.m.post(func() { t.onRunReturned(a) })
+			t.host.post(func() { t.onRunReturned(a) })
 		})
 	}
 	if cause != nil { // waiters are notified after the release
@@ -205,7 +205,7 @@ func (t *activationTable) beginDeactivate(a *Activation) {
 	}
 	t.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.DeactivateTimeout), cancel: cancel}
 	go func() { // not one of the member's tasks, because Close does not wait for it for ever
-		defer t.m.post(func() { t.onDeactivated(a) })
+		defer t.host.post(func() { t.onDeactivated(a) })
 		a.deactivate(a.scope.Lease.WithClock(ctx))
 	}()
 }
@@ -236,7 +236,7 @@ func (t *activationTable) onStopped(a *Activation) {
 		return
 	}
 	t.held--
-	ranLong := t.m.config.Now()-a.activeSince >= usefulRun
+	ranLong := t.host.now()-a.activeSince >= usefulRun
 	switch failure := a.failure.Load(); {
 	case t.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
 	case failure != nil && (a.served.Load() || ranLong):
@@ -294,7 +294,7 @@ func (t *activationTable) checkStopWaits() {
 			t.revoke(a, ErrStopTimeout)
 			w.timedOut, w.leaseEnd = true, a.scope.Lease.Expiry()
 		}
-		mayRelyOnLease := t.isCurrent(a) && t.m.config.Now() < w.leaseEnd
+		mayRelyOnLease := t.isCurrent(a) && t.host.now() < w.leaseEnd
 		if !w.timedOut || a.running || mayRelyOnLease {
 			continue
 		}
@@ -315,7 +315,7 @@ func (t *activationTable) recordAbandoned(a *Activation, callback string, timeou
 	if !t.isCurrent(a) {
 		t.abandonedAt = time.Now()
 	}
-	t.m.tasks.Go(func() { // a slow logger must not hold up the lease
-		t.m.client.conn.warnings.warn("activation did not stop in time", "", "identity", a.Identity.String(), "error", text)
+	t.host.tasks.Go(func() { // a slow logger must not hold up the lease
+		t.host.warnings.warn("activation did not stop in time", "", "identity", a.Identity.String(), "error", text)
 	})
 }

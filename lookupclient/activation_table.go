@@ -17,7 +17,7 @@ import (
 // activationTable starts and stops a member's activations, and queues the reports about them. It
 // knows nothing of the connection. Only the member's loop uses it, unless noted otherwise.
 type activationTable struct {
-	m           *Member                 // never changes
+	host        *activationHost         // never changes
 	send        func(*apiv1.FromMember) // drops the message if there is no stream
 	kinds       map[string]*hostedKind  // never changes
 	incarnation *leaseclock.Lease       // owns new activations; nil while the member is not joined
@@ -40,9 +40,9 @@ type activationTable struct {
 	abandonedAt time.Time                          // when the table last gave up on a callback of an orphan
 }
 
-func newActivationTable(m *Member, send func(*apiv1.FromMember)) *activationTable {
+func newActivationTable(host *activationHost, kinds map[string]Kind, send func(*apiv1.FromMember)) *activationTable {
 	t := &activationTable{
-		m:           m,
+		host:        host,
 		send:        send,
 		kinds:       map[string]*hostedKind{},
 		activations: map[placement.Identity]*Activation{},
@@ -51,7 +51,7 @@ func newActivationTable(m *Member, send func(*apiv1.FromMember)) *activationTabl
 		waiters:     map[placement.Identity][]waiter{},
 		stopWaits:   map[*Activation]*stopWait{},
 	}
-	for name, kind := range m.config.Kinds {
+	for name, kind := range kinds {
 		t.kinds[name] = newHostedKind(t, name, kind)
 	}
 	return t
@@ -106,11 +106,11 @@ func (t *activationTable) tick() {
 		t.reportStarts(k)
 	}
 	if t.reports.Len() > 0 {
-		t.reports.RequeueIfSentBy(t.m.config.Now() - leaderdial.ResendInterval)
+		t.reports.RequeueIfSentBy(t.host.now() - leaderdial.ResendInterval)
 	}
 }
 
-func (t *activationTable) flushReports() { t.reports.Flush(t.send, t.m.config.Now) }
+func (t *activationTable) flushReports() { t.reports.Flush(t.send, t.host.now) }
 
 func (t *activationTable) requeueReports() { t.reports.Requeue() }
 
@@ -203,7 +203,7 @@ func (t *activationTable) start(h *apiv1.Held, settled bool) {
 	a := &Activation{Identity: id, Epoch: epoch, scope: leaseclock.Scope{Lease: t.incarnation}, kind: kind}
 	a.kept.Store(h.Kept)
 	a.settled = settled && kind.Alarm == nil // a confirmation also brings the time of the alarm
-	a.span = t.m.client.conn.tracing.startActivation(id, epoch)
+	a.span = t.host.tracing.startActivation(id, epoch)
 	t.mu.Lock()
 	t.activations[id] = a
 	t.mu.Unlock()
@@ -247,7 +247,7 @@ func (t *activationTable) handleOutcome(o *apiv1.HeldOutcome) {
 	switch {
 	case kind != reports.Ready:
 		// The epoch has ended, whatever the response. Waiters retry with a new placement.
-		t.m.endedEpochs.Add(1)
+		t.host.endedEpochs.Add(1)
 		if a == nil && t.deferred[p.Identity] == nil {
 			t.notifyWaiters(p.Identity, activationResult{err: errPlacementEnded})
 		}
@@ -342,7 +342,7 @@ func (t *activationTable) activateOnDemand(p Placement, w waiter, proof *leaderL
 		w.result <- activationResult{activation: a}
 		return
 	}
-	if t.m.ctx.Err() != nil {
+	if t.host.ctx.Err() != nil {
 		w.result <- activationResult{err: ErrClosed}
 		return
 	}
@@ -351,7 +351,7 @@ func (t *activationTable) activateOnDemand(p Placement, w waiter, proof *leaderL
 		return
 	}
 	t.waiters[p.Identity] = append(t.waiters[p.Identity], w)
-	settled := proof != nil && *proof == leaderLookup{t.incarnation.Incarnation(), t.m.endedEpochs.Load()}
+	settled := proof != nil && *proof == leaderLookup{t.incarnation.Incarnation(), t.host.endedEpochs.Load()}
 	t.start(&apiv1.Held{Kind: p.Identity.Kind, Key: p.Identity.Key, Epoch: uint64(p.Epoch)}, settled)
 	if key := (reports.Key{Identity: p.Identity, Epoch: p.Epoch}); t.reports.Ends(key) {
 		t.rejectRequests(key)

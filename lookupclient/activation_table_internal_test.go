@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,7 +28,7 @@ import (
 type tableModel struct {
 	t     *testing.T
 	rng   *rand.Rand
-	table *activationTable
+	table *joinedTable
 	log   []string
 
 	stream int // counts the streams
@@ -94,17 +96,31 @@ func newTableModel(t *testing.T, seed uint64) *tableModel {
 	return h
 }
 
-// newJoinedTable returns the table of a member that has joined. The member has no loop.
-func newJoinedTable(t testing.TB, kind Kind) *activationTable {
+// joinedTable is the table of a member that has joined. The test takes the place of its loop.
+type joinedTable struct {
+	*activationTable
+	events chan func()
+	cancel context.CancelCauseFunc // closes the member
+}
+
+func newJoinedTable(t testing.TB, kind Kind) *joinedTable {
 	epoch := time.Now()
-	m := &Member{
-		client: &Client{conn: &Conn{warnings: newWarnings(slog.New(slog.DiscardHandler))}}, events: make(chan func(), 100),
-		config: MemberConfig{Name: "m", Kinds: map[string]Kind{"cart": kind}, Now: func() time.Duration { return time.Since(epoch) + time.Hour }},
+	ctx, cancel := context.WithCancelCause(t.Context())
+	j := &joinedTable{events: make(chan func(), 100), cancel: cancel}
+	host := &activationHost{
+		name:        "m",
+		ctx:         ctx,
+		now:         func() time.Duration { return time.Since(epoch) + time.Hour },
+		tasks:       &sync.WaitGroup{},
+		post:        func(f func()) { j.events <- f },
+		isConnected: func() bool { return false },
+		endedEpochs: &atomic.Uint64{},
+		warnings:    newWarnings(slog.New(slog.DiscardHandler)),
+		logger:      slog.Default,
 	}
-	m.ctx, m.cancel = context.WithCancelCause(t.Context())
-	table := newActivationTable(m, func(*apiv1.FromMember) {})
-	table.incarnation = leaseclock.New(m.ctx, 1, m.config.Now, m.config.Now(), 1000*time.Hour)
-	return table
+	j.activationTable = newActivationTable(host, map[string]Kind{"cart": kind}, func(*apiv1.FromMember) {})
+	j.incarnation = leaseclock.New(ctx, 1, host.now, host.now(), 1000*time.Hour)
+	return j
 }
 
 func (h *tableModel) logf(format string, args ...any) {
@@ -136,7 +152,7 @@ func (h *tableModel) turn() {
 	for {
 		synctest.Wait()
 		select {
-		case f := <-h.table.m.events:
+		case f := <-h.table.events:
 			f()
 			continue
 		default:
@@ -157,7 +173,7 @@ func (h *tableModel) turn() {
 		for _, f := range m.GetFailed().GetFailures() {
 			add(reports.Failed, f.Held)
 		}
-	}, h.table.m.config.Now)
+	}, h.table.host.now)
 }
 
 // change applies the next log entry, and issues the resulting orders.
@@ -309,14 +325,14 @@ func (h *tableModel) step() {
 		if e := h.entry; e.Phase == placement.Settled && e.Owner == 1 && len(h.found) < 3 {
 			found := modelLookup{Placement: Placement{Identity: hosted, Phase: e.Phase, Epoch: e.Epoch, Member: "m"}}
 			if !e.Draining && h.rng.IntN(2) == 0 {
-				found.proof = &leaderLookup{1, h.table.m.endedEpochs.Load()}
+				found.proof = &leaderLookup{1, h.table.host.endedEpochs.Load()}
 			}
 			h.found = append(h.found, found)
 		}
 	case x < 16:
 		h.logf("resend interval passes")
 		time.Sleep(leaderdial.ResendInterval)
-		h.table.reports.RequeueIfSentBy(h.table.m.config.Now() - leaderdial.ResendInterval)
+		h.table.reports.RequeueIfSentBy(h.table.host.now() - leaderdial.ResendInterval)
 	case x < 17:
 		h.logf("new stream")
 		h.connect()
@@ -332,7 +348,7 @@ func (h *tableModel) step() {
 
 // close makes all running callbacks return.
 func (h *tableModel) close() {
-	h.table.m.cancel(ErrClosed)
+	h.table.cancel(ErrClosed)
 	synctest.Wait()
 	for len(h.activating) > 0 {
 		(<-h.activating) <- nil
@@ -340,7 +356,7 @@ func (h *tableModel) close() {
 	for _, end := range h.running {
 		end <- nil
 	}
-	h.table.m.tasks.Wait()
+	h.table.host.tasks.Wait()
 }
 
 // endRuns makes Kind.Run return. If asked is true, it does so only for activations that were asked
@@ -438,13 +454,13 @@ func BenchmarkActivate(b *testing.B) {
 					table.activate(h)
 				}
 				for table.reports.Len() < len(orders) {
-					(<-table.m.events)()
+					(<-table.events)()
 				}
 				table.reports.Flush(func(m *apiv1.FromMember) {
 					for _, h := range m.GetConfirm().Held {
 						table.handleAccepted(h.Nonce)
 					}
-				}, table.m.config.Now)
+				}, table.host.now)
 				table.incarnation.End(ErrClosed)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(orders)), "ns/activation")

@@ -178,7 +178,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
 	x.deadlocks = deadlock.NewReporter(x.ctx, apiv1.NewMembersClient(c.conn))
 	x.loop = newMemberLoop(x)
-	x.table = newActivationTable(x, x.loop.send)
+	x.table = newActivationTable(newActivationHost(x, x.loop.alarms), config.Kinds, x.loop.send)
 	x.loop.table = x.table
 	x.table.reports.DelayEnd = x.loop.alarms.hasOpenResult
 	x.loop.recorder = recorder

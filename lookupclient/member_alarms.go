@@ -180,3 +180,6 @@ func (x *memberAlarms) post(incarnation *leaseclock.Lease, f func()) {
 		}
 	})
 }
+
+// hasCall reports whether the leader has ordered a callback of a, which has no result yet.
+func (x *memberAlarms) hasCall(a *Activation) bool { return x.tracker.HasCall(keyOf(a)) }

@@ -95,7 +95,7 @@ func (m *Member) Subscribe(ctx context.Context, id placement.Identity, epoch pla
 // A subscriber whose client has gone may pass its canceled context to clean up. That call still
 // waits for its turn, for up to [Kind.QueueTimeout], even if the queue is full.
 func (a *Activation) Do(ctx context.Context, handler func(ctx context.Context, a *Activation) error) error {
-	if _, err := a.kind.table.m.awaitConfirmation(ctx, a, 0); err != nil {
+	if err := a.awaitConfirmation(ctx); err != nil {
 		return err
 	}
 	if ctx.Value(subscriberKey{a}) != nil && ctx.Err() == nil {
@@ -165,7 +165,7 @@ func (a *Activation) crash(value any) error {
 	if !isPanic(*a.closed.Load()) {
 		a.closed.Store(&err) // Deactivate must learn of a panic during a stop
 	}
-	a.kind.table.m.client.logPanic(a.Identity, err, stack)
+	a.host().logPanic(a.Identity, err, stack)
 	return err
 }
 
@@ -202,7 +202,7 @@ func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch
 	if a != nil && epoch <= a.Epoch {
 		p.Epoch = a.Epoch // Kind.Activate is running
 	} else if p.Epoch, proof, err = m.lookUpOwnEpoch(ctx, id); err != nil {
-		return nil, m.gone(id, err)
+		return nil, goneError(m.config.Name, id, err)
 	}
 	if epoch != 0 && p.Epoch != epoch {
 		return nil, m.wrongEpoch(id, p.Epoch, epoch)
@@ -212,7 +212,7 @@ func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch
 		return nil, err
 	}
 	if err != nil {
-		return nil, m.gone(id, err)
+		return nil, goneError(m.config.Name, id, err)
 	}
 	return m.awaitConfirmation(ctx, a, epoch)
 }
@@ -277,7 +277,7 @@ func (m *Member) Activation(ctx context.Context, id placement.Identity, epoch pl
 	}
 	a.kind.recent.touch(a)
 	if err := a.stopCause(); err != nil {
-		return nil, m.gone(id, err)
+		return nil, goneError(m.config.Name, id, err)
 	}
 	return a, nil
 }
@@ -297,19 +297,29 @@ func (m *Member) awaitConfirmation(ctx context.Context, a *Activation, epoch pla
 	if epoch != 0 && a.Epoch != epoch {
 		return nil, m.wrongEpoch(a.Identity, a.Epoch, epoch)
 	}
-	if !a.owner.Load() {
-		select {
-		case <-a.confirmation():
-		case <-a.scope.Context().Done():
-		case <-ctx.Done():
-			return nil, m.gone(a.Identity, context.Cause(ctx))
-		}
+	if err := a.awaitConfirmation(ctx); err != nil {
+		return nil, err
 	}
 	return a, nil
 }
 
-func (m *Member) gone(id placement.Identity, cause error) error {
-	return fmt.Errorf("%w: %v on %s: %w", ErrGone, id, m.config.Name, cause)
+// awaitConfirmation waits until a is confirmed or is stopping.
+func (a *Activation) awaitConfirmation(ctx context.Context) error {
+	if a.owner.Load() {
+		return nil
+	}
+	select {
+	case <-a.confirmation():
+	case <-a.scope.Context().Done():
+	case <-ctx.Done():
+		return goneError(a.host().name, a.Identity, context.Cause(ctx))
+	}
+	return nil
+}
+
+// goneError returns the error of a request that a member cannot serve.
+func goneError(member placement.MemberID, id placement.Identity, cause error) error {
+	return fmt.Errorf("%w: %v on %s: %w", ErrGone, id, member, cause)
 }
 
 func (m *Member) wrongEpoch(id placement.Identity, actual, requested placement.Epoch) error {

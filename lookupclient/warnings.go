@@ -95,12 +95,6 @@ func (h safeHandler) Handle(ctx context.Context, r slog.Record) error {
 // stackKey is the attribute that holds a goroutine's stack. It has several lines, and no user's text.
 const stackKey = "stack"
 
-// logPanic logs a recovered panic. Unlike a warning, it is never throttled or discarded: without
-// the member, the panic would have been printed.
-func (c *Client) logPanic(id placement.Identity, err error, stack []byte) {
-	c.loggerOrDefault().Error("activation panicked", "identity", id.String(), "error", err, stackKey, string(stack))
-}
-
 // loggerOrDefault returns the logger for records that must not be discarded.
 func (c *Client) loggerOrDefault() *slog.Logger {
 	if !c.hasLogger {
