@@ -14,6 +14,7 @@ import (
 
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
@@ -217,6 +218,9 @@ func (e *Error) withContextErr(ctx context.Context) *Error {
 func toError(err error, isWrite bool) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
+	}
+	if e, ok := errors.AsType[*balancer.MismatchError](err); ok {
+		return &Error{Reason: apiv1.ReasonClusterMismatch, Message: e.Error(), Metadata: map[string]string{"cluster": e.Got}}
 	}
 	reason, metadata, retry := apiv1.ReasonOf(err)
 	message := status.Convert(err).Message()

@@ -53,8 +53,15 @@ func (c *ClusterID) Check(header metadata.MD) (own bool, err error) {
 	if c.id == values[0] {
 		return true, nil
 	}
-	message := fmt.Sprintf("the response came from cluster %s, but this client belongs to cluster %s", values[0], c.id)
-	return false, apiv1.Status(apiv1.ReasonClusterMismatch, message, map[string]string{"cluster": values[0]}, 0).Err()
+	return false, &MismatchError{Got: values[0], Want: c.id}
+}
+
+// MismatchError reports a response from another cluster. Unlike a server's rejection, it is no gRPC
+// status, so [Cluster.SkipForeignCluster] does not act on it.
+type MismatchError struct{ Got, Want string }
+
+func (e *MismatchError) Error() string {
+	return fmt.Sprintf("the response came from cluster %s, but this client belongs to cluster %s", e.Got, e.Want)
 }
 
 // ErrSkipped is the retryable error that SkipForeignCluster returns for a skipped address.

@@ -137,9 +137,12 @@ func (e *EndpointSet) connectionLost() {
 
 // refresh fetches the server list in the background, unless a refresh is already in progress.
 func (e *EndpointSet) refresh() {
+	if e.config.ServersOnly {
+		return
+	}
 	e.servers.mu.Lock()
 	defer e.servers.mu.Unlock()
-	if e.config.ServersOnly || e.closed || e.refreshing {
+	if e.closed || e.refreshing {
 		return
 	}
 	e.refreshing = true

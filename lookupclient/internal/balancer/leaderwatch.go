@@ -56,12 +56,25 @@ type LeaderWatcher struct {
 	servers *Registry // its mutex guards closed, and all tenures
 	tasks   sync.WaitGroup
 	closed  bool
+	// doomed are the calls that fail over as soon as the mutex is released.
+	doomed []*WatchedCall
+}
+
+// unlock releases the registry's mutex, and then cancels the doomed calls. Canceling runs methods of
+// the callers' contexts, which must not hold up every pick.
+func (w *LeaderWatcher) unlock() {
+	doomed := w.doomed
+	w.doomed = nil
+	w.servers.mu.Unlock()
+	for _, call := range doomed {
+		call.FailOver()
+	}
 }
 
 // Observe records that the server at address has served a call as the leader.
 func (w *LeaderWatcher) Observe(address string, read *apiv1.Read) {
 	w.servers.mu.Lock()
-	defer w.servers.mu.Unlock()
+	defer w.unlock()
 	s := w.servers.record(address)
 	if isNew := s.onServedAsLeader(read.GetServedBy(), read.GetTerm()); !isNew {
 		return
@@ -87,7 +100,7 @@ func (w *LeaderWatcher) Guard(r *Route, call *WatchedCall, elapsed time.Duration
 	finished := false
 	timer := time.AfterFunc(watchLeaderAfter-elapsed, func() {
 		w.servers.mu.Lock()
-		defer w.servers.mu.Unlock()
+		defer w.unlock()
 		leader = w.servers.record(r.Server()).tenure
 		if leader != nil && !finished {
 			w.addLocked(leader, call)
@@ -98,7 +111,7 @@ func (w *LeaderWatcher) Guard(r *Route, call *WatchedCall, elapsed time.Duration
 			return
 		}
 		w.servers.mu.Lock()
-		defer w.servers.mu.Unlock()
+		defer w.unlock()
 		finished = true
 		if leader != nil {
 			delete(leader.waiting, call)
@@ -110,7 +123,7 @@ func (w *LeaderWatcher) Guard(r *Route, call *WatchedCall, elapsed time.Duration
 func (w *LeaderWatcher) addLocked(l *tenure, call *WatchedCall) {
 	if l.isDeposed() {
 		if time.Since(l.deposedAt) <= deposedFor {
-			call.FailOver()
+			w.doomed = append(w.doomed, call)
 		}
 		return
 	}
@@ -131,7 +144,7 @@ func (w *LeaderWatcher) deposeLocked(l *tenure) {
 		w.servers.markUnhealthyLocked(l.address)
 	}
 	for call := range l.waiting {
-		call.FailOver()
+		w.doomed = append(w.doomed, call)
 	}
 	clear(l.waiting)
 }
@@ -162,7 +175,7 @@ func (w *LeaderWatcher) watch(l *tenure) {
 // continueWatch returns the name and term of l if it must be watched, and otherwise ends the watch.
 func (w *LeaderWatcher) continueWatch(l *tenure) (name string, term uint64, ok bool) {
 	w.servers.mu.Lock()
-	defer w.servers.mu.Unlock()
+	defer w.unlock()
 	l.watching = len(l.waiting) > 0 && w.cluster.ctx.Err() == nil
 	return l.name, l.term, l.watching
 }
@@ -170,7 +183,7 @@ func (w *LeaderWatcher) continueWatch(l *tenure) (name string, term uint64, ok b
 // handleSuccessor deposes l, unless it has been elected again.
 func (w *LeaderWatcher) handleSuccessor(l *tenure, next *apiv1.WatchLeaderResponse) {
 	w.servers.mu.Lock()
-	defer w.servers.mu.Unlock()
+	defer w.unlock()
 	switch {
 	case next.Leader == l.name:
 		l.term = max(l.term, next.Term)
