@@ -21,7 +21,7 @@ import (
 
 // attempt makes one attempt of a call.
 func (c *Conn) attempt(ctx context.Context, rpc *call) (metadata.MD, error) {
-	c.cluster.Prober.ProbeUnhealthy() // calls drive the probes, so that an idle client sends nothing
+	c.cluster.Prober.ProbeUnhealthy() // calls drive these probes, so that they need no timer
 	if batch, ok := rpc.args.(*apiv1.BatchPlaceRequest); ok {
 		n := int64(min(len(batch.GetIdentities()), BatchMax))
 		if err := c.enterBatchWindow(ctx, n); err != nil {

@@ -3,14 +3,20 @@ package balancer
 import "time"
 
 // This file has all states of a server and all transitions. TestServerStates compares the tables with
-// the code. A server has three independent states, and each can make the client avoid it:
+// the code. The client's calls avoid a server for one of these reasons:
 //
-//   - Its listing is foreign or reused, or it is discovered and not needed. There is no connection.
-//   - Its health is unhealthy or left, so new calls prefer other servers. On probation, or with more
-//     than twice the lowest latency, it gets only the few lookups that measure it.
+//   - gRPC has no connection to it. Its field dial then says why.
+//   - Its listing is foreign or reused, or it is discovered and not needed, so gRPC opens none.
+//   - Its health is unhealthy or left, so new calls prefer other servers.
+//   - It is not near: its health is probation, or its latency exceeds twice the lowest plus 0.5 ms.
+//     While another server is near, it gets only its share of the one lookup in 64 that measures all
+//     servers. Other calls ignore latency.
 //   - Its role is deposed, so the calls that wait there fail over.
 //
-// A server also gets no calls while gRPC has no connection to it. Its field dial then says why.
+// A member's stream has its own connection, and ignores all that except foreign: see package leaderdial.
+//
+// A spare is a further connection to a configured address whose server the client has left. It has a
+// record of its own, because a load balancer may lead it to another server.
 
 // listing says what the cluster's list of servers has said of an address. It decides whether the client
 // connects there at all.
@@ -20,15 +26,16 @@ import "time"
 //	listed      the list no longer has it                   onUnlisted      replaced
 //	replaced    the list has it again                       onListed        listed
 //	replaced    another cluster responds there              onOtherCluster  reused
-//	reused      refreshMax has passed                       onSkipExpired   replaced
+//	reused      30 s have passed                            onSkipExpired   replaced
 //	reused      the list has it again                       onListed        listed
 //	none        the list has this unconfigured address      onDiscovered    discovered
 //	discovered  the list no longer has it                   onUnlisted      none
 //	discovered  another cluster responds there              onOtherCluster  foreign
-//	foreign     refreshMax has passed                       onSkipExpired   discovered
+//	foreign     30 s have passed                            onSkipExpired   discovered
 //	foreign     the list no longer has it                   onUnlisted      none
 //
-// Another cluster at any other configured address is the user's mistake, so the call fails instead.
+// The call that meets the other cluster is retried elsewhere. At a configured address that the client
+// has not seen replaced, another cluster is the user's mistake, so the call fails instead.
 type listing uint8
 
 const (
@@ -36,12 +43,13 @@ const (
 	listingListed                    // it is configured and used
 	listingReplaced                  // it is still used, but does not count as a configured server that works
 	listingReused                    // it is skipped
-	listingDiscovered                // it is used only while fewer than workingMin configured servers work
+	listingDiscovered                // it is used only while fewer than two configured servers work, or the only one does not
 	listingForeign                   // it is skipped
 )
 
 // health says whether a server should get calls. A call goes to a server in the best state that any
-// connected one has: healthy or probation, then unhealthy, then left.
+// connected one has: healthy or probation, then unhealthy, then left, and last a spare in one of those two.
+// After a stall or a failed probe, a server owes three lookups: it must serve them to be healthy again.
 //
 //	state      event                                  function       next state
 //	unknown    the client first considers it          onFirstUse     healthy
@@ -60,20 +68,26 @@ const (
 //	probation  it serves the last lookup it owes      onLookup       healthy
 //	any        the observations no longer apply       onForget       unknown
 //
-// A call stalls if it is a lookup that gets hedged, a stream that finds no leader, or a call that is
-// still waiting when its server is deposed. A probe is a health check, which the [Prober] sends if a call
-// is slow or has failed. A server fails it if it is not ready, or sends nothing for a second.
+// A call stalls if it is a lookup that outlasts the hedging delay (50 ms by default), a Place that a
+// hedged lookup overtakes, a stream that finds no leader, or a call that waits when its server is deposed.
 //
-// Observations no longer apply if the server has left the cluster. Those of a spare also end when the
-// client leaves the spare's address, because they concern an earlier connection.
+// A probe is a health check. The [Prober] sends one at once after the first three of those, and if a call
+// fails or has waited for 1 s. A server fails it if it is not ready, if it responds to nothing for 1 s, or
+// if its connection takes no new calls while others wait there.
+//
+// Observations no longer apply if an address is neither configured nor discovered any more. Those of a
+// spare also end when the client leaves the spare's address, because they concern an earlier connection.
 type health uint8
 
 const (
 	healthUnknown   health = iota // nothing has been observed
 	healthHealthy                 // it gets any call
 	healthProbation               // it has recovered, but counts as near only once it owes no lookup
-	healthUnhealthy               // it gets calls only if no server is better, and is probed once a second while calls are made
-	healthLeft                    // likewise; also, waiting calls fail over, and the client connects to other servers
+	healthUnhealthy               // it is probed once a second while the client makes calls
+	// healthLeft means that the client has left the server. It probes that server once a second for as
+	// long as they are connected, and opens connections to others if it needs them. Waiting calls fail
+	// over once another server has passed a probe.
+	healthLeft
 )
 
 const (
@@ -83,21 +97,21 @@ const (
 	reprobeInterval = time.Second
 )
 
-// role says whether a server has led, as far as its responses show. It decides only about calls that
-// are already waiting at a leader: see [LeaderWatcher]. New calls go to [Registry.Leader].
+// role says whether a server has led, as far as its responses show. [LeaderWatcher] uses it for the calls
+// that wait at a leader. Deposing a server also ends its place as [Registry.Leader], where new calls go.
 //
 //	state    event                                         function          next state
 //	none     it serves a call as the leader                onServedAsLeader  leader
 //	leader   a follower or a new leader has a later term   onDeposed         deposed
 //	deposed  it serves as the leader in a later term       onServedAsLeader  leader
-//	leader   another address leads, in no later term       onTenureOutdated  none
-//	deposed  another address leads, after deposedFor       onTenureOutdated  none
+//	leader   another begins to lead, in no later term      onTenureOutdated  none
+//	deposed  another begins to lead, over 1 s later        onTenureOutdated  none
 type role uint8
 
 const (
 	roleNone    role = iota // it has not led lately
-	roleLeader              // if a call is slow there, the client asks a follower for a successor
-	roleDeposed             // for deposedFor, a call that is slow there fails over
+	roleLeader              // if a call waits there for 100 ms, the client asks a follower for a successor
+	roleDeposed             // for 1 s, such a call fails over; afterwards the state has no effect
 )
 
 // server is all that the client knows of one endpoint. The mutex of its [Registry] guards it.
@@ -201,7 +215,7 @@ func (s *server) onFirstUse() {
 func (s *server) onStall(now time.Time) {
 	s.lookupsOwed = probationLookups
 	s.stalls++
-	s.probedAt = now
+	s.probedAt = now            // the next periodic probe is due in a second
 	if s.health != healthLeft { // only a probe ends that state
 		s.health = healthUnhealthy
 	}

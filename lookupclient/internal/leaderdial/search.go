@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// streamOpenTimeout limits the attempt to open a stream to one server. It is also how long a
-	// search reacts to news of an election: after that, it only waits for the attempts in flight.
+	// streamOpenTimeout limits the attempt to open a stream to one server. A search that is older
+	// ignores what its relays report, and no longer shortens the time to its next round.
 	streamOpenTimeout = 3 * time.Second
 	// dialStagger is how long the search waits for one server before it also tries the next.
 	// Waiting for two unresponsive servers in sequence would outlast a lease.
@@ -26,17 +26,22 @@ const (
 // search decides where a member dials next. It reads no clock and starts no goroutine: each event is a
 // method that gets the situation, and returns a step. A search dials in this order:
 //
-//  1. The successor that a follower has reported, if there is one.
+//  1. The successor: the new leader's address, if a follower has reported one before the search.
 //  2. The configured servers, one after each event. That is a round. The server of the last stream
 //     comes last, because it may have become unresponsive.
-//  3. The leader that a redirect names, before the round continues.
+//  3. The leader that a redirect names, before the round continues. A redirect from the successor or
+//     from such a leader is not followed, except by a relay.
 //  4. All discovered servers concurrently, if a round has found no leader.
-//  5. A relay through a follower that has named the leader, if the direct attempts have failed or are
-//     overdue.
+//  5. A relay, if the direct attempts have failed or are overdue. A follower that has named the leader
+//     then passes the stream on to it.
 //
-// While any attempt is in flight, rounds repeat at doubling intervals, because an election may have
-// finished. The search fails when none is in flight, and nothing is left to dial. The caller ends it
-// when a server accepts the member, or refuses it for good.
+// While any attempt is in flight, rounds repeat, because an election may have finished. The timeout
+// counts from the latest event, and doubles with each round. It starts again at dialStagger when a
+// relay or the round's last server responds without a leader. An attempt on what may be a load balancer
+// can use several connections, which the search does not see: see [Dialer.dialOne].
+//
+// The search fails when no attempt is in flight, and nothing is left to dial. The member then starts
+// another after a backoff. The caller ends a search when a server accepts the member, or refuses it for good.
 type search struct {
 	began      time.Time
 	configured []string          // in the order of a round
@@ -49,7 +54,7 @@ type search struct {
 	relayBy       time.Time // when the first of relays is tried at the latest
 	relayFailedAt map[route]time.Time
 	named         map[string]bool // the addresses in redirects
-	leaderRefused bool            // the leader responded with an error, or is not ready
+	leaderRefused bool            // the leader itself has responded, with an error or as not ready, so no relay would help
 
 	errs          map[string]error // by address
 	foreignErr    error            // set if a server of another cluster responded
@@ -259,8 +264,8 @@ func (s *search) noteLeader(res dialResult) {
 	if res.isRelay() {
 		return
 	}
-	// A leader that has not begun its tenure redirects to no server. It is reachable, and a relay that
-	// happened to arrive a moment later would stay in use.
+	// A server that has won the election but is not ready to lead redirects to no server. It is
+	// reachable, and a relay that happened to arrive a moment later would stay in use.
 	redirectsNowhere := res.err == nil && res.leader == "" && res.leaderName == ""
 	if redirectsNowhere && s.named[res.address] {
 		s.leaderRefused = true
