@@ -41,8 +41,8 @@ type splitHandlers struct {
 }
 
 func (s *Service) newSplitHandlers(trust *peertls.Trust) *splitHandlers {
-	// servePeer checks the caller, so the routes themselves admit everyone.
-	return &splitHandlers{application: s.application(nil), peerRoutes: s.newMux(s.peerRoutes, nil), trust: trust}
+	// The application also serves users, who have no certificate. servePeer checks the peers that call it.
+	return &splitHandlers{application: s.application(nil), peerRoutes: s.newMux(s.peerRoutes, trust), trust: trust}
 }
 
 func (h *splitHandlers) isPeerRoute(req *http.Request) bool {
@@ -64,6 +64,10 @@ func (h *splitHandlers) servePublic(w http.ResponseWriter, req *http.Request) {
 
 // servePeer serves a request at PeerListen.
 func (h *splitHandlers) servePeer(w http.ResponseWriter, req *http.Request) {
+	if h.isPeerRoute(req) {
+		h.peerRoutes.ServeHTTP(w, req)
+		return
+	}
 	// The router rejects a request whose header and path name different identities. Without a valid
 	// header the kind is empty, which needs a certificate for all kinds.
 	var kind string
@@ -73,10 +77,6 @@ func (h *splitHandlers) servePeer(w http.ResponseWriter, req *http.Request) {
 		}
 	}
 	if !h.trust.Admit(w, req, kind) {
-		return
-	}
-	if h.isPeerRoute(req) {
-		h.peerRoutes.ServeHTTP(w, req)
 		return
 	}
 	// A forwarded request still has its user's credentials, and the handler may need what the

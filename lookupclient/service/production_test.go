@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -34,7 +35,7 @@ type userKey struct{}
 
 // newShop returns a service with authentication. Its public pattern covers that of its peers.
 func newShop(name string) *service.Service {
-	s := &service.Service{PeerListen: "127.0.0.1:0", AdminListen: "127.0.0.1:0"}
+	s := &service.Service{}
 	s.Host("cart", lookupclient.Kind{})
 	s.Handle("/carts/{key}/", "cart", func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) {
 		fmt.Fprint(w, name, " serves ", r.Context().Value(userKey{}))
@@ -108,7 +109,10 @@ func TestPeerListen(t *testing.T) {
 	member := trustOf(t, issue("shop", mtls.Profile{Role: role.Member, Kinds: []string{"cart"}}))
 	cluster := startCluster(t)
 	first, second := newShop("first"), newShop("second")
-	first.Trust, second.Trust = member, member
+	for _, s := range []*service.Service{first, second} {
+		s.PeerListen = "127.0.0.1:0"
+		s.Trust = member
+	}
 	owner := servicetest.Start(t, cluster, "first", first).URL
 	want(t, get(nil, owner+"/carts/1/", "User", "ann"), "200 first serves ann")
 	other := servicetest.Start(t, cluster, "second", second).URL
@@ -143,6 +147,7 @@ func TestPeerListen(t *testing.T) {
 		want(t, callAs("gateway", mtls.Profile{Role: role.Client, Kinds: []string{"cart"}}), "200 first refunds")
 		want(t, callAs("reader", mtls.Profile{Role: role.Reader}), "403 berth: the certificate has the role reader")
 		want(t, callAs("rooms", mtls.Profile{Role: role.Member, Kinds: []string{"room"}}), "403 berth: the certificate is limited")
+		want(t, get(member.Transport(), "https://"+first.PeerListen+"/carts/1/refund"), "200 first refunds")
 		if got := get(nil, "http://"+first.PeerListen+"/carts/1/refund"); strings.HasPrefix(got, "200") {
 			t.Errorf("without a certificate: got %q, want a failure", got)
 		}
@@ -281,6 +286,23 @@ func TestEnvironment(t *testing.T) {
 			}
 		})
 	}
+	t.Run("an error names an incomplete set of files", func(t *testing.T) {
+		t.Setenv("BERTH_TLS_CERT", "")
+		want(t, fmt.Sprint(<-run(t.Context(), t, newShop("first"))), "BERTH_TLS_CA")
+	})
+	t.Run("a process without PeerListen warns that it has no TLS", func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		s := &service.Service{Listen: "127.0.0.1:0"}
+		log, err := os.Create(lab.Path("warnings"))
+		lab.Must(err)
+		defer log.Close()
+		s.Client.Logger = slog.New(slog.NewTextHandler(log, nil))
+		s.Host("cart", lookupclient.Kind{})
+		s.Handler = func(routes *http.ServeMux) http.Handler { cancel(); return routes }
+		lab.Must(s.Run(ctx))
+		want(t, lab.Read("warnings"), "set PeerListen")
+	})
 	t.Run("a program with its own servers gets no files", func(t *testing.T) {
 		servicetest.Start(t, startCluster(t), "first", newShop("first"))
 	})

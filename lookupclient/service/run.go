@@ -68,6 +68,9 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 	router := s.Router()
 	defer router.Member.Close()
+	if usesTLS(config) && router.Scheme == "http" {
+		config.Logger.Warn("the cluster has TLS, but this process reaches the others without it, and cannot work with any that have PeerListen; set PeerListen on all")
+	}
 
 	health.member.Store(router.Member) // the ports already queue connections
 	s.serveRequests(running, ports, trust)

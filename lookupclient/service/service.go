@@ -42,8 +42,8 @@ type Service struct {
 	// ShutdownDelay is how long a stopping process keeps forwarding requests after it has released its
 	// identities, so that load balancers can notice that /readyz fails. Default: 0; maximum: 1h.
 	ShutdownDelay time.Duration
-	// Metrics records the metrics of the client and the member, and serves them at AdminListen.
-	// Package prommetrics implements it.
+	// Metrics records the metrics of the client and the member, and serves them at AdminListen,
+	// which it needs. Package prommetrics implements it.
 	Metrics Metrics
 
 	// Client configures the connection to the cluster. Cache defaults to 100,000, and Logger to

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/lookupclient"
@@ -118,6 +119,11 @@ func TestRun_ForwardsAndHandsOver(t *testing.T) {
 			if err := stop(); err != nil {
 				t.Error(err)
 			}
+			// Without a ShutdownDelay, a request can still take the connection that the first has just closed.
+			proctest.Await(t, "the second still caches the owner", func() bool {
+				_, err := second.Router().Client.Lookup(t.Context(), placement.Identity{Kind: "cart", Key: "1"})
+				return errors.Is(err, lookupclient.ErrNotPlaced)
+			})
 			expect(t, tt.transport, url+"/carts/1", "second")
 		})
 	}

@@ -96,7 +96,7 @@ func applyEnvironment(c *lookupclient.Config) (used []string) {
 		return nil
 	}
 	c.Servers = strings.Split(servers, ",")
-	if c.TLS != (lookupclient.TLSFiles{}) {
+	if usesTLS(*c) {
 		return used
 	}
 	c.TLS.Cert = read("BERTH_TLS_CERT")
@@ -126,12 +126,18 @@ func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) 
 			config.Grants = append(config.Grants, grant)
 		}
 	}
+	hasRules := config.RequireRoles || len(config.Grants) > 0
+	if hasRules && !usesTLS(client) {
+		return nil, errors.New("BERTH_REQUIRE_ROLES and BERTH_GRANT need TLS: set BERTH_TLS_CERT, BERTH_TLS_KEY and BERTH_TLS_CA")
+	}
 	trust, err := peertls.Open(config)
-	if err != nil {
-		return nil, fmt.Errorf("the default Trust, from Client.TLS, BERTH_REQUIRE_ROLES and BERTH_GRANT: %w", err)
+	if err != nil { // the client has loaded the same files
+		return nil, fmt.Errorf("BERTH_GRANT: %w", err)
 	}
 	return trust, nil
 }
+
+func usesTLS(c lookupclient.Config) bool { return c.TLS != lookupclient.TLSFiles{} }
 
 var notInName = regexp.MustCompile("[^A-Za-z0-9.]+")
 

@@ -4,7 +4,8 @@
 //	shop := servicetest.Start(t, cluster, "shop-1", newService(db))
 //	resp, err := http.Post(shop.URL+"/carts/42", "application/json", item)
 //
-// The service listens on loopback, so it cannot run in virtual time.
+// The service listens on loopback, so it cannot run in virtual time. Give each test an empty database
+// or table: its cluster starts with small epochs, which the rows of an earlier test reject as stale.
 package servicetest
 
 import (
@@ -25,7 +26,7 @@ import (
 type Process struct {
 	// URL is the base URL of Listen, such as http://127.0.0.1:12345.
 	URL string
-	// AdminURL is the base URL of AdminListen, or empty if the service has none.
+	// AdminURL is the base URL of AdminListen.
 	AdminURL string
 
 	stop func()
@@ -65,24 +66,21 @@ func Start(t testing.TB, cluster *lookuptest.Cluster, name string, s *service.Se
 func (p *Process) Stop() { p.stop() }
 
 func newProcess(s *service.Service) *Process {
-	p := &Process{URL: "http://" + s.Listen}
+	p := &Process{URL: "http://" + s.Listen, AdminURL: "http://" + s.AdminListen}
 	servesHTTPS := s.Server != nil && s.Server.TLSConfig != nil
 	if needsCertificate := s.Trust != nil && s.PeerListen == ""; servesHTTPS || needsCertificate {
 		p.URL = "https://" + s.Listen
-	}
-	if s.AdminListen != "" {
-		p.AdminURL = "http://" + s.AdminListen
 	}
 	return p
 }
 
 func adaptSettings(t testing.TB, cluster *lookuptest.Cluster, name string, s *service.Service) {
 	s.Listen = freeport.Address(t)
-	if s.PeerListen != "" {
+	s.AdminListen = freeport.Address(t)
+	// An empty address may come from a variable that the test lacks. But with Trust, it means that all
+	// callers need a certificate.
+	if s.PeerListen != "" || s.Trust == nil {
 		s.PeerListen = freeport.Address(t)
-	}
-	if s.AdminListen != "" {
-		s.AdminListen = freeport.Address(t)
 	}
 	s.ShutdownDelay = 0
 
