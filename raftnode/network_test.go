@@ -453,6 +453,38 @@ func TestNetwork_ClientLeavesServerThatCannotReplicate(t *testing.T) {
 	}
 }
 
+// The server retains 64 of its reads to measure its lag. Earlier ones must not hide the lag.
+func TestNetwork_LagIsSeenAfterManyReads(t *testing.T) {
+	withSite(t, 3, "lan", func(s *site) {
+		time.Sleep(3 * time.Second)
+		l := s.Leader(nil)
+		bad := s.Others(l)[0]
+		client := s.join(lookupclient.Config{Servers: []string{bad.Host + ":7420"}, Dial: s.Network.Host("member").Dial})
+		time.Sleep(2 * time.Second) // a keepalive discovers the servers
+		for range 70 {
+			nodetest.Must(bad.Node.FreshView(timeoutContext(s.t, time.Second)))
+			time.Sleep(time.Millisecond)
+		}
+		s.smallMTU.Store(bad.Name)
+		nodetest.Must(l.Node.Group().ProposeAll(timeoutContext(s.t, time.Second), largeEntry(s.t)))
+		var calls sync.WaitGroup
+		var failed atomic.Int64
+		const lookups = 50
+		for range lookups {
+			calls.Go(func() {
+				if _, err := client.Lookup(timeoutContext(s.t, 5*time.Second), nodetest.File("a")); !errors.Is(err, lookupclient.ErrNotPlaced) {
+					failed.Add(1)
+				}
+			})
+			time.Sleep(200 * time.Millisecond)
+		}
+		calls.Wait()
+		if n := failed.Load(); n > 0 {
+			s.t.Errorf("%d of %d lookups failed, want the client to leave the lagging server", n, lookups)
+		}
+	})
+}
+
 // With TLS, a server that loses large packets can open no connection either.
 func TestNetwork_ClientLeavesDeposedLeader(t *testing.T) {
 	withSite(t, 3, "lan", func(s *site) {

@@ -69,7 +69,7 @@ func (g *Group) Hold(l *ReadLease) {
 
 // handleConfirmation renews the leader's own read lease after a leadership check (S8).
 func (g *Group) handleConfirmation(p LeadershipCheck) {
-	g.staleness.record(p.Index, p.T0)
+	g.Prove(p.Index, p.T0)
 	own, ok := p.Tenure.ownLease(p.T0)
 	if !ok {
 		return
@@ -145,4 +145,6 @@ func (g *Group) Lag() time.Duration { return g.staleness.lag(g.View().Index, g.c
 
 // Prove records that a view at index includes every write acknowledged before at, by this server's
 // clock.
-func (g *Group) Prove(index uint64, at lease.Instant) { g.staleness.record(index, at) }
+func (g *Group) Prove(index uint64, at lease.Instant) {
+	g.staleness.record(index, at, g.View().Index)
+}

@@ -26,9 +26,12 @@ type freshnessPoint struct {
 const freshnessPointsMax = 64
 
 // record adds a point. It drops one that arrives out of order, because a newer point is stronger.
-func (f *stalenessTracker) record(index uint64, at lease.Instant) {
+// published is the index of the current view. Points up to it are evicted first, because lag needs
+// the oldest one beyond it.
+func (f *stalenessTracker) record(index uint64, at lease.Instant, published uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.advanceLocked(published)
 	n := len(f.points)
 	if n > 0 {
 		last := f.points[n-1]
@@ -47,15 +50,20 @@ func (f *stalenessTracker) record(index uint64, at lease.Instant) {
 	f.points = append(f.points, freshnessPoint{index, at})
 }
 
+// advanceLocked counts the points up to the index published as reached.
+func (f *stalenessTracker) advanceLocked(published uint64) {
+	for f.reached < len(f.points) && f.points[f.reached].index <= published {
+		f.reached++
+	}
+}
+
 // age returns an upper bound on the age of the view at index published, or false if there is none.
 // It skips points beyond that index, which another caller with a newer view may have counted as
 // reached.
 func (f *stalenessTracker) age(published uint64, now lease.Instant) (time.Duration, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for f.reached < len(f.points) && f.points[f.reached].index <= published {
-		f.reached++
-	}
+	f.advanceLocked(published)
 	n := f.reached
 	for n > 0 && f.points[n-1].index > published {
 		n--

@@ -10,8 +10,8 @@ import (
 func TestStaleness_OlderView(t *testing.T) {
 	const second = lease.Instant(1e9)
 	f := &stalenessTracker{}
-	f.record(100, 10*second)
-	f.record(200, 70*second)
+	f.record(100, 10*second, 0)
+	f.record(200, 70*second, 0)
 	if age, ok := f.age(200, 71*second); !ok || age != 1e9 {
 		t.Fatalf("the newest state is %v old (%t), want 1s", age, ok)
 	}
