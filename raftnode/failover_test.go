@@ -186,6 +186,21 @@ func TestFailover_SlowDisks(t *testing.T) {
 }
 
 // The call is already waiting at the old leader, and the member's stream is idle.
+// Writes outlast the election timeout, and other requests arrive between the heartbeats.
+func TestFailover_EquallySlowDisksKeepLeader(t *testing.T) {
+	for _, write := range []time.Duration{600 * time.Millisecond, 800 * time.Millisecond, 1100 * time.Millisecond} {
+		t.Run(write.String(), func(t *testing.T) {
+			withFailoverCluster(t, 3, func(c *failoverCluster) {
+				nodetest.DelayLinks(c.Cluster, time.Millisecond)
+				c.slow(write, c.Servers...)
+				c.placeFor(time.Duration(longtest.Rounds(120, 60)) * time.Second)
+				c.slow(time.Millisecond, c.Servers...)
+				c.wantElections(0)
+			})
+		})
+	}
+}
+
 func TestFailover_SilentLeader(t *testing.T) {
 	for _, servers := range []int{3, 5} {
 		withFailoverCluster(t, servers, func(c *failoverCluster) {

@@ -51,7 +51,7 @@ func (n Network) Assess(ctx context.Context, status *apiv1.StatusResponse) {
 		}
 		if l.couldNotReplicate {
 			a.warn(apiv1.Warning_REPLICATION_STALLED,
-				"%s stepped down as the leader, because its heartbeats arrived and its entries did not; check the MTU of its links", name).Server = name
+				"%s stepped down as the leader, because its heartbeats arrived and its entries did not; check the MTU of its links, and the other servers' disks", name).Server = name
 		}
 	}
 }

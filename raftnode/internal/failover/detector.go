@@ -30,7 +30,7 @@ const (
 	silence cause = "it has sent nothing for an election timeout"
 	// These are the failures of a test.
 	unreachable cause = "its heartbeats arrive, but calls do not reach it; check the firewall of its Raft port"
-	stall       cause = "its heartbeats arrive, but it commits nothing; check the network's MTU"
+	stall       cause = "its heartbeats arrive, but it commits nothing; check the followers' disks and the network's MTU"
 )
 
 // NewDetector returns a Detector that suspects no leader until [Detector.Run] is called.
@@ -55,11 +55,27 @@ func (d *Detector) Run(ctx context.Context) {
 	}
 }
 
-// Opinion returns this server's opinion of the leader of term.
+// Opinion responds to another server's poll about the leader of term.
+//
+// Raft has no opinion while it receives a snapshot. The transfer gives way only if this server has
+// lost the leader too, because the poll can lead to no election otherwise.
 func (d *Detector) Opinion(ctx context.Context, term uint64) (Opinion, error) {
-	if term != noTerm {
+	if term != noTerm && !d.hasWorkingLeader(term) {
 		d.config.Transport.AbandonStalledSnapshot()
 	}
+	return d.ownOpinion(ctx, term)
+}
+
+// hasWorkingLeader reports whether this server still hears a leader, and the leader of term has not
+// failed its test. Unlike a suspicion, that does not wait for Raft.
+func (d *Detector) hasWorkingLeader(term uint64) bool {
+	c, _ := d.config.Transport.Contact()
+	heard := time.Since(c.At) < d.config.Election
+	return heard && !d.suspects(term) && d.test.result(term) == ""
+}
+
+// ownOpinion returns this server's opinion of the leader of term.
+func (d *Detector) ownOpinion(ctx context.Context, term uint64) (Opinion, error) {
 	s, err := d.config.Transport.State(ctx)
 	if err != nil {
 		return Opinion{}, err
@@ -186,7 +202,7 @@ func (d *Detector) poll(ctx context.Context, c rafttransport.Contact) ([]Opinion
 		return nil, len(voters)
 	}
 	others := d.config.opinions(ctx, without(voters, self, c.Leader), c.Term)
-	own, err := d.Opinion(ctx, c.Term)
+	own, err := d.ownOpinion(ctx, c.Term)
 	if err != nil {
 		return nil, len(voters)
 	}

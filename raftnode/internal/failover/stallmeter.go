@@ -29,6 +29,7 @@ func NewStallMeter(c Config, writes *WriteTimer) *StallMeter {
 
 // Measure returns for how long this server, as the leader, has had written entries and committed none.
 // An overloaded leader still commits some, and [Handover] judges one that waits for its own disk.
+// A leader whose majority needs a snapshot has not stalled: a successor would have to send it again.
 func (m *StallMeter) Measure() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -38,7 +39,7 @@ func (m *StallMeter) Measure() time.Duration {
 	}
 	waiting := pending && !m.writes.IsWriting()
 	switch {
-	case !pending || commit != m.commit:
+	case !pending, commit != m.commit, m.config.Transport.SendsNeededSnapshot():
 		m.stalled = 0
 	case m.waiting && waiting:
 		m.stalled += min(time.Since(m.at), testInterval) // a longer gap may be a pause

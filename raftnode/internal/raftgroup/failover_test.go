@@ -196,3 +196,22 @@ func TestFailover_StalledLeaderStopsResponding(t *testing.T) {
 		}
 	}
 }
+
+// One stall of all disks, below the stall timeout, deposes no leader.
+func TestFailover_SharedStallKeepsLeader(t *testing.T) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		c.Agree()
+		tenure := l.Group.Tenure()
+		for _, n := range c.Nodes {
+			n.Disk.Stall(true)
+			time.AfterFunc(4*time.Second, func() { n.Disk.Stall(false) })
+		}
+		_, err := l.Propose(grouptest.Place("a"))
+		time.Sleep(3 * time.Second)
+		if err != nil || l.Group.Tenure() != tenure {
+			t.Errorf("got Propose = %v and tenure %p, want no error and tenure %p", err, l.Group.Tenure(), tenure)
+		}
+	})
+}

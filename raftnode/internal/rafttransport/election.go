@@ -53,7 +53,7 @@ func (t *Transport) watchPreVote(rpc raft.RPC) raft.RPC {
 }
 
 // Connect opens or tests the connections on which this server would send another one its vote request
-// and its heartbeats. The other server must have a term, so that it rejects the requests without effect.
+// and its heartbeats. The requests have term zero, so a server that has a term handles them without effect.
 func (t *Transport) Connect(server string) {
 	if t.raft.Load().State() == raft.Leader {
 		return // its connections are in use

@@ -228,6 +228,25 @@ func (t *Transport) hasEntry(index, term uint64) bool {
 	return t.logs.GetLog(index, &entry) == nil && entry.Term == term
 }
 
+// SendsNeededSnapshot reports whether this server, as the leader, cannot commit until a snapshot that
+// it is sending has arrived: the reachable voters are a majority only with the receivers.
+func (t *Transport) SendsNeededSnapshot() bool {
+	voters, available, receiving := 0, 0, 0
+	for _, s := range servers(t.raft.Load()) {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		if _, ok := t.outbound.Load(s.ID); ok {
+			receiving++
+		} else if t.peers.gate(s.ID) == nil { // also true of this server
+			available++
+		}
+	}
+	majority := voters/2 + 1
+	return available < majority && available+receiving >= majority
+}
+
 // outboundSnapshot reads a snapshot that this server is sending, until it is aborted.
 type outboundSnapshot struct {
 	mu       sync.Mutex

@@ -91,6 +91,8 @@ type Transport struct {
 	earlyVotes   atomic.Pointer[map[raft.ServerID]*earlyVote] // of the latest candidacy, or nil
 	timerMu      sync.Mutex                                   // serializes changes of Raft's election timeout
 	inbound      atomic.Pointer[inboundSnapshot]              // nil unless Raft is receiving a snapshot
+	outbound     sync.Map                                     // the IDs of the peers to which Raft is sending a snapshot
+	backlog      []raft.RPC                                   // the requests that arrived during a write; only consume uses it
 	senders      *worker.Pool                                 // runs the AppendEntries RPCs, including abandoned ones, and the leader's syncs
 	tasks        sync.WaitGroup                               // all other goroutines
 
@@ -329,6 +331,8 @@ func (t *Transport) call(id raft.ServerID, kind Message, f func() error) error {
 // InstallSnapshot implements [raft.Transport].
 func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	t.retention.snapshotSent(id, req.LastLogIndex)
+	t.outbound.Store(id, nil)
+	defer t.outbound.Delete(id)
 	err := t.call(id, Snapshot, func() error { return t.sendSnapshot(id, to, req, resp, data) })
 	if err == nil && resp.Success {
 		t.retention.acknowledged(id, req.LastLogIndex)
