@@ -11,6 +11,13 @@ import (
 // GenerationMax is the last recovery generation. An epoch has 16 bits for the generation.
 const GenerationMax = 1<<16 - 1
 
+// GenerationMaxSQL is the last generation whose epochs fit into a signed 64-bit integer, such as the
+// BIGINT in which SQL fencing stores them.
+const GenerationMaxSQL = 1<<15 - 1
+
+// ErrGenerationTooLarge means that the requested generation is beyond [GenerationMaxSQL].
+var ErrGenerationTooLarge = errors.New("its epochs would not fit into the BIGINT of SQL fencing")
+
 // ErrGenerations means that the recovery generations are exhausted, so no new epoch can be created.
 var ErrGenerations = errors.New("epoch generations are exhausted")
 
@@ -32,6 +39,7 @@ var ErrTokens = errors.New("a lock token or session ID is larger than any that t
 //
 // The new generation is larger than above, which may be zero. Without it, two clusters that are
 // restored from the same cluster may start in the same generation, the second with smaller epochs.
+// above must not lead beyond [GenerationMaxSQL], unless v alone does: such a state must stay restorable.
 //
 // The new cluster has the given ID, a larger recovery generation and no servers. Sessions and locks
 // are dropped unless keepLocks is set; kept sessions get their full TTL from the new cluster's
@@ -43,8 +51,8 @@ var ErrTokens = errors.New("a lock token or session ID is larger than any that t
 // The old cluster's maximum lease durations are reset. The caller must ensure that its leases have
 // expired before the new cluster elects a leader.
 //
-// Restore makes one pass over the view. It returns [ErrGenerations], [ErrNoState],
-// [ErrFeatureLevel] or, with keepLocks, [ErrTokens].
+// Restore makes one pass over the view. It returns [ErrGenerations], [ErrGenerationTooLarge],
+// [ErrNoState], [ErrFeatureLevel] or, with keepLocks, [ErrTokens].
 func Restore(v *snapshot.View, cluster string, above uint16, keepLocks bool) (*snapshot.View, error) {
 	c := v.Cluster
 	if c.ID == "" || v.Index == 0 {
@@ -58,9 +66,13 @@ func Restore(v *snapshot.View, cluster string, above uint16, keepLocks bool) (*s
 	if v.Index-c.EpochBase >= placement.GenerationIndexes/2 {
 		generation++
 	}
+	fittedSQL := generation <= GenerationMaxSQL
 	generation = max(generation, uint32(above)+1)
 	if generation > GenerationMax {
 		return nil, fmt.Errorf("the snapshot has generation %d: %w", c.Generation, ErrGenerations)
+	}
+	if fittedSQL && generation > GenerationMaxSQL {
+		return nil, fmt.Errorf("generation %d is above %d: %w", generation, GenerationMaxSQL, ErrGenerationTooLarge)
 	}
 	c.ID, c.Generation, c.EpochBase = cluster, uint16(generation), v.Index
 	c.MaxReadLease, c.MaxMemberTTL = 0, 0 // the caller waits for the old leases to expire

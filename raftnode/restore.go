@@ -26,7 +26,8 @@ type RestoreConfig struct {
 	// AboveGeneration makes the new recovery generation greater than this value. It is always
 	// greater than the snapshot's. If other clusters were already restored from any snapshot of the
 	// same cluster, set it to the generation of the newest one. Otherwise that cluster may have
-	// issued the same epochs as the new one, or larger ones.
+	// issued the same epochs as the new one, or larger ones. It must be less than
+	// [fsm.GenerationMaxSQL], unless the snapshot's generation is not.
 	AboveGeneration uint16
 	// KeepLocks keeps the snapshot's sessions and locks. By default they are dropped, and holders
 	// must acquire their locks again.
@@ -84,6 +85,9 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 		FormerTTL: time.Duration(min(max(c.View.Cluster.MaxMemberTTL, c.View.Cluster.MaxReadLease, 1), math.MaxInt64/2)),
 	}
 	v, err := fsm.Restore(c.View, id.Cluster, c.AboveGeneration, c.KeepLocks)
+	if err != nil && c.AboveGeneration >= fsm.GenerationMaxSQL {
+		return nil, refused(fmt.Errorf("%w: %w", ErrNotRestorable, err), "set --above-generation to the generation of the newest cluster, plus a small margin such as 10")
+	}
 	if err != nil {
 		return nil, refused(fmt.Errorf("%w: %w", ErrNotRestorable, err), "restore another file, with the version of berth that saved it or a newer one")
 	}

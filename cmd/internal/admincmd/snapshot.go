@@ -31,6 +31,7 @@ cluster is needed. FILE may be - for standard input, or a directory of backups f
 	})
 	verify.Long = `Check every checksum and record of a snapshot file, and that the state matches the digest in the
 file. No cluster is needed. The exit status is 8 if the file is corrupt or truncated. FILE may be
-- for standard input, or a directory of backups for the newest one.`
+- for standard input, or a directory of backups for the newest one. It may be compressed with gzip
+or zstd.`
 	return cli.NewGroup("snapshot", "Save, inspect, compare and restore snapshot files", snapshotSaveCommand(a), inspect, verify, snapshotDiffCommand(a), snapshotRestoreCommand(a))
 }

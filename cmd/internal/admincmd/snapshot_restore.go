@@ -43,8 +43,9 @@ func snapshotRestoreCommand(a *cli.App) *cobra.Command {
 that server with berth serve, then join others with empty data directories. No cluster is needed.
 Stop all servers of the old cluster first. Changes made after the file was saved are lost.
 
-FILE may be - for standard input, or a directory of backups for the newest one. If there is no file
-at all, --empty creates a cluster without state, whose epochs are larger than the lost cluster's.
+FILE may be - for standard input, or a directory of backups for the newest one. It may be compressed
+with gzip or zstd. If there is no file at all, --empty creates a cluster without state, whose epochs
+are larger than the lost cluster's.
 If root runs the command, the new files get the owner of --data-dir, or of its parent if it is absent.
 
 The new cluster has a new ID and a higher recovery generation, so its epochs are larger than all
@@ -62,7 +63,8 @@ release it with berth lock release.
 The new generation is above those of the .berth files beside FILE, and of the earlier restores
 that are recorded in its directory. If the old cluster was restored from another place, set
 --above-generation to the generation of the newest restored cluster, which berth status and berth
-snapshot inspect show. Resources could otherwise treat that cluster's tokens as newer.`
+snapshot inspect show. Resources could otherwise treat that cluster's tokens as newer. It must be
+below 32767, because larger epochs do not fit into the BIGINT of SQL fencing.`
 	c.Example = `  berth snapshot restore before.berth --name s1 --data-dir /var/lib/berth --dry-run
   berth snapshot restore before.berth --name s1 --data-dir /var/lib/berth
   berth snapshot restore --empty --above-generation 0 --name s1 --data-dir /var/lib/berth`
@@ -111,6 +113,9 @@ func (r *restoreCmd) run(args []string) error {
 	case err != nil:
 		return err
 	}
+	if restored.Cluster.Generation > fsm.GenerationMaxSQL {
+		r.Note(fmt.Sprintf("the epochs of generation %d do not fit into a BIGINT, so SQL fencing rejects them", restored.Cluster.Generation))
+	}
 	if !r.config.DryRun && len(dirs) > 0 {
 		if err := dirs[0].RecordRestore(restored.Cluster.Generation); err != nil {
 			r.Note(fmt.Sprintf("cannot record this restore, so a later one needs --above-generation %d: %v", restored.Cluster.Generation, err))
@@ -142,7 +147,7 @@ func (r *restoreCmd) source(args []string) (*apiv1.SnapshotInfo, *snapshot.View,
 	}
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(1, 1)
-	e.SetCluster(snapshot.Cluster{ID: "lost", Seed: rand.Uint64(), Generation: r.config.AboveGeneration, FeatureLevel: fsm.FeatureLevel})
+	e.SetCluster(snapshot.Cluster{ID: "lost", Seed: rand.Uint64(), FeatureLevel: fsm.FeatureLevel})
 	return &apiv1.SnapshotInfo{File: "--empty", Generation: uint32(r.config.AboveGeneration)}, e.Publish(), nil
 }
 

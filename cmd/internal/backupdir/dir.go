@@ -18,14 +18,21 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/compressed"
 	"github.com/berth/berth/snapshot"
 )
 
 // Dir is the path of a directory that berth snapshot save --keep fills.
 type Dir string
 
-// backupName matches TIME-CLUSTER.berth. The names sort by time.
-var backupName = regexp.MustCompile(`^\d{8}T\d{6}\.\d{3}Z-(.+)\.berth$`)
+// snapshotSuffix matches the end of a snapshot's name, also after gzip or zstd has compressed it.
+const snapshotSuffix = `\.berth(?:\.gz|\.zst)?$`
+
+var (
+	snapshotName = regexp.MustCompile(snapshotSuffix)
+	// backupName matches TIME-CLUSTER.berth. The names sort by time.
+	backupName = regexp.MustCompile(`^\d{8}T\d{6}\.\d{3}Z-(.+)` + snapshotSuffix)
+)
 
 const (
 	backupTimeLayout = "20060102T150405.000Z"
@@ -72,6 +79,12 @@ func (d Dir) names() (names []string, _ error) {
 	return names, err
 }
 
+// prunableNames is like names, but omits the backups that the operator has compressed.
+func (d Dir) prunableNames() ([]string, error) {
+	names, err := d.names()
+	return slices.DeleteFunc(names, func(name string) bool { return filepath.Ext(name) != ".berth" }), err
+}
+
 func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
 
 func (d Dir) header(name string) (snapshot.Header, error) {
@@ -80,7 +93,12 @@ func (d Dir) header(name string) (snapshot.Header, error) {
 		return snapshot.Header{}, err
 	}
 	defer func() { _ = f.Close() }()
-	return snapshot.DecodeHeader(f)
+	content, err := compressed.NewReader(f)
+	if err != nil {
+		return snapshot.Header{}, err
+	}
+	defer func() { _ = content.Close() }()
+	return snapshot.DecodeHeader(content)
 }
 
 // series returns those of the sorted names that belong to the same cluster as the backup like,
@@ -123,13 +141,13 @@ func (d Dir) Newest() (string, error) {
 }
 
 // Prune deletes the oldest backups of the cluster that saved belongs to, until keep are left. It
-// returns the names of all remaining backups.
+// returns the names of all remaining backups. Compressed ones neither count nor are deleted.
 //
 // It deletes only backups that are older than saved, which the caller has verified. So concurrent
 // processes never delete the newest one. It keeps the backups of other clusters, because an empty
 // cluster that replaced a lost one would otherwise delete them all.
 func (d Dir) Prune(saved string, keep int) (left []string, _ error) {
-	names, err := d.names()
+	names, err := d.prunableNames()
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +162,7 @@ func (d Dir) Prune(saved string, keep int) (left []string, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	return d.names()
+	return d.prunableNames()
 }
 
 // Previous returns the path of the same cluster's backup before the one at path, or "".

@@ -46,7 +46,7 @@ func (d Dir) generationOf(name string) uint16 {
 			return uint16(generation)
 		}
 	}
-	if !strings.HasSuffix(name, ".berth") {
+	if !snapshotName.MatchString(name) {
 		return 0
 	}
 	if !isRegular(d.path(name)) {

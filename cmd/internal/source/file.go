@@ -12,6 +12,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/backupdir"
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/compressed"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/snapshot"
 )
@@ -19,7 +20,7 @@ import (
 // Stdio is the file name that stands for standard input or output.
 const Stdio = "-"
 
-// File is a verified snapshot file.
+// File is a verified snapshot file. If it is compressed, Size and SHA256 are those of its content.
 type File struct {
 	Path   string
 	Size   uint64
@@ -59,12 +60,18 @@ func ReadFile(a *cli.App, path string) (*File, error) {
 	return DecodeFile(a, f, path, size)
 }
 
-// DecodeFile reads and verifies the snapshot in r. size is zero if it is unknown.
+// DecodeFile reads and verifies the snapshot in r, which may be compressed. size is that of r, or zero if
+// it is unknown.
 func DecodeFile(a *cli.App, r io.Reader, path string, size int64) (*File, error) {
-	sum, n := sha256.New(), byteCounter(0)
 	bar := a.NewByteProgress("reading "+filepath.Base(path), size)
-	v, err := snapshot.Decode(io.TeeReader(r, io.MultiWriter(sum, &n, bar)))
-	bar.Done()
+	defer bar.Done()
+	content, err := compressed.NewReader(io.TeeReader(r, bar))
+	if err != nil {
+		return nil, badSnapshot(path, err)
+	}
+	defer func() { _ = content.Close() }()
+	sum, n := sha256.New(), byteCounter(0)
+	v, err := snapshot.Decode(io.TeeReader(content, io.MultiWriter(sum, &n)))
 	if err != nil {
 		return nil, badSnapshot(path, err)
 	}
@@ -73,7 +80,7 @@ func DecodeFile(a *cli.App, r io.Reader, path string, size int64) (*File, error)
 
 // badSnapshot returns the error for an unusable snapshot file.
 func badSnapshot(path string, err error) error {
-	next := "save a new snapshot; the servers have their own copies of the state"
+	next := "use another backup or, if the servers still have the state, save a new snapshot"
 	if previous := backupdir.Previous(path); previous != "" {
 		next = "try the previous backup, which lacks the later changes: berth snapshot verify " + safetext.Shell(previous)
 	}
@@ -81,7 +88,19 @@ func badSnapshot(path string, err error) error {
 	if errors.As(err, &newer) {
 		next = "use the version of berth that saved it, or a newer one"
 	}
+	if unsupported, ok := errors.AsType[*compressed.UnsupportedError](err); ok {
+		err, next = unsupported, pipeHint(unsupported.Command, path)
+	}
 	return &cli.ExitError{Status: cli.ExitCheckFailed, Err: fmt.Errorf("%s: %w", path, err), Hint: next}
+}
+
+// pipeHint returns how to read a file through a command that decompresses it.
+func pipeHint(command, path string) string {
+	file := "FILE"
+	if path != Stdio {
+		file = safetext.Shell(path)
+	}
+	return fmt.Sprintf("pass - as the file, and use a pipe, as in: %s %s | berth snapshot verify -", command, file)
 }
 
 // byteCounter counts the bytes that are written to it.
