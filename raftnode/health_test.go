@@ -12,6 +12,7 @@ import (
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
@@ -104,6 +105,23 @@ func TestHealth_WithoutQuorum(t *testing.T) {
 
 		c.Servers[slices.IndexFunc(c.Servers, func(s *raftnodetest.Server) bool { return s != l })].Start()
 		nodetest.AwaitReady(t, c, l)
+	})
+}
+
+// A restarted server applies its log only once there is a leader, so it does not know what is placed.
+func TestStaleLookup_BeforeLogIsApplied(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+		nodetest.PlaceAll(t, client, nodetest.Files(0, 1))
+		for _, s := range c.Servers {
+			s.Kill()
+		}
+		c.Servers[0].Start()
+		time.Sleep(3 * time.Second)
+		w := nodetest.HTTP(t, c, c.Servers[0])
+		w.Get("/v1/placements/file/0?level=STALE").WantError(503, apiv1.ReasonNoLeader)
+		w.Get("/v1/placements/file/0?level=STALE&explain=true").WantError(503, apiv1.ReasonNoLeader)
+		c.Servers[1].Start()
+		nodetest.AwaitReady(t, c, c.Servers[0])
 	})
 }
 

@@ -141,14 +141,17 @@ func (s *Server) readStale(ctx context.Context, q readOptions) (readResult, erro
 	if err != nil {
 		return readResult{}, err
 	}
-	v, err := s.awaitMinIndex(ctx, g.View(), q.minIndex)
-	if err != nil {
+	if _, err := s.awaitMinIndex(ctx, g.View(), q.minIndex); err != nil {
 		return readResult{}, err
 	}
-	a := readResult{view: v, level: apiv1.Level_STALE}
-	a.age, a.ageKnown = g.Age(v)
-	if q.maxStaleness == 0 || a.ageKnown && a.age <= q.maxStaleness {
-		return a, nil
+	a := readResult{level: apiv1.Level_STALE}
+	a.view, err = s.StaleView()
+	if err == nil {
+		a.age, a.ageKnown = g.Age(a.view)
+	}
+	freshEnough := a.ageKnown && a.age <= q.maxStaleness
+	if q.maxStaleness == 0 || freshEnough {
+		return a, err
 	}
 	fresh, err := s.ReadView(ctx)
 	if err == nil {

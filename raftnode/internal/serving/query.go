@@ -26,7 +26,7 @@ func IsStale(req any) bool {
 func (s *Base) QueryView(ctx context.Context, q Query) (*snapshot.View, error) {
 	switch q.GetLevel() {
 	case apiv1.Level_STALE:
-		return s.staleView()
+		return s.StaleView()
 	case apiv1.Level_UNSPECIFIED, apiv1.Level_LEASED, apiv1.Level_LEADER:
 		v, err := s.ReadView(ctx)
 		if err != nil {
@@ -37,7 +37,9 @@ func (s *Base) QueryView(ctx context.Context, q Query) (*snapshot.View, error) {
 	return nil, apimsg.Invalid("invalid level %d: must be LEASED, LEADER or STALE", q.GetLevel())
 }
 
-func (s *Base) staleView() (*snapshot.View, error) {
+// StaleView returns the server's own state. It fails if the server has applied none, because every
+// identity would seem not to be placed. Its errors are API errors.
+func (s *Base) StaleView() (*snapshot.View, error) {
 	if s.Saved != nil {
 		return s.Saved, nil
 	}
@@ -48,7 +50,6 @@ func (s *Base) staleView() (*snapshot.View, error) {
 	if v := g.View(); v.Cluster.ID != "" {
 		return v, nil
 	}
-	// An empty list would pass for an empty cluster.
 	return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil, "%s has had no leader since it started, so it has not applied its log; "+
 		"to read its state, stop it and run berth snapshot save --data-dir", s.Backend.Self().Name)
 }
