@@ -214,7 +214,8 @@ func TestForeignCluster_ProbesItsOldAddress(t *testing.T) {
 }
 
 // Three servers start without --join, and then with it. The first to restart meets no other cluster, so
-// it serves, and the later ones neither serve nor stop it. Once it is gone, another may serve.
+// it serves, and the later ones neither serve nor stop it. They keep waiting if it no longer
+// responds, because it may only be partitioned.
 func TestForeignCluster_EarlierStartAlone(t *testing.T) {
 	join, expect := []string(nil), 1
 	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Join, c.Expect = join, expect }, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -236,9 +237,14 @@ func TestForeignCluster_EarlierStartAlone(t *testing.T) {
 			s.Start()
 			wantReady(true, false, false)
 		}
+		c.Servers[1].Isolate(true)
+		wantReady(true, false, false)
+		c.Servers[1].Isolate(false)
 		c.Servers[0].Stop()
-		wantReady(false, false, false)
 		c.Servers[1].Stop()
+		wantReady(false, false, false)
+		c.Servers[2].Stop()
+		c.Servers[2].Start()
 		wantReady(false, false, true)
 	})
 }

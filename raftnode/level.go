@@ -11,6 +11,19 @@ import (
 	"github.com/berth/berth/raftnode/internal/levels"
 )
 
+// loadFoundingLevel passes on the feature level of the version with which this server formed its
+// cluster. It stores that level before Raft first starts, because the server may restart before the
+// cluster has a leader.
+func (n *Node) loadFoundingLevel() error {
+	if id := n.identity(); !id.Stores && !id.Joining {
+		if err := n.dir.SaveFoundingLevel(n.config.Seams.FeatureLevel); err != nil {
+			return n.dirError(err)
+		}
+	}
+	n.membership.SetFoundingLevel(n.dir.LoadFoundingLevel())
+	return nil
+}
+
 // levelLogInterval is how often a server checks whether the cluster's feature level has changed.
 const levelLogInterval = time.Second
 

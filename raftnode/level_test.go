@@ -289,3 +289,29 @@ func TestLevel_LateFounder(t *testing.T) {
 		}
 	})
 }
+
+// The servers restart after they have formed the cluster, and before it has had a leader.
+func TestLevel_RestartBeforeFirstElection(t *testing.T) {
+	restarted := false
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
+		if !restarted {
+			c.Seams.Intercept = func(string, string, bool) error { return errors.New("no route") }
+		}
+	}, func(t *testing.T, c *raftnodetest.Cluster) {
+		time.Sleep(10 * time.Second)
+		for _, s := range c.Servers {
+			if s.Node.Group() == nil || s.Node.IsLeader() {
+				t.Fatalf("setup: %s has no cluster, or leads it", s.Name)
+			}
+			s.Stop()
+		}
+		restarted = true
+		for _, s := range c.Servers {
+			s.Start()
+		}
+		nodetest.AwaitConvergence(t, c, 3)
+		if got := nodetest.Status(t, c, c.Leader(nil)).FeatureLevel; got != fsm.FeatureLevel {
+			t.Errorf("got feature level %d, want %d", got, fsm.FeatureLevel)
+		}
+	})
+}

@@ -301,11 +301,11 @@ func (n *Node) run() error {
 	if err := n.bootstrap.FindCluster(n.ctx); err != nil {
 		return err
 	}
-	if err := n.awaitPreviousLeases(); err != nil {
+	if err := n.awaitOtherClusters(); err != nil {
 		return err
 	}
-	if id := n.identity(); !id.Stores && !id.Joining {
-		n.membership.MarkBootstrapServer()
+	if err := n.loadFoundingLevel(); err != nil {
+		return err
 	}
 	if err := n.openGroup(); err != nil {
 		return err
@@ -329,20 +329,22 @@ func (n *Node) record() snapshot.Server {
 	}
 }
 
-// awaitPreviousLeases waits, on the first start after a restore, until the previous cluster's
-// leases have expired. The snapshot lacks the joins and placements that happened after it was
-// saved, so no identity may be placed while a member could still hold such a lease.
-func (n *Node) awaitPreviousLeases() error {
+// awaitOtherClusters waits until no other cluster serves at a --join address, if this server could be
+// its duplicate.
+//
+// On the first start after a restore, it also waits until the previous cluster's leases have expired.
+// The snapshot lacks the joins and placements that happened after it was saved, so no identity may be
+// placed while a member could still hold such a lease. That wait counts from the last sign of another
+// cluster, which may have renewed leases until then.
+func (n *Node) awaitOtherClusters() error {
 	id := n.identity()
 	if id.FormerTTL == 0 {
-		return nil
+		return n.bootstrap.AwaitNoRivals(n.ctx, 0)
 	}
 	wait := lease.Stretch(max(id.FormerTTL, n.config.MemberTTL))
 	n.config.Logger.Info("restored from a snapshot; waiting for the previous cluster's leases to expire", "wait", wait)
-	select {
-	case <-time.After(wait):
-	case <-n.ctx.Done():
-		return context.Cause(n.ctx)
+	if err := n.bootstrap.AwaitNoRivals(n.ctx, wait); err != nil {
+		return err
 	}
 	id.FormerTTL = 0
 	return n.saveIdentity(id)

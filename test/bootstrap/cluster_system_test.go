@@ -50,8 +50,10 @@ func newCluster(t *testing.T) *cluster {
 	return c
 }
 
-func (c *cluster) issue(args ...string) {
-	if out, status := c.run(append([]string{"certs"}, args...)...); status != 0 {
+func (c *cluster) issue(args ...string) { c.mustRun(append([]string{"certs"}, args...)...) }
+
+func (c *cluster) mustRun(args ...string) {
+	if out, status := c.run(args...); status != 0 {
 		c.T.Fatal(out)
 	}
 }
@@ -90,9 +92,11 @@ func (c *cluster) run(args ...string) (output string, status int) {
 	return out.String(), status
 }
 
+var operatorFlags = []string{"--tls-cert=certs/alice.crt", "--tls-key=certs/alice.key", "--tls-ca=certs/ca.crt"}
+
 func (c *cluster) status(servers string, more ...string) (output string, status int) {
-	return c.run(append([]string{"status", "--strict", "--timeout=1s", "--wait=300ms", "--server", servers,
-		"--tls-cert=certs/alice.crt", "--tls-key=certs/alice.key", "--tls-ca=certs/ca.crt"}, more...)...)
+	args := []string{"status", "--strict", "--timeout=1s", "--wait=300ms", "--server", servers}
+	return c.run(slices.Concat(args, operatorFlags, more)...)
 }
 
 // awaitDiagnosis waits until berth status fails or warns, and its output or the error of a server that has

@@ -87,6 +87,7 @@ type Bootstrapper struct {
 	address string // advertised Raft address
 
 	peers       *peerTable
+	rivals      rivalTable
 	probes      foreignProbes
 	warnings    *throttle.Limiter[string]
 	formedAlone atomic.Bool // this process formed a single-server cluster
@@ -95,7 +96,10 @@ type Bootstrapper struct {
 
 // New returns a Bootstrapper for server. The caller must call [Bootstrapper.Bind] before any other method.
 func New(server Server, c Config) *Bootstrapper {
-	return &Bootstrapper{config: c, server: server, peers: newPeerTable(c.SavedAddresses), warnings: throttle.New[string](warnInterval)}
+	return &Bootstrapper{
+		config: c, server: server, peers: newPeerTable(c.SavedAddresses), warnings: throttle.New[string](warnInterval),
+		rivals: rivalTable{rivals: map[string]observation{}},
+	}
 }
 
 // Bind gives the Bootstrapper its Raft port and the address that it advertises. It is separate from [New]

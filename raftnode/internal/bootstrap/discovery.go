@@ -174,6 +174,13 @@ func (b *Bootstrapper) observe(g *port.Greeting, inJoin bool) {
 		}
 		b.warn(g.Address, "another cluster keeps looking for a server with this name, which it knows with another disk", "server", g.Server, "cluster", o.hello.Cluster)
 	}
+	if b.yieldsTo(o) {
+		b.server.Stop(b.foreignClusterError(g.Server, g.Address, o.hello.Cluster))
+		return
+	}
+	if len(g.Hello) > 0 {
+		b.rivals.record(o, b.cluster())
+	}
 	b.peers.record(o, b.cluster(), b.IsKnown)
 }
 
@@ -236,10 +243,9 @@ func (b *Bootstrapper) foreignPeer() (_ observation, found bool) {
 	return observation{}, false
 }
 
-// mayBeAccidentalCluster reports whether no other server ever joined the cluster and it was not
-// restored. A server that is mistakenly started without its disk, or without --join, forms such a
-// cluster. The cluster may still be in use, because clients know the address.
+// mayBeAccidentalCluster reports whether no other server ever joined the cluster. A server that is
+// mistakenly restored, or started without its disk or without --join, has such a cluster. The cluster
+// may still be in use, because clients know the address.
 func (b *Bootstrapper) mayBeAccidentalCluster() bool {
-	v := b.server.Group().View()
-	return v.ServerCount() <= 1 && v.Cluster.Generation == 0
+	return b.server.Group().View().ServerCount() <= 1
 }

@@ -49,7 +49,8 @@ func (b *Bootstrapper) foreignClusterError(server, address, cluster string) erro
 	return newError(fmt.Errorf("%w: %s belongs to cluster %s, but server %s at %s belongs to cluster %s", ErrForeignCluster, b.config.DataDir, b.cluster(), server, address, cluster),
 		"check --data-dir and --join: they refer to different clusters; "+
 			"to join the running cluster, start with an empty --data-dir, and keep %s: "+
-			"it may hold the last copy of its cluster's state, which berth snapshot save --data-dir can read",
+			"it may hold the last copy of its cluster's state, which berth snapshot save --data-dir can read; "+
+			"to keep this server's cluster instead, as after a restore, first restart the others with empty data directories",
 		b.config.DataDir)
 }
 

@@ -34,11 +34,8 @@ var errTooManyServers = fmt.Errorf("%w: too many servers", ErrForming)
 
 // FindCluster blocks until the server's identity names a cluster. If the data directory does not
 // name one yet, FindCluster forms or joins one, based on what [Bootstrapper.Discover] finds. The Raft port
-// must already accept connections. A server that once started alone also waits while it has rivals.
+// must already accept connections.
 func (b *Bootstrapper) FindCluster(ctx context.Context) error {
-	if b.cluster() != "" {
-		return b.awaitNoRivals(ctx)
-	}
 	reachable := time.Now()
 	var logged, tooManySince time.Time
 	for b.cluster() == "" {

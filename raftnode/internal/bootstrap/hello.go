@@ -31,6 +31,9 @@ type hello struct {
 	// RaftServers lists the names in Raft's configuration. It is set only if Servers is empty: a
 	// restarted server does not apply its log until there is a leader.
 	RaftServers []string `json:"group,omitempty"`
+	// AloneSince is when the sender began to serve, in Unix milliseconds. It is set only while the sender
+	// can have rivals.
+	AloneSince int64 `json:"alone,omitempty"`
 	// Uptime is how long the sender has been running. It is sent only to a clone, which is a
 	// process with the same name and incarnation.
 	Uptime time.Duration `json:"running,omitempty"`
@@ -61,6 +64,7 @@ func (b *Bootstrapper) encodeHello(toClone bool) []byte {
 	h := hello{Forming: b.formingServers(), JoinOnly: b.config.Expect <= 1}
 	if id := b.server.Identity(); id.Cluster != "" {
 		h = hello{Cluster: id.Cluster, IsLeader: b.server.IsLeader(), BootstrapServers: id.BootstrapServers, Servers: map[string]string{}}
+		h.AloneSince = b.aloneSince()
 		if g := b.server.Group(); g != nil {
 			for s := range g.View().Servers() {
 				h.Servers[s.Name] = s.Incarnation

@@ -95,15 +95,12 @@ func pickVictim(names iter.Seq[string], inCluster func(string) bool) (name strin
 }
 
 // recent returns the observations that have not expired, sorted by server name.
-func (t *peerTable) recent() []observation { return t.seenWithin(observationTTL) }
-
-// seenWithin is like recent for another age. An expired observation stays only until the next is recorded.
-func (t *peerTable) seenWithin(age time.Duration) []observation {
+func (t *peerTable) recent() []observation {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var list []observation
 	for _, o := range t.observations {
-		if time.Since(o.at) < age {
+		if time.Since(o.at) < observationTTL {
 			list = append(list, o)
 		}
 	}

@@ -15,12 +15,11 @@ import (
 // The cluster's feature level never exceeds that of one of its servers. Admitting a server and
 // raising the level therefore hold the same lock, and each checks the other's result.
 
-// MarkBootstrapServer records that this process has formed the cluster with others. If it is the leader when
-// the last of them registers, it starts the cluster at the highest level that all of them support.
-//
-// The mark is not stored. After a restart, the cluster might as well have been formed by an older
-// version, to which its operator may want to return.
-func (m *Manager) MarkBootstrapServer() { m.bootstrapped.Store(true) }
+// SetFoundingLevel sets the feature level of the version with which this server formed the cluster, or
+// zero if it joined or the level is unknown. If it is the leader when the last bootstrap server registers,
+// it starts the cluster at the highest level that all of them support, but at most at this one: the
+// operator may want to return to that version.
+func (m *Manager) SetFoundingLevel(level uint32) { m.foundedAt.Store(level) }
 
 // RaiseLevel raises the cluster's feature level, and returns the level that it had. It does nothing
 // if the cluster has the level, and returns false if a server is not known to support it. cause is
@@ -63,12 +62,12 @@ func (m *Manager) checkLevel(v *snapshot.View, s snapshot.Server) error {
 // register. Otherwise it returns zero. Only a bootstrap server is a voter before it has registered.
 func (m *Manager) foundingLevel(v *snapshot.View, configuration []raftgroup.Server, s snapshot.Server) uint32 {
 	_, registered := v.Server(s.Name)
-	if !m.bootstrapped.Load() || registered || !slices.Contains(configuration, raftgroup.Server{Name: s.Name, Voter: true}) {
+	if registered || !slices.Contains(configuration, raftgroup.Server{Name: s.Name, Voter: true}) {
 		return 0
 	}
 	census := levels.Take(v, configuration)
 	census[s.Name] = s.FeatureLevel
-	return census.Common()
+	return min(census.Common(), m.foundedAt.Load())
 }
 
 // currentView returns a view that includes every entry that this leader has proposed. A change that

@@ -59,11 +59,11 @@ type Config struct {
 
 // Manager admits, promotes and removes servers. It is safe for concurrent use.
 type Manager struct {
-	config       Config
-	changing     chan struct{} // semaphore of size one, held during a change
-	changed      chan struct{} // wakes Reconcile after a change
-	warnings     *throttle.Limiter[string]
-	bootstrapped atomic.Bool // see MarkBootstrapServer
+	config    Config
+	changing  chan struct{} // semaphore of size one, held during a change
+	changed   chan struct{} // wakes Reconcile after a change
+	warnings  *throttle.Limiter[string]
+	foundedAt atomic.Uint32 // see SetFoundingLevel
 }
 
 // New returns a Manager.
