@@ -263,7 +263,7 @@ func TestHandover_SlowLeader(t *testing.T) {
 				t.Errorf("the log lacks %q", want)
 			}
 			want := fmt.Sprintf("%s handed leadership to %s because its disk is slow: a log write takes %v", c.first.Name, c.Leader(nil).Name, write)
-			if got := c.status().Problems; len(got) != 1 || got[0] != want {
+			if got := c.status().Problems; !slices.Contains(got, want) { // its reads may be too slow as well
 				t.Errorf("got problems %q, want %q", got, want)
 			}
 			c.slow(time.Millisecond, c.first)

@@ -29,12 +29,13 @@ type readinessCheck struct {
 // readyTimeout bounds the lookup that /readyz performs.
 const readyTimeout = time.Second
 
-// readinessChecks checks whether this server can serve clients now. The last check is a real
-// linearizable read, because status flags can look healthy while every call hangs.
-func (n *Node) readinessChecks(ctx context.Context, exclude func(string) bool) []readinessCheck {
+// readinessChecks checks whether this server can serve clients now. It is the only definition of ready:
+// /readyz, the gRPC health service and the cluster's status all use it. checkRead is the last check,
+// and exclude may be nil.
+func (n *Node) readinessChecks(checkRead func() (bool, string), exclude map[string]bool) []readinessCheck {
 	var list []readinessCheck
 	add := func(name string, f func() (bool, string)) {
-		if exclude(name) {
+		if exclude[name] {
 			return
 		}
 		ok, detail := f()
@@ -43,60 +44,94 @@ func (n *Node) readinessChecks(ctx context.Context, exclude func(string) bool) [
 		}
 		list = append(list, readinessCheck{name, ok, detail})
 	}
-	g := n.group()
-	add("cluster", func() (bool, string) {
-		switch {
-		case g != nil && len(g.Servers()) == 0:
-			return false, serving.NotTakenIn
-		case g != nil:
-			return true, n.Cluster()
-		case n.bootstrap.Rivals() != "":
-			return false, "the server once started alone, and --join leads to another cluster; see berth status"
-		case n.Cluster() != "":
-			return false, "the server is loading its state or, after a restore, waiting for the previous cluster's leases to expire"
-		}
-		return false, "the server is waiting for the others to form a cluster"
-	})
-	add("leader", func() (bool, string) {
-		if g == nil {
-			return false, "none"
-		}
-		name, term := g.Leader()
-		if name == "" {
-			return false, fmt.Sprintf("none, term %d", term)
-		}
-		if !g.Failover().ReachesLeader(term) {
-			return false, fmt.Sprintf("%s, term %d, but calls to it fail", name, term)
-		}
-		return true, fmt.Sprintf("%s, term %d", name, term)
-	})
-	add("registered", func() (bool, string) {
-		if g == nil || !bootstrap.IsRegistered(g, n.record()) {
-			return false, "the server has not registered its addresses with the cluster yet"
-		}
-		return true, ""
-	})
+	add("cluster", n.checkCluster)
+	add("leader", n.checkLeader)
+	add("registered", n.checkRegistered)
 	if n.config.Slot != "" {
 		add("voter", n.checkVoter)
 	}
 	if n.keys != nil {
 		add("certificate", n.checkCertificate)
 	}
-	add("lookup", func() (bool, string) {
+	add("lookup", checkRead)
+	return list
+}
+
+func (n *Node) checkCluster() (ok bool, detail string) {
+	switch g := n.group(); {
+	case g != nil && len(g.Servers()) == 0:
+		return false, serving.NotTakenIn
+	case g != nil:
+		return true, n.Cluster()
+	case n.bootstrap.Rivals() != "":
+		return false, "the server once started alone or was restored, and --join leads to another cluster; see berth status"
+	case n.Cluster() != "":
+		return false, "the server is loading its state or, after a restore, waiting for the previous cluster's leases to expire"
+	}
+	return false, "the server is waiting for the others to form a cluster"
+}
+
+func (n *Node) checkLeader() (ok bool, detail string) {
+	g := n.group()
+	if g == nil {
+		return false, "none"
+	}
+	switch name, term := g.Leader(); {
+	case name == "":
+		return false, fmt.Sprintf("none, term %d", term)
+	case !g.Failover().ReachesLeader(term):
+		return false, fmt.Sprintf("%s, term %d, but calls to it fail", name, term)
+	case g.Failover().JustFailed():
+		return false, fmt.Sprintf("%s, term %d, but this server has just failed to commit as the leader", name, term)
+	default:
+		return true, fmt.Sprintf("%s, term %d", name, term)
+	}
+}
+
+func (n *Node) checkRegistered() (ok bool, detail string) {
+	g := n.group()
+	switch {
+	case g == nil || !bootstrap.IsRegistered(g, n.record()):
+		return false, "the server has not registered its addresses with the cluster yet, or has not caught up with the log"
+	case n.identity().Joining:
+		return false, "the server has not finished joining the cluster"
+	}
+	return true, ""
+}
+
+// checkLookup returns a check that does a real linearizable read, because status flags can look healthy
+// while every call hangs. The read waits until this server has applied all committed entries.
+func (n *Node) checkLookup(ctx context.Context) func() (bool, string) {
+	return func() (ok bool, detail string) {
 		begin := time.Now()
 		ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 		defer cancel()
-		if _, err := n.readIndex.View(ctx); err != nil {
-			return false, err.Error()
+		_, err := n.readIndex.View(ctx)
+		if err == nil {
+			return true, time.Since(begin).Round(10 * time.Microsecond).String()
 		}
-		return true, time.Since(begin).Round(10 * time.Microsecond).String()
-	})
-	return list
+		if g := n.group(); g != nil && g.Lag() > 0 {
+			return false, fmt.Sprintf("the server has not caught up with the leader, and is at index %d: %v", g.View().Index, err)
+		}
+		return false, err.Error()
+	}
+}
+
+// checkLag stands in for checkLookup where a log entry for each check would cost too much. It fails if an
+// earlier read, or the renewal of a read lease, has been waiting for as long as that check would.
+func (n *Node) checkLag() (ok bool, detail string) {
+	g := n.group()
+	return g != nil && g.Lag() < readyTimeout, ""
 }
 
 // Ready returns nil if the checks of /readyz pass, and otherwise describes the first that fails.
 func (n *Node) Ready(ctx context.Context) error {
-	for _, c := range n.readinessChecks(ctx, func(string) bool { return false }) {
+	// The read comes last, and only if it is needed: on a server that is not ready, it takes readyTimeout.
+	list := n.readinessChecks(nil, map[string]bool{"lookup": true})
+	if allOK(list) {
+		list = n.readinessChecks(n.checkLookup(ctx), nil)
+	}
+	for _, c := range list {
 		if !c.ok {
 			return fmt.Errorf("%s: %s", c.name, c.detail)
 		}
@@ -152,7 +187,7 @@ func (n *Node) serveReadyz(w http.ResponseWriter, r *http.Request) {
 	for _, name := range q["exclude"] {
 		excluded[name] = true
 	}
-	list := n.readinessChecks(r.Context(), func(name string) bool { return excluded[name] })
+	list := n.readinessChecks(n.checkLookup(r.Context()), excluded)
 	var b strings.Builder
 	if q.Has("verbose") || !allOK(list) {
 		for _, c := range list {

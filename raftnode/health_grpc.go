@@ -21,21 +21,20 @@ type healthService struct {
 
 // Check returns the current status. Clients leave a server because of it, so it must not be old.
 func (h healthService) Check(ctx context.Context, req *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
-	h.update(ctx)
+	h.update()
 	return h.Server.Check(ctx, req)
 }
 
 // run updates the status for watchers until ctx is canceled.
 func (h healthService) run(ctx context.Context) {
-	for h.update(ctx); ctxtime.Wait(ctx, time.Second); {
-		h.update(ctx)
+	for h.update(); ctxtime.Wait(ctx, time.Second); {
+		h.update()
 	}
 }
 
-func (h healthService) update(ctx context.Context) {
-	state, g := healthpb.HealthCheckResponse_NOT_SERVING, h.node.group()
-	keepsUp := g != nil && g.Lag() < readyTimeout && !g.Failover().JustFailed()
-	if keepsUp && allOK(h.node.readinessChecks(ctx, func(name string) bool { return name == "lookup" })) {
+func (h healthService) update() {
+	state := healthpb.HealthCheckResponse_NOT_SERVING
+	if allOK(h.node.readinessChecks(h.node.checkLag, nil)) {
 		state = healthpb.HealthCheckResponse_SERVING
 	}
 	for _, name := range []string{"ready", apiv1.Placements_ServiceDesc.ServiceName} {

@@ -88,6 +88,7 @@ func Open(c Config) (*Node, error) {
 	n.security = newSecurity(&n.config, &n.addresses)
 	n.api = api.New(backend{n}, n.tracing.tracer)
 	n.api.Problems = n.problems
+	n.api.Ready = n.Ready
 	n.api.Stops = n.config.stopLog()
 	if err := n.open(); err != nil {
 		n.cancel(err)
@@ -165,7 +166,8 @@ func (n *Node) openRaftPort() (err error) {
 	n.readLease = read.NewLeaseRenewer(reads)
 	n.peerService = &peer.Service{
 		Server: local, Name: c.Name, Slot: c.Slot, Version: c.Version, Pool: n.peers, Membership: n.membership, Report: n.monitor.Report,
-		Keys: n.keys, GrantLeases: !c.NoReadLeases, RenewalDelay: min(keepaliveBatchDelay, c.readLease()/8),
+		Ready: n.Ready,
+		Keys:  n.keys, GrantLeases: !c.NoReadLeases, RenewalDelay: min(keepaliveBatchDelay, c.readLease()/8),
 	}
 	return nil
 }

@@ -51,3 +51,32 @@ func TestCommands_OneServerCutOff(t *testing.T) {
 		time.Sleep(time.Second) // for the dials
 	})
 }
+
+// The command knows only the partitioned server, whose NO_QUORUM says nothing about the others.
+func TestCommands_OnlyCutOffServerIsGiven(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := raftnodetest.NewCluster(t, 3, nil)
+		defer c.Close()
+		c.Leader(nil)
+		time.Sleep(2 * time.Second)
+		c.Network.Isolate("s1", true, "s2", "s3")
+		time.Sleep(5 * time.Second)
+		output := func(command string) string {
+			var out strings.Builder
+			run(t.Context(), &cli.App{Out: &out, Err: &out, Dial: c.Network.Host("client").Dial}, strings.Fields(command+" --server s1:7420"))
+			return out.String()
+		}
+		for command, want := range map[string]string{"status": "DEGRADED", "server list": "leader", "lookup cart/1": "NO_QUORUM"} {
+			got := output(command)
+			if !strings.Contains(got, want) || strings.Contains(got, "NO MAJORITY") || strings.Contains(got, "restore") {
+				t.Errorf("berth %s: got %q, want %q and no advice to restore", command, got, want)
+			}
+		}
+		c.Servers[1].Kill()
+		c.Servers[2].Kill()
+		if got := output("status"); !strings.Contains(got, "NO MAJORITY") || !strings.Contains(got, "snapshot restore") {
+			t.Errorf("berth status without a majority: got %q, want NO MAJORITY and the advice to restore", got)
+		}
+		time.Sleep(time.Second) // for the dials
+	})
+}

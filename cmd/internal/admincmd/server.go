@@ -21,8 +21,12 @@ func Server(a *cli.App) *cobra.Command {
 	list := cli.NewCommand("list", "List servers", cobra.NoArgs, func(ctx context.Context, _ []string) error {
 		return a.WithClient(func(c *lookupclient.Client) error {
 			resp, err := cli.ClusterStatus(ctx, c, a.Timeout)
+			var polled serverPoll
 			if err != nil {
-				return cmd.reportNoLeader(ctx, c, err, func(resp *apiv1.StatusResponse, table func(*output.Rows)) error {
+				resp, polled, err = cmd.findLeaderStatus(ctx, c, err)
+			}
+			if err != nil {
+				return cmd.reportNoLeader(ctx, polled, err, func(resp *apiv1.StatusResponse, table func(*output.Rows)) error {
 					return output.List(&a.Printer, &apiv1.StatusResponse{Servers: resp.Servers}, resp.Servers, table)
 				})
 			}

@@ -36,12 +36,15 @@ func Status(a *cli.App) *cobra.Command {
 The command also queries every address in --server. It names a server that cannot form or join the
 cluster, with the cause and the next step, and addresses that belong to separate clusters.
 
+A cluster is healthy if every server passes the checks of its /readyz, and the voters reach each other.
+If it has three or more voters, you can then stop any one of them.
+
 The exit status is 4 if no server responds, or if a majority responds but has no leader. It is 8 if
 only a minority responds, or if the servers have any other problem.
 
 Warnings name what else makes requests fail or puts data at risk: a full cluster, a kind without
-members, a high share of errors, blocks that berth set, unusable or expiring certificates, servers
-that differ and an old backup. They affect neither the exit status nor --wait without --strict.
+members, a high share of errors, blocks that berth set, unusable TLS files, expiring certificates,
+servers that differ and an old backup. They affect neither the exit status nor --wait without --strict.
 
 READ LEASE is how much longer a server may serve lookups locally. "-" is normal for a server that
 has had no recent lookups.`
@@ -57,11 +60,16 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 	begin := time.Now()
 	for {
 		resp, err := cli.ClusterStatus(ctx, c, cmd.Timeout)
+		lastTry := time.Since(begin) >= wait
+		var polled serverPoll
+		if err != nil && lastTry {
+			resp, polled, err = cmd.findLeaderStatus(ctx, c, err)
+		}
 		if err == nil {
 			cmd.poll(ctx, cmd.givenAddresses()).amend(resp, cmd.ExpectedCluster() != "")
 		}
 		good := err == nil && resp.Healthy && len(resp.Problems) == 0 && (!cmd.strict || !slices.ContainsFunc(resp.Warnings, isFault))
-		if !good && time.Since(begin) < wait {
+		if !good && !lastTry {
 			select {
 			case <-time.After(200 * time.Millisecond):
 				continue
@@ -69,7 +77,7 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 			}
 		}
 		if err != nil {
-			return cmd.reportNoLeader(ctx, c, err, func(resp *apiv1.StatusResponse, table func(*output.Rows)) error {
+			return cmd.reportNoLeader(ctx, polled, err, func(resp *apiv1.StatusResponse, table func(*output.Rows)) error {
 				return cmd.Printer.Print(resp, table)
 			})
 		}
@@ -86,14 +94,37 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 // leaderlessReasons are the failures of a status call that the servers' own views can explain.
 var leaderlessReasons = []apiv1.Reason{apiv1.ReasonNoLeader, apiv1.ReasonNoQuorum, apiv1.ReasonClusterMismatch}
 
-// reportNoLeader handles a failed status call. If the cause is a missing leader or quorum, or a mix of
-// clusters, it prints each server's own view. It returns any other cause unchanged.
-func (cmd *statusCmd) reportNoLeader(ctx context.Context, c *lookupclient.Client, cause error, show func(*apiv1.StatusResponse, func(*output.Rows)) error) error {
-	var e *lookupclient.Error
-	if !errors.As(cause, &e) || !slices.Contains(leaderlessReasons, e.Reason) || ctx.Err() != nil {
-		return cause
+// noMajorityHint is the only advice to restore. One server's NO_QUORUM does not justify that, because
+// the others may have a leader.
+const noMajorityHint = "restart servers, each with its own disk and its usual command line, until a majority is running; " +
+	"if the disks of a majority are lost, create a new cluster with berth snapshot restore, " +
+	"from a backup or from a remaining disk (berth snapshot save --data-dir)"
+
+// findLeaderStatus handles a failed status call. If the cause is a missing leader or quorum, or a mix of
+// clusters, it polls the servers. The one that failed may only be partitioned, so if another leads, it
+// returns that leader's status. Otherwise it returns the poll, if any, and cause.
+func (cmd *statusCmd) findLeaderStatus(ctx context.Context, c *lookupclient.Client, cause error) (*apiv1.StatusResponse, serverPoll, error) {
+	e, ok := errors.AsType[*lookupclient.Error](cause)
+	if !ok || !slices.Contains(leaderlessReasons, e.Reason) || ctx.Err() != nil {
+		return nil, nil, cause
 	}
 	polled := cmd.pollCluster(ctx, c)
+	oneCluster := e.Reason != apiv1.ReasonClusterMismatch && polled.separateClusters() == ""
+	if leader, found := polled.leader(); found && oneCluster {
+		if resp, err := cmd.ClusterStatusAt(ctx, leader.address); err == nil {
+			return resp, nil, nil
+		}
+	}
+	return nil, polled, cause
+}
+
+// reportNoLeader prints each server's own view, after findLeaderStatus has failed with cause. Without a
+// poll, it returns cause unchanged.
+func (cmd *statusCmd) reportNoLeader(ctx context.Context, polled serverPoll, cause error, show func(*apiv1.StatusResponse, func(*output.Rows)) error) error {
+	e, ok := errors.AsType[*lookupclient.Error](cause)
+	if !ok || polled == nil {
+		return cause
+	}
 	separate := polled.separateClusters() != ""
 	if e.Reason == apiv1.ReasonClusterMismatch && !separate {
 		return cause
@@ -105,8 +136,8 @@ func (cmd *statusCmd) reportNoLeader(ctx context.Context, c *lookupclient.Client
 	}
 	err := show(resp, func(r *output.Rows) {
 		word, leader := "NO LEADER", "no leader"
-		if name := polled.leader(); name != "" {
-			word, leader = "LEADER UNREACHABLE", "leader "+name
+		if s, found := polled.leader(); found {
+			word, leader = "LEADER UNREACHABLE", "leader "+s.status.Name
 		}
 		if !resp.Healthy {
 			word = "NO MAJORITY"
@@ -127,8 +158,13 @@ func (cmd *statusCmd) reportNoLeader(ctx context.Context, c *lookupclient.Client
 			r.Line("! %s", p)
 		}
 	})
-	if cmd.Printer.Format == output.Table && (separate || resp.Cluster == "") { // the reason's own hint is to retry
-		cause = &cli.ExitError{Status: cli.ExitStatus(e.Reason), Err: fmt.Errorf("%s  the servers have not formed one cluster", e.Reason), Hint: `follow the lines that start with "!"`}
+	_, hasLeader := polled.leader()
+	switch status := cli.ExitStatus(e.Reason); {
+	case cmd.Printer.Format != output.Table: // a JSON error has no hint
+	case separate || resp.Cluster == "": // the reason's own hint is to retry
+		cause = &cli.ExitError{Status: status, Err: fmt.Errorf("%s  the servers have not formed one cluster", e.Reason), Hint: `follow the lines that start with "!"`}
+	case e.Reason == apiv1.ReasonNoQuorum && !hasLeader:
+		cause = &cli.ExitError{Status: status, Err: fmt.Errorf("%s  %s", e.Reason, e.Message), Hint: noMajorityHint}
 	}
 	if err != nil || resp.Healthy {
 		return errors.Join(err, cause)

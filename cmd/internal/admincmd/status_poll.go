@@ -142,7 +142,8 @@ func (p serverPoll) amend(resp *apiv1.StatusResponse, pinned bool) {
 			resp.Problems = append(resp.Problems, s.status.Problems...)
 		}
 		unreachable := func(x *apiv1.ServerInfo) bool { return x.Name == s.status.Name && !x.Reachable }
-		if s.status.Cluster == resp.Cluster && slices.ContainsFunc(resp.Servers, unreachable) {
+		runsRaft := s.status.Role != apiv1.Role_FORMING // otherwise the leader has named the cause
+		if s.status.Cluster == resp.Cluster && runsRaft && slices.ContainsFunc(resp.Servers, unreachable) {
 			resp.Problems = append(resp.Problems, fmt.Sprintf("%s runs, but the leader cannot reach its Raft address %s; "+
 				"open that port, or correct its --raft-addr or --advertise", s.status.Name, s.status.RaftAddress))
 		}
@@ -154,8 +155,8 @@ func (p serverPoll) status() *apiv1.StatusResponse {
 	resp := &apiv1.StatusResponse{}
 	if p.separateClusters() == "" {
 		resp.Problems = []string{"no leader"}
-		if name := p.leader(); name != "" {
-			resp.Problems = []string{name + " leads, but the call did not succeed through it: check that the other servers reach its Raft port"}
+		if s, found := p.leader(); found {
+			resp.Problems = []string{s.status.Name + " leads, but the call did not succeed through it: check that the other servers reach its Raft port"}
 		}
 	}
 	resp.Problems = append(resp.Problems, p.problems()...)
@@ -184,16 +185,16 @@ func (p serverPoll) status() *apiv1.StatusResponse {
 	return resp
 }
 
-// leader returns the server that reports itself as the leader of the newest term, or "".
-func (p serverPoll) leader() string {
+// leader returns the server that reports itself as the leader of the newest term.
+func (p serverPoll) leader() (_ polledServer, found bool) {
 	var term uint64
 	for _, polled := range p {
 		term = max(term, polled.status.GetTerm())
 	}
 	for _, polled := range p {
 		if s := polled.status; s.GetRole() == apiv1.Role_LEADER && s.Term == term {
-			return s.Name
+			return polled, true
 		}
 	}
-	return ""
+	return polledServer{}, false
 }

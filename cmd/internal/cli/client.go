@@ -71,13 +71,30 @@ func (a *App) WithCachingClient(size int, log *slog.Logger, f func(*lookupclient
 
 // ServerStatus returns the status of the server at one address, whichever cluster it belongs to.
 func (a *App) ServerStatus(ctx context.Context, address string) (*apiv1.ServerStatusResponse, error) {
-	_, files := a.Endpoints()
-	c, err := lookupclient.Open(lookupclient.Config{Servers: []string{address}, ServersOnly: true, Attempts: 1, TLS: files, CRLFile: a.CRLFile, Dial: a.Dial})
+	c, err := a.openServer(address, "")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = c.Close() }()
 	return apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, &apiv1.ServerStatusRequest{})
+}
+
+// ClusterStatusAt is like [ClusterStatus], but calls only the server at one address.
+func (a *App) ClusterStatusAt(ctx context.Context, address string) (*apiv1.StatusResponse, error) {
+	c, err := a.openServer(address, a.cluster)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = c.Close() }()
+	return ClusterStatus(ctx, c, a.Timeout)
+}
+
+// openServer returns a client that makes one attempt at one address. cluster may be empty.
+func (a *App) openServer(address, cluster string) (*lookupclient.Client, error) {
+	_, files := a.Endpoints()
+	return lookupclient.Open(lookupclient.Config{
+		Servers: []string{address}, ServersOnly: true, Attempts: 1, Cluster: cluster, TLS: files, CRLFile: a.CRLFile, Dial: a.Dial,
+	})
 }
 
 // withClient completes config from the flags, calls f with such a client, and closes it.

@@ -47,6 +47,8 @@ func (s *clusterService) Status(ctx context.Context, _ *apiv1.StatusRequest) (*a
 	}
 	settled, pending := v.Count()
 	servers, reported, reports := s.serverInfos(ctx, t.Group, v, apiv1.Role_LEADER)
+	// The checks commit entries. If they ran earlier, the servers would report different indexes.
+	readiness := s.checkReadiness(ctx, servers)
 	resp := &apiv1.StatusResponse{
 		Cluster: s.Backend.Cluster(), Leader: s.Backend.Self().Name, Term: t.Driver.Tenure().Term,
 		Settled: uint64(settled), Pending: uint64(pending), Servers: servers, Read: s.ReadInfo(ctx, v),
@@ -62,7 +64,7 @@ func (s *clusterService) Status(ctx context.Context, _ *apiv1.StatusRequest) (*a
 			resp.MembersDraining++
 		}
 	}
-	resp.Healthy, resp.Problems = assessHealth(resp.Servers, t.Group.Servers())
+	resp.Healthy, resp.Problems = assessHealth(resp.Servers, readiness)
 	resp.Problems = append(resp.Problems, reported...)
 	resp.Generation = new(uint32(v.Cluster.Generation))
 	caller := access.CallerOf(ctx)
@@ -149,34 +151,6 @@ func dialCause(err error) string {
 		message = strings.TrimPrefix(cause, "transport: Error while dialing: ")
 	}
 	return strings.ToValidUTF8(message, "?")
-}
-
-// assessHealth reports whether a majority of the voters is reachable, and lists any problems.
-func assessHealth(list []*apiv1.ServerInfo, servers []raftgroup.Server) (healthy bool, problems []string) {
-	voters, up := 0, 0
-	for _, x := range servers {
-		if x.Voter {
-			voters++
-		}
-	}
-	digests := map[uint64]*apiv1.ServerInfo{}
-	for _, x := range list {
-		if !x.Reachable {
-			problems = append(problems, fmt.Sprintf("%s is not reachable from the leader", x.Name))
-			continue
-		}
-		if x.Role != apiv1.Role_NONVOTER {
-			up++
-		}
-		if x.RaftAddress == "" {
-			problems = append(problems, fmt.Sprintf("%s has not registered its addresses yet", x.Name))
-		}
-		if other := digests[x.Index]; other != nil && other.Digest != x.Digest {
-			problems = append(problems, fmt.Sprintf("%s and %s have different states at index %d: %s and %s", other.Name, x.Name, x.Index, other.Digest, x.Digest))
-		}
-		digests[x.Index] = x
-	}
-	return up > voters/2, problems
 }
 
 // ServerStatus returns the status of this server.

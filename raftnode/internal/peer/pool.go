@@ -3,7 +3,7 @@
 //
 // [Pool] is the client side: it keeps connections to the other servers, replaces stalled ones, and
 // probes for a quorum. [Service] is the server side of peer.proto: read indexes, read leases,
-// progress, registration and failover. [TLSNetwork] adds mutual TLS to the Raft port.
+// progress, readiness, registration and failover. [TLSNetwork] adds mutual TLS to the Raft port.
 package peer
 
 import (

@@ -55,6 +55,8 @@ type Service struct {
 	Membership *membership.Manager
 	// Report returns this server's part of the cluster's warnings.
 	Report func() *peerv1.Report
+	// Ready returns the first check of /readyz that fails, or nil.
+	Ready func(context.Context) error
 	// Keys holds the TLS files. It is nil without TLS.
 	Keys *mtls.Keys
 	// GrantLeases enables read leases.

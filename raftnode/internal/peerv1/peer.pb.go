@@ -570,6 +570,105 @@ func (x *RequestCount) GetCount() uint64 {
 	return 0
 }
 
+type ReadinessRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The voters that the server must be able to call.
+	Voters        []string `protobuf:"bytes,1,rep,name=voters,proto3" json:"voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadinessRequest) Reset() {
+	*x = ReadinessRequest{}
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadinessRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadinessRequest) ProtoMessage() {}
+
+func (x *ReadinessRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadinessRequest.ProtoReflect.Descriptor instead.
+func (*ReadinessRequest) Descriptor() ([]byte, []int) {
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ReadinessRequest) GetVoters() []string {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
+type ReadinessResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first check that fails, with its cause. Empty if the server is ready.
+	Failure string `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	// Those of the requested voters that do not respond to this server.
+	UnreachableVoters []string `protobuf:"bytes,2,rep,name=unreachable_voters,json=unreachableVoters,proto3" json:"unreachable_voters,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *ReadinessResponse) Reset() {
+	*x = ReadinessResponse{}
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadinessResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadinessResponse) ProtoMessage() {}
+
+func (x *ReadinessResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadinessResponse.ProtoReflect.Descriptor instead.
+func (*ReadinessResponse) Descriptor() ([]byte, []int) {
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ReadinessResponse) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+func (x *ReadinessResponse) GetUnreachableVoters() []string {
+	if x != nil {
+		return x.UnreachableVoters
+	}
+	return nil
+}
+
 type RegisterRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -587,7 +686,7 @@ type RegisterRequest struct {
 
 func (x *RegisterRequest) Reset() {
 	*x = RegisterRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -599,7 +698,7 @@ func (x *RegisterRequest) String() string {
 func (*RegisterRequest) ProtoMessage() {}
 
 func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[8]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -612,7 +711,7 @@ func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterRequest.ProtoReflect.Descriptor instead.
 func (*RegisterRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{8}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RegisterRequest) GetName() string {
@@ -679,7 +778,7 @@ type RegisterResponse struct {
 
 func (x *RegisterResponse) Reset() {
 	*x = RegisterResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +790,7 @@ func (x *RegisterResponse) String() string {
 func (*RegisterResponse) ProtoMessage() {}
 
 func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[9]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +803,7 @@ func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterResponse.ProtoReflect.Descriptor instead.
 func (*RegisterResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{9}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 type LeaseRequest struct {
@@ -721,7 +820,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +832,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[10]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +845,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{10}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LeaseRequest) GetHolder() uint64 {
@@ -795,7 +894,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +906,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[11]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +919,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{11}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LeaseResponse) GetNonce() uint64 {
@@ -875,7 +974,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +986,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[12]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +999,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{12}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AckRequest) GetHolder() uint64 {
@@ -925,7 +1024,7 @@ type AckResponse struct {
 
 func (x *AckResponse) Reset() {
 	*x = AckResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1036,7 @@ func (x *AckResponse) String() string {
 func (*AckResponse) ProtoMessage() {}
 
 func (x *AckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[13]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1049,7 @@ func (x *AckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckResponse.ProtoReflect.Descriptor instead.
 func (*AckResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{13}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 type OpinionRequest struct {
@@ -963,7 +1062,7 @@ type OpinionRequest struct {
 
 func (x *OpinionRequest) Reset() {
 	*x = OpinionRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1074,7 @@ func (x *OpinionRequest) String() string {
 func (*OpinionRequest) ProtoMessage() {}
 
 func (x *OpinionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[14]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1087,7 @@ func (x *OpinionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpinionRequest.ProtoReflect.Descriptor instead.
 func (*OpinionRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{14}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OpinionRequest) GetTerm() uint64 {
@@ -1014,7 +1113,7 @@ type OpinionResponse struct {
 
 func (x *OpinionResponse) Reset() {
 	*x = OpinionResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1125,7 @@ func (x *OpinionResponse) String() string {
 func (*OpinionResponse) ProtoMessage() {}
 
 func (x *OpinionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[15]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1138,7 @@ func (x *OpinionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpinionResponse.ProtoReflect.Descriptor instead.
 func (*OpinionResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{15}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *OpinionResponse) GetSuspects() bool {
@@ -1085,7 +1184,7 @@ type TestLeaderRequest struct {
 
 func (x *TestLeaderRequest) Reset() {
 	*x = TestLeaderRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1196,7 @@ func (x *TestLeaderRequest) String() string {
 func (*TestLeaderRequest) ProtoMessage() {}
 
 func (x *TestLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[16]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1209,7 @@ func (x *TestLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TestLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{16}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 type TestLeaderResponse struct {
@@ -1123,7 +1222,7 @@ type TestLeaderResponse struct {
 
 func (x *TestLeaderResponse) Reset() {
 	*x = TestLeaderResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1234,7 @@ func (x *TestLeaderResponse) String() string {
 func (*TestLeaderResponse) ProtoMessage() {}
 
 func (x *TestLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[17]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1247,7 @@ func (x *TestLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TestLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{17}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TestLeaderResponse) GetStalled() uint64 {
@@ -1166,7 +1265,7 @@ type ProbeDiskRequest struct {
 
 func (x *ProbeDiskRequest) Reset() {
 	*x = ProbeDiskRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1277,7 @@ func (x *ProbeDiskRequest) String() string {
 func (*ProbeDiskRequest) ProtoMessage() {}
 
 func (x *ProbeDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[18]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1290,7 @@ func (x *ProbeDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeDiskRequest.ProtoReflect.Descriptor instead.
 func (*ProbeDiskRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{18}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 type ProbeDiskResponse struct {
@@ -1202,7 +1301,7 @@ type ProbeDiskResponse struct {
 
 func (x *ProbeDiskResponse) Reset() {
 	*x = ProbeDiskResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1313,7 @@ func (x *ProbeDiskResponse) String() string {
 func (*ProbeDiskResponse) ProtoMessage() {}
 
 func (x *ProbeDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[19]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1326,7 @@ func (x *ProbeDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeDiskResponse.ProtoReflect.Descriptor instead.
 func (*ProbeDiskResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{19}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 type RevocationsRequest struct {
@@ -1240,7 +1339,7 @@ type RevocationsRequest struct {
 
 func (x *RevocationsRequest) Reset() {
 	*x = RevocationsRequest{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[20]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1351,7 @@ func (x *RevocationsRequest) String() string {
 func (*RevocationsRequest) ProtoMessage() {}
 
 func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[20]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1364,7 @@ func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsRequest.ProtoReflect.Descriptor instead.
 func (*RevocationsRequest) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{20}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RevocationsRequest) GetDigest() string {
@@ -1286,7 +1385,7 @@ type RevocationsResponse struct {
 
 func (x *RevocationsResponse) Reset() {
 	*x = RevocationsResponse{}
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[21]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1397,7 @@ func (x *RevocationsResponse) String() string {
 func (*RevocationsResponse) ProtoMessage() {}
 
 func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[21]
+	mi := &file_raftnode_internal_peerv1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1410,7 @@ func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsResponse.ProtoReflect.Descriptor instead.
 func (*RevocationsResponse) Descriptor() ([]byte, []int) {
-	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{21}
+	return file_raftnode_internal_peerv1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RevocationsResponse) GetDigest() string {
@@ -1378,7 +1477,12 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x14\n" +
-	"\x05count\x18\x04 \x01(\x04R\x05count\"\x8d\x02\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\"*\n" +
+	"\x10ReadinessRequest\x12\x16\n" +
+	"\x06voters\x18\x01 \x03(\tR\x06voters\"\\\n" +
+	"\x11ReadinessResponse\x12\x18\n" +
+	"\afailure\x18\x01 \x01(\tR\afailure\x12-\n" +
+	"\x12unreachable_voters\x18\x02 \x03(\tR\x11unreachableVoters\"\x8d\x02\n" +
 	"\x0fRegisterRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12!\n" +
@@ -1426,10 +1530,11 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\"C\n" +
 	"\x13RevocationsResponse\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
-	"\x05lists\x18\x02 \x03(\fR\x05lists2\xb5\x05\n" +
+	"\x05lists\x18\x02 \x03(\fR\x05lists2\x85\x06\n" +
 	"\x04Peer\x12N\n" +
 	"\tReadIndex\x12\x1f.berth.peer.v1.ReadIndexRequest\x1a .berth.peer.v1.ReadIndexResponse\x12K\n" +
-	"\bProgress\x12\x1e.berth.peer.v1.ProgressRequest\x1a\x1f.berth.peer.v1.ProgressResponse\x12B\n" +
+	"\bProgress\x12\x1e.berth.peer.v1.ProgressRequest\x1a\x1f.berth.peer.v1.ProgressResponse\x12N\n" +
+	"\tReadiness\x12\x1f.berth.peer.v1.ReadinessRequest\x1a .berth.peer.v1.ReadinessResponse\x12B\n" +
 	"\x05Lease\x12\x1b.berth.peer.v1.LeaseRequest\x1a\x1c.berth.peer.v1.LeaseResponse\x12<\n" +
 	"\x03Ack\x12\x19.berth.peer.v1.AckRequest\x1a\x1a.berth.peer.v1.AckResponse\x12K\n" +
 	"\bRegister\x12\x1e.berth.peer.v1.RegisterRequest\x1a\x1f.berth.peer.v1.RegisterResponse\x12H\n" +
@@ -1451,7 +1556,7 @@ func file_raftnode_internal_peerv1_peer_proto_rawDescGZIP() []byte {
 	return file_raftnode_internal_peerv1_peer_proto_rawDescData
 }
 
-var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_raftnode_internal_peerv1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_raftnode_internal_peerv1_peer_proto_goTypes = []any{
 	(*ReadIndexRequest)(nil),    // 0: berth.peer.v1.ReadIndexRequest
 	(*ReadIndexResponse)(nil),   // 1: berth.peer.v1.ReadIndexResponse
@@ -1461,48 +1566,52 @@ var file_raftnode_internal_peerv1_peer_proto_goTypes = []any{
 	(*CallerRate)(nil),          // 5: berth.peer.v1.CallerRate
 	(*Expiry)(nil),              // 6: berth.peer.v1.Expiry
 	(*RequestCount)(nil),        // 7: berth.peer.v1.RequestCount
-	(*RegisterRequest)(nil),     // 8: berth.peer.v1.RegisterRequest
-	(*RegisterResponse)(nil),    // 9: berth.peer.v1.RegisterResponse
-	(*LeaseRequest)(nil),        // 10: berth.peer.v1.LeaseRequest
-	(*LeaseResponse)(nil),       // 11: berth.peer.v1.LeaseResponse
-	(*AckRequest)(nil),          // 12: berth.peer.v1.AckRequest
-	(*AckResponse)(nil),         // 13: berth.peer.v1.AckResponse
-	(*OpinionRequest)(nil),      // 14: berth.peer.v1.OpinionRequest
-	(*OpinionResponse)(nil),     // 15: berth.peer.v1.OpinionResponse
-	(*TestLeaderRequest)(nil),   // 16: berth.peer.v1.TestLeaderRequest
-	(*TestLeaderResponse)(nil),  // 17: berth.peer.v1.TestLeaderResponse
-	(*ProbeDiskRequest)(nil),    // 18: berth.peer.v1.ProbeDiskRequest
-	(*ProbeDiskResponse)(nil),   // 19: berth.peer.v1.ProbeDiskResponse
-	(*RevocationsRequest)(nil),  // 20: berth.peer.v1.RevocationsRequest
-	(*RevocationsResponse)(nil), // 21: berth.peer.v1.RevocationsResponse
-	nil,                         // 22: berth.peer.v1.Report.SettingsEntry
+	(*ReadinessRequest)(nil),    // 8: berth.peer.v1.ReadinessRequest
+	(*ReadinessResponse)(nil),   // 9: berth.peer.v1.ReadinessResponse
+	(*RegisterRequest)(nil),     // 10: berth.peer.v1.RegisterRequest
+	(*RegisterResponse)(nil),    // 11: berth.peer.v1.RegisterResponse
+	(*LeaseRequest)(nil),        // 12: berth.peer.v1.LeaseRequest
+	(*LeaseResponse)(nil),       // 13: berth.peer.v1.LeaseResponse
+	(*AckRequest)(nil),          // 14: berth.peer.v1.AckRequest
+	(*AckResponse)(nil),         // 15: berth.peer.v1.AckResponse
+	(*OpinionRequest)(nil),      // 16: berth.peer.v1.OpinionRequest
+	(*OpinionResponse)(nil),     // 17: berth.peer.v1.OpinionResponse
+	(*TestLeaderRequest)(nil),   // 18: berth.peer.v1.TestLeaderRequest
+	(*TestLeaderResponse)(nil),  // 19: berth.peer.v1.TestLeaderResponse
+	(*ProbeDiskRequest)(nil),    // 20: berth.peer.v1.ProbeDiskRequest
+	(*ProbeDiskResponse)(nil),   // 21: berth.peer.v1.ProbeDiskResponse
+	(*RevocationsRequest)(nil),  // 22: berth.peer.v1.RevocationsRequest
+	(*RevocationsResponse)(nil), // 23: berth.peer.v1.RevocationsResponse
+	nil,                         // 24: berth.peer.v1.Report.SettingsEntry
 }
 var file_raftnode_internal_peerv1_peer_proto_depIdxs = []int32{
 	4,  // 0: berth.peer.v1.ProgressResponse.report:type_name -> berth.peer.v1.Report
 	7,  // 1: berth.peer.v1.Report.requests:type_name -> berth.peer.v1.RequestCount
-	22, // 2: berth.peer.v1.Report.settings:type_name -> berth.peer.v1.Report.SettingsEntry
+	24, // 2: berth.peer.v1.Report.settings:type_name -> berth.peer.v1.Report.SettingsEntry
 	6,  // 3: berth.peer.v1.Report.expiries:type_name -> berth.peer.v1.Expiry
 	5,  // 4: berth.peer.v1.Report.callers:type_name -> berth.peer.v1.CallerRate
 	0,  // 5: berth.peer.v1.Peer.ReadIndex:input_type -> berth.peer.v1.ReadIndexRequest
 	2,  // 6: berth.peer.v1.Peer.Progress:input_type -> berth.peer.v1.ProgressRequest
-	10, // 7: berth.peer.v1.Peer.Lease:input_type -> berth.peer.v1.LeaseRequest
-	12, // 8: berth.peer.v1.Peer.Ack:input_type -> berth.peer.v1.AckRequest
-	8,  // 9: berth.peer.v1.Peer.Register:input_type -> berth.peer.v1.RegisterRequest
-	14, // 10: berth.peer.v1.Peer.Opinion:input_type -> berth.peer.v1.OpinionRequest
-	16, // 11: berth.peer.v1.Peer.TestLeader:input_type -> berth.peer.v1.TestLeaderRequest
-	18, // 12: berth.peer.v1.Peer.ProbeDisk:input_type -> berth.peer.v1.ProbeDiskRequest
-	20, // 13: berth.peer.v1.Peer.Revocations:input_type -> berth.peer.v1.RevocationsRequest
-	1,  // 14: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
-	3,  // 15: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
-	11, // 16: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
-	13, // 17: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
-	9,  // 18: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
-	15, // 19: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
-	17, // 20: berth.peer.v1.Peer.TestLeader:output_type -> berth.peer.v1.TestLeaderResponse
-	19, // 21: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
-	21, // 22: berth.peer.v1.Peer.Revocations:output_type -> berth.peer.v1.RevocationsResponse
-	14, // [14:23] is the sub-list for method output_type
-	5,  // [5:14] is the sub-list for method input_type
+	8,  // 7: berth.peer.v1.Peer.Readiness:input_type -> berth.peer.v1.ReadinessRequest
+	12, // 8: berth.peer.v1.Peer.Lease:input_type -> berth.peer.v1.LeaseRequest
+	14, // 9: berth.peer.v1.Peer.Ack:input_type -> berth.peer.v1.AckRequest
+	10, // 10: berth.peer.v1.Peer.Register:input_type -> berth.peer.v1.RegisterRequest
+	16, // 11: berth.peer.v1.Peer.Opinion:input_type -> berth.peer.v1.OpinionRequest
+	18, // 12: berth.peer.v1.Peer.TestLeader:input_type -> berth.peer.v1.TestLeaderRequest
+	20, // 13: berth.peer.v1.Peer.ProbeDisk:input_type -> berth.peer.v1.ProbeDiskRequest
+	22, // 14: berth.peer.v1.Peer.Revocations:input_type -> berth.peer.v1.RevocationsRequest
+	1,  // 15: berth.peer.v1.Peer.ReadIndex:output_type -> berth.peer.v1.ReadIndexResponse
+	3,  // 16: berth.peer.v1.Peer.Progress:output_type -> berth.peer.v1.ProgressResponse
+	9,  // 17: berth.peer.v1.Peer.Readiness:output_type -> berth.peer.v1.ReadinessResponse
+	13, // 18: berth.peer.v1.Peer.Lease:output_type -> berth.peer.v1.LeaseResponse
+	15, // 19: berth.peer.v1.Peer.Ack:output_type -> berth.peer.v1.AckResponse
+	11, // 20: berth.peer.v1.Peer.Register:output_type -> berth.peer.v1.RegisterResponse
+	17, // 21: berth.peer.v1.Peer.Opinion:output_type -> berth.peer.v1.OpinionResponse
+	19, // 22: berth.peer.v1.Peer.TestLeader:output_type -> berth.peer.v1.TestLeaderResponse
+	21, // 23: berth.peer.v1.Peer.ProbeDisk:output_type -> berth.peer.v1.ProbeDiskResponse
+	23, // 24: berth.peer.v1.Peer.Revocations:output_type -> berth.peer.v1.RevocationsResponse
+	15, // [15:25] is the sub-list for method output_type
+	5,  // [5:15] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
@@ -1519,7 +1628,7 @@ func file_raftnode_internal_peerv1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftnode_internal_peerv1_peer_proto_rawDesc), len(file_raftnode_internal_peerv1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

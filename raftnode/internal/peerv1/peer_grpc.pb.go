@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Peer_ReadIndex_FullMethodName   = "/berth.peer.v1.Peer/ReadIndex"
 	Peer_Progress_FullMethodName    = "/berth.peer.v1.Peer/Progress"
+	Peer_Readiness_FullMethodName   = "/berth.peer.v1.Peer/Readiness"
 	Peer_Lease_FullMethodName       = "/berth.peer.v1.Peer/Lease"
 	Peer_Ack_FullMethodName         = "/berth.peer.v1.Peer/Ack"
 	Peer_Register_FullMethodName    = "/berth.peer.v1.Peer/Register"
@@ -41,6 +42,8 @@ type PeerClient interface {
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
 	// Progress describes the state that a server has published.
 	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
+	// Readiness runs the checks of a server's /readyz, and tests its connections to the other voters.
+	Readiness(ctx context.Context, in *ReadinessRequest, opts ...grpc.CallOption) (*ReadinessResponse, error)
 	// Lease requests a read lease from the leader.
 	Lease(ctx context.Context, in *LeaseRequest, opts ...grpc.CallOption) (*LeaseResponse, error)
 	// Ack reports a lease holder's published index to the leader, after it has published a removal.
@@ -79,6 +82,16 @@ func (c *peerClient) Progress(ctx context.Context, in *ProgressRequest, opts ...
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProgressResponse)
 	err := c.cc.Invoke(ctx, Peer_Progress_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) Readiness(ctx context.Context, in *ReadinessRequest, opts ...grpc.CallOption) (*ReadinessResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadinessResponse)
+	err := c.cc.Invoke(ctx, Peer_Readiness_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -164,6 +177,8 @@ type PeerServer interface {
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
 	// Progress describes the state that a server has published.
 	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
+	// Readiness runs the checks of a server's /readyz, and tests its connections to the other voters.
+	Readiness(context.Context, *ReadinessRequest) (*ReadinessResponse, error)
 	// Lease requests a read lease from the leader.
 	Lease(context.Context, *LeaseRequest) (*LeaseResponse, error)
 	// Ack reports a lease holder's published index to the leader, after it has published a removal.
@@ -193,6 +208,9 @@ func (UnimplementedPeerServer) ReadIndex(context.Context, *ReadIndexRequest) (*R
 }
 func (UnimplementedPeerServer) Progress(context.Context, *ProgressRequest) (*ProgressResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Progress not implemented")
+}
+func (UnimplementedPeerServer) Readiness(context.Context, *ReadinessRequest) (*ReadinessResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Readiness not implemented")
 }
 func (UnimplementedPeerServer) Lease(context.Context, *LeaseRequest) (*LeaseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Lease not implemented")
@@ -268,6 +286,24 @@ func _Peer_Progress_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PeerServer).Progress(ctx, req.(*ProgressRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_Readiness_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadinessRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Readiness(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Readiness_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Readiness(ctx, req.(*ReadinessRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -412,6 +448,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Progress",
 			Handler:    _Peer_Progress_Handler,
+		},
+		{
+			MethodName: "Readiness",
+			Handler:    _Peer_Readiness_Handler,
 		},
 		{
 			MethodName: "Lease",

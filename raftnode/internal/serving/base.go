@@ -20,6 +20,8 @@ type Base struct {
 	Saved *snapshot.View
 	// Problems returns what keeps the server from forming or joining its cluster. It may be nil.
 	Problems func() []string
+	// Ready returns the first check of /readyz that fails, or nil. It is nil if Saved is set.
+	Ready func(context.Context) error
 	// Tracer creates spans for the waits within a call. It is nil if tracing is off.
 	Tracer trace.Tracer
 	// Stopping is closed when the server stops. That ends member streams and watches.
@@ -104,7 +106,8 @@ func (s *Base) ReadError(ctx context.Context, err error) error {
 }
 
 // NotTakenIn explains why a server that is waiting to be added knows no peer and no leader.
-const NotTakenIn = "this server has not been added to the cluster yet: the cluster's first server is not the leader, or was restored and is waiting for the previous cluster's leases to expire"
+const NotTakenIn = "this server has not been added to the cluster yet: the leader cannot reach its Raft port, " +
+	"or the cluster's first server is not the leader, or was restored and is waiting for the previous cluster's leases to expire"
 
 // NoLeader returns the error for a call that timed out without a leader: NO_QUORUM if a majority is
 // unreachable, and otherwise NO_LEADER.

@@ -1,0 +1,47 @@
+package api
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/serving"
+)
+
+// failingPeers is the Backend of s1, whose calls to other servers all fail with one code.
+type failingPeers struct {
+	serving.Backend
+	grpc.ClientConnInterface
+	code codes.Code
+}
+
+func (failingPeers) Self() serving.Self { return serving.Self{Name: "s1"} }
+
+func (p failingPeers) Peer(string) (grpc.ClientConnInterface, error) { return p, nil }
+
+func (p failingPeers) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
+	return status.Error(p.code, "failed")
+}
+
+// A follower has reported its progress, but not its readiness. Only its age excuses that.
+func TestHealth_ReadinessCallFails(t *testing.T) {
+	list := []*apiv1.ServerInfo{
+		{Name: "s1", Role: apiv1.Role_LEADER, Reachable: true, RaftAddress: "s1:7421"},
+		{Name: "s2", Role: apiv1.Role_FOLLOWER, Reachable: true, RaftAddress: "s2:7421"},
+	}
+	for code, want := range map[codes.Code]string{
+		codes.Unimplemented:    "",
+		codes.DeadlineExceeded: "s2 is not ready: the result of its checks did not arrive: failed",
+	} {
+		s := clusterService{Base: &serving.Base{Backend: failingPeers{code: code}, Ready: func(context.Context) error { return nil }}}
+		healthy, problems := assessHealth(list, s.checkReadiness(t.Context(), list))
+		if got := strings.Join(problems, "; "); !healthy || got != want {
+			t.Errorf("%v: got healthy = %t and the problems %q, want true and %q", code, healthy, got, want)
+		}
+	}
+}
