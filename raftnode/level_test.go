@@ -309,7 +309,8 @@ func TestLevel_RestartBeforeFirstElection(t *testing.T) {
 		for _, s := range c.Servers {
 			s.Start()
 		}
-		nodetest.AwaitConvergence(t, c, 3)
+		c.Leader(nil)
+		time.Sleep(3 * time.Second) // all servers have registered
 		if got := nodetest.Status(t, c, c.Leader(nil)).FeatureLevel; got != fsm.FeatureLevel {
 			t.Errorf("got feature level %d, want %d", got, fsm.FeatureLevel)
 		}

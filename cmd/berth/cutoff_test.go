@@ -52,7 +52,7 @@ func TestCommands_OneServerCutOff(t *testing.T) {
 	})
 }
 
-// The command knows only the partitioned server, whose NO_QUORUM says nothing about the others.
+// The command has only the partitioned server's address. Its NO_QUORUM does not apply to the others.
 func TestCommands_OnlyCutOffServerIsGiven(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 3, nil)
