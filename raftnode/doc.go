@@ -25,9 +25,8 @@
 // migrated, or saved and resumed. The server then trusts a read lease that has expired, and may
 // return outdated lookups. If that can happen, set [Config.NoReadLeases] on all servers.
 //
-// A program that imports this package must stay on github.com/hashicorp/raft-boltdb/v2 v2.3.0.
-// v2.3.1 imports github.com/hashicorp/go-metrics/compat, which does not exist in the go-metrics
-// v0.7.0 that hashicorp/raft requires.
+// This package is tested with the github.com/hashicorp/raft that its go.mod requires. That version does
+// not build with github.com/hashicorp/go-metrics v0.7.0: see docs/go-client.md#dependencies.
 //
 // # Reused addresses
 //
@@ -66,6 +65,9 @@
 //	internal/serving        what the API's handlers share: views, the leader, time budgets
 //	internal/requestlimit   size checks before decoding, request memory
 //	internal/forward        running a call on the leader
+//	internal/leaderwait     the queue of calls that wait for a leader
+//	internal/stoplog        how placements ended, on disk
+//	internal/waitgraph      cycles among the calls that members report
 //	internal/admission      fair shares of the leader, the placement quota
 //	internal/memberstream   a member's stream, its reports and its relay
 //	internal/pipeline       many calls on one stream

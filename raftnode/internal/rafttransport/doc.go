@@ -7,7 +7,7 @@
 // withholds the vote of a server that may have lost its disk.
 //
 // Each item below states a defect and then its workaround. Numbers are issues of hashicorp/raft.
-// Packages group and storage list the other defects.
+// Packages raftgroup and storage list the other defects.
 //
 // # Defects in replication
 //
