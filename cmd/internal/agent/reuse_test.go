@@ -363,7 +363,7 @@ func TestUpstreamClose(t *testing.T) {
 	}
 }
 
-func TestServiceProxy_PostsReuseOnlyThread(t *testing.T) {
+func TestServiceProxy_IdleConnectionsDoNotDelayPosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		thread := make(chan struct{}, 1)
 		p := newPipeProxy(t, func(conn net.Conn) {

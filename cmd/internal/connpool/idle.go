@@ -38,16 +38,14 @@ func (p *Pool) recordCheck(c *conn, idle time.Duration, err error) {
 	switch {
 	case c.rest == forever:
 	case err == nil:
-		p.keptIdle = max(p.keptIdle, idle)
+		p.keepsIdle = p.keepsIdle || idle > 0
 		p.restWasClean = p.restWasClean || c.rest > 0
 	case errors.Is(err, errStrayBytes): // a bug that will recur
 		if !p.disabled.Swap(true) {
 			p.OnStrayBytes(err)
 		}
-	case idle < 2*shortIdle, p.keptIdle == 0: // it may close right after a response, so after a check
+	case idle < 2*shortIdle, !p.keepsIdle: // it may close right after a response, so after a check
 		p.pausedUntil = time.Now().Add(reusePause)
-	default:
-		p.keptIdle = min(p.keptIdle, shortIdle)
 	}
 }
 
@@ -58,22 +56,26 @@ func (p *Pool) check(c *conn) bool {
 	return err == nil
 }
 
-// pop removes the most recent idle connection that a request may use. If the service closes it just as
-// the request is sent, only a repeatable request survives. So any other needs a connection that has
-// been idle for less time than the service is known to allow.
-func (p *Pool) pop(repeatable bool) *conn {
+// pop removes the most recent idle connection, and reports whether a request may use it. If not, the
+// caller must close it, because the service needs its thread for the request's new connection.
+//
+// A service may close an idle connection at any time: after its keep-alive timeout, or when work that
+// followed the last response fails. Only a repeatable request survives that, so any other gets only a
+// connection that has just been used.
+func (p *Pool) pop(repeatable bool) (_ *conn, usable bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	safeIdle := max(shortIdle, min(p.keptIdle-stallTime/2, idleTimeout*3/4))
+	crowded := now.Before(p.crowdedUntil)
 	for i := len(p.idle) - 1; i >= 0 && p.reuses(now); i-- {
 		c := p.idle[i]
-		if isSafe := repeatable || now.Sub(c.lastRead) < safeIdle; isSafe && !c.restsAt(now) {
+		usable = repeatable || now.Sub(c.lastRead) < shortIdle
+		if (usable || crowded) && !c.restsAt(now) {
 			p.idle = slices.Delete(p.idle, i, i+1)
-			return c
+			return c, usable
 		}
 	}
-	return nil
+	return nil, false
 }
 
 // put adds c to the idle connections, or returns false.

@@ -37,8 +37,8 @@ type Pool struct {
 	sweeper      *time.Timer
 	nextSweep    time.Time
 	pausedUntil  time.Time
-	keptIdle     time.Duration // how long the service is known to leave a connection open
-	restWasClean bool          // a connection has rested, and got no body
+	keepsIdle    bool // the service has left an idle connection open
+	restWasClean bool // a connection has rested, and got no body
 	backlog      backlog
 	unread       map[net.Conn]time.Time // new connections, and by when the service should read each
 	crowdedUntil time.Time
@@ -52,10 +52,10 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	c := p.pop(repeatable || req.Close)
+	c, usable := p.pop(repeatable || req.Close)
 	// A service that closes with unread data loses what it has not sent. A new connection has no
 	// delayed acknowledgments that hold a response back.
-	if c != nil && (!p.check(c) || req.Close) {
+	if c != nil && (!p.check(c) || req.Close || !usable) {
 		c.retire()
 	} else if c != nil {
 		idle := time.Since(c.lastRead)

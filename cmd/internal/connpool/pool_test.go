@@ -265,25 +265,43 @@ func TestPool_LegalCloseCostsOneConnection(t *testing.T) {
 }
 
 func TestPool_ReusesAtOrdinaryRates(t *testing.T) {
-	for _, method := range []string{"GET", "POST"} {
-		for _, head := range []string{"200 OK\r\nContent-Length: 0", "204 X"} {
-			synctest.Test(t, func(t *testing.T) {
-				p := newRespondingPool(func(w io.Writer, _ int64) { _, _ = io.WriteString(w, "HTTP/1.1 "+head+"\r\n\r\n") })
-				defer p.CloseIdleConnections()
-				for i := range 100 {
-					if i == 30 { // by now, the service has shown that it keeps idle connections
-						p.dials.Store(0)
-					}
-					if _, err := p.RoundTrip(httptest.NewRequest(method, "/", nil)); err != nil {
-						t.Fatal(err)
-					}
-					time.Sleep(50 * time.Millisecond)
+	for _, head := range []string{"200 OK\r\nContent-Length: 0", "204 X"} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newRespondingPool(func(w io.Writer, _ int64) { _, _ = io.WriteString(w, "HTTP/1.1 "+head+"\r\n\r\n") })
+			defer p.CloseIdleConnections()
+			for i := range 100 {
+				if i == 30 { // by now, there are enough connections for some to rest
+					p.dials.Store(0)
 				}
-				if got := p.dials.Load(); got != 0 {
-					t.Errorf("%s with %q: got %d new connections, want none", method, head, got)
-				}
-			})
-		}
+				p.get()
+				time.Sleep(50 * time.Millisecond)
+			}
+			if got := p.dials.Load(); got != 0 {
+				t.Errorf("%q: got %d new connections, want none", head, got)
+			}
+		})
+	}
+}
+
+// However long a service has kept its connections so far, it may close the next one during a request.
+func TestPool_PostGetsOnlyJustUsedConnection(t *testing.T) {
+	for idle, wantDials := range map[time.Duration]int64{19 * time.Millisecond: 0, 20 * time.Millisecond: 1, 700 * time.Millisecond: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newRespondingPool(func(w io.Writer, _ int64) { _, _ = io.WriteString(w, okResponse) })
+			defer p.CloseIdleConnections()
+			p.get()
+			time.Sleep(900 * time.Millisecond)
+			p.get()
+			time.Sleep(idle)
+			resp, err := p.RoundTrip(httptest.NewRequest("POST", "/", nil))
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _ = io.Copy(io.Discard, resp.Body)
+			if got := p.dials.Load() - 1; got != wantDials {
+				t.Errorf("after %v: got %d new connections, want %d", idle, got, wantDials)
+			}
+		})
 	}
 }
 
