@@ -67,6 +67,9 @@ type Config struct {
 	LeaveTimeout    time.Duration // likewise
 	ShutdownDelay   time.Duration // from the release of the keys until the ports close
 	RepeatGetAfter  time.Duration // until a GET that blocks a stop moves; zero means never
+
+	// LeaveTimeoutIsSet indicates that the user has set LeaveTimeout, even if to its default.
+	LeaveTimeoutIsSet bool
 }
 
 func invalid(flag string, value any, rule string, args ...any) error {

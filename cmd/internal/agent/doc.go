@@ -8,8 +8,17 @@
 // Package routes finds a request's key, package service runs the processes, and package keys has one
 // record for each key. keys/release.go says why a key is released, and plan.go how long a stop takes.
 //
-// Within the limits of its [StopPlan], an agent that has its lease kills no service that
-// makes progress, and a graceful stop loses no save and fails no request.
+// Within the limits of its [StopPlan], an agent that has its lease kills no service that makes
+// progress. If two wishes conflict, the earlier one wins:
+//
+//  1. No save is lost. It begins within a --leave-timeout that the user has set, and keys that have
+//     only had rejections are saved last.
+//  2. No admitted request fails. The agent admits a request only while it can give it --stop-timeout,
+//     or as much as the first rule leaves.
+//  3. Nobody waits.
+//  4. No CPU is wasted.
+//
+// More time in a setting never gives a step less. Where the agent cannot know, the user declares it.
 //
 // Invariants, each of which has a mutant:
 //   - A1. A request for a key reaches the service only inside [lookupclient.Member.Do].

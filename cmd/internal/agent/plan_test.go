@@ -5,47 +5,190 @@ package agent
 import (
 	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/testseed"
 )
 
-// allowance is how long each step of a stop may take, if the others are quick.
-type allowance struct{ request, saves, exit, forwarded time.Duration }
-
-// releasedAllowances returns those of 0.3.0 and 0.4.0. A timeout is zero if it is not set.
-func releasedAllowances(stop, leave time.Duration, savesOnExit bool) []allowance {
-	s, l := cmp.Or(stop, 10*time.Second), cmp.Or(leave, 30*time.Second)
-	v3 := allowance{request: min(s, l), saves: l, exit: s, forwarded: s}
-	if leave == 0 {
-		l = max(l, 2*s+10*time.Second)
-	}
-	saveStart := min(max(s, l-s), l-min(5*time.Second, l/2))
-	v4 := allowance{request: min(min(s, l/3)+s, saveStart), saves: l, exit: min(s, l), forwarded: min(s, l)}
-	if stop == 0 {
-		v4.request, v4.forwarded = saveStart, l
-		if savesOnExit {
-			v4.exit = max(v4.exit, l-3*time.Second)
-		}
-	}
-	return []allowance{v3, v4}
+// stopFlags are the flags that decide a stop. A timeout is zero if it is not set.
+type stopFlags struct {
+	stop, leave, delay time.Duration
+	hooks              string
 }
 
-func TestStopPlan_NoStepGetsLessThanInARelease(t *testing.T) {
-	timeouts := []time.Duration{0, 1, 2, 5, 9, 10, 11, 15, 20, 29, 30, 31, 60, 600}
-	for _, stop := range timeouts {
-		for _, leave := range timeouts {
-			for _, hooks := range []string{"", "/berth"} {
-				c := Config{Hooks: hooks, StopTimeout: cmp.Or(stop, 10) * time.Second, LeaveTimeout: cmp.Or(leave, 30) * time.Second}
-				p := c.StopPlan()
-				got := allowance{min(p.Serve+p.Requests, p.Save), p.Release, max(p.Step, p.Exit), p.forwardTime(0)}
-				for _, want := range releasedAllowances(stop*time.Second, leave*time.Second, hooks == "") {
-					if got.request < want.request || got.saves < want.saves || got.exit < want.exit || got.forwarded < want.forwarded {
-						t.Errorf("stop %ds, leave %ds, hooks %q: got %+v, want at least %+v", stop, leave, hooks, got, want)
-					}
-				}
+// randomStopFlags prefers the values at which a formula changes.
+func randomStopFlags(random *rand.Rand, longest time.Duration) stopFlags {
+	timeout := func() time.Duration {
+		if random.IntN(4) == 0 {
+			return 10*time.Millisecond + time.Duration(random.Int64N(int64(longest)))
+		}
+		seconds := []time.Duration{0, 0, 0, 1, 5, 8, 9, 10, 11, 15, 20, 25, 29, 30, 31, 60}
+		return seconds[random.IntN(len(seconds))] * time.Second
+	}
+	return stopFlags{stop: timeout(), leave: timeout(), delay: timeout(), hooks: []string{"", "/berth"}[random.IntN(2)]}
+}
+
+func (f stopFlags) String() string {
+	return fmt.Sprintf("stop %v, leave %v, delay %v, hooks %q", f.stop, f.leave, f.delay, f.hooks)
+}
+
+func (f stopFlags) apply(c *Config) {
+	c.StopTimeout = cmp.Or(f.stop, StopTimeoutDefault)
+	c.LeaveTimeout = cmp.Or(f.leave, LeaveTimeoutDefault)
+	c.LeaveTimeoutIsSet = f.leave != 0
+	c.ShutdownDelay = f.delay
+	c.Hooks = f.hooks
+}
+
+func (f stopFlags) plan() StopPlan {
+	var c Config
+	f.apply(&c)
+	return c.StopPlan()
+}
+
+// latestSave returns when the save must have begun with a --leave-timeout. That is when 0.4.0 began
+// it, and users have chosen their grace periods accordingly.
+func (f stopFlags) latestSave() time.Duration {
+	stop := cmp.Or(f.stop, StopTimeoutDefault)
+	due := min(max(stop, f.leave-stop), f.leave-min(5*time.Second, f.leave/2))
+	return min(due+500*time.Millisecond, f.leave)
+}
+
+// allowances returns how long each step may take, if the others are quick.
+func allowances(p StopPlan) map[string]time.Duration {
+	return map[string]time.Duration{
+		"a running request":        min(p.Serve+p.Requests+requestMargin, p.Save),
+		"the last request":         min(p.Requests, p.Save-p.Serve),
+		"a request in a move":      p.Requests,
+		"a deactivate hook":        p.hookLimit(p.Step),
+		"all deactivate hooks":     p.Release,
+		"the exit":                 max(p.Step, p.Exit),
+		"a forwarded request":      p.forwardTime(0),
+		"the wait for a new owner": p.ownerWait(),
+	}
+}
+
+func TestStopPlan_Priorities(t *testing.T) {
+	random := rand.New(rand.NewPCG(testseed.Get(t), 0))
+	for i := 0; i < 20_000 && !t.Failed(); i++ {
+		f := randomStopFlags(random, 10*time.Minute)
+		p, stop := f.plan(), cmp.Or(f.stop, StopTimeoutDefault)
+
+		// No save is lost.
+		if f.leave != 0 && (p.Save > f.latestSave() || p.Save >= f.leave) {
+			t.Errorf("%v: the save begins at %v, want at most %v", f, p.Save, f.latestSave())
+		}
+		if p.Step < stop || p.Release < max(f.leave, p.Save) {
+			t.Errorf("%v: a save gets %v and all get %v, want at least the timeouts", f, p.Step, p.Release)
+		}
+
+		// No admitted request fails.
+		want := stop
+		if f.leave != 0 {
+			want = min(want, f.leave-min(5*time.Second, f.leave/2))
+		}
+		if got := allowances(p)["the last request"]; got < want {
+			t.Errorf("%v: a request that is admitted at %v gets %v, want at least %v", f, p.Serve, got, want)
+		}
+		if p.Serve > 0 && p.Save-p.Serve < stop {
+			t.Errorf("%v: requests are admitted until %v, although the save begins at %v", f, p.Serve, p.Save)
+		}
+	}
+}
+
+func TestStopPlan_MoreTimeNeverGivesLess(t *testing.T) {
+	random := rand.New(rand.NewPCG(testseed.Get(t), 0))
+	for i := 0; i < 20_000 && !t.Failed(); i++ {
+		before := randomStopFlags(random, 10*time.Minute)
+		more := []time.Duration{time.Millisecond, time.Second, time.Minute}[random.IntN(3)]
+		after := before
+		switch random.IntN(3) {
+		case 0:
+			after.stop = cmp.Or(before.stop, StopTimeoutDefault) + more
+		case 1:
+			before.leave = cmp.Or(before.leave, LeaveTimeoutDefault)
+			after.leave = before.leave + more
+		case 2:
+			after.delay += more
+		}
+		old, p := before.plan(), after.plan()
+		wants := allowances(old)
+		// The last request is promised --stop-timeout, and TestStopPlan_Priorities checks that.
+		delete(wants, "the last request")
+		if after.leave != 0 && after.stop != before.stop {
+			// The first priority wins: the sum is fixed, and the save needs more of it.
+			wants["a running request"] = min(wants["a running request"], after.leave-after.stop)
+		}
+		for step, got := range allowances(p) {
+			if got < wants[step] {
+				t.Errorf("%s gets %v with %v, but only %v with %v", step, wants[step], before, got, after)
 			}
+		}
+	}
+}
+
+// An endless request keeps the agent serving, and another arrives that needs all of --stop-timeout.
+func TestStopPlan_RunKeepsPriorities(t *testing.T) {
+	random := rand.New(rand.NewPCG(testseed.Get(t), 0))
+	for i := range 8 {
+		f := randomStopFlags(random, 40*time.Second)
+		f.stop = max(cmp.Or(f.stop, StopTimeoutDefault), time.Second)
+		f.leave = max(cmp.Or(f.leave, LeaveTimeoutDefault), 4*time.Second)
+		endless := []string{"GET /docs/0?", "POST /docs/0?", "POST /lobby?", "POST /docs?id=new&"}[i%4]
+		arrival := time.Duration(random.Int64N(int64(f.latestSave())))
+		t.Run(fmt.Sprint(f, ", ", endless, " and a request at ", arrival), func(t *testing.T) {
+			runLab(t, func(l *lab) {
+				a, other := l.newScriptedAgent("a1"), l.newScriptedAgent("a2")
+				for _, agent := range []*labAgent{a, other} {
+					f.apply(&agent.config)
+					agent.config.ResponseTimeout = time.Hour
+				}
+				a.start().placeKeys(2)
+				other.start()
+				method, path, _ := strings.Cut(endless, " ")
+				go l.request(method, "http://a1:8080"+path+"wait=10m")
+				time.Sleep(100 * time.Millisecond)
+				a.shutDown()
+
+				var requests sync.WaitGroup
+				requests.Go(func() {
+					time.Sleep(arrival + 200*time.Millisecond)
+					other.want(200, "POST", fmt.Sprint("/docs/1?wait=", f.stop))
+				})
+				time.Sleep(f.latestSave() + 200*time.Millisecond)
+				if f.hooks == "" {
+					l.wantCount("a1 SIGTERM", 1)
+				} else {
+					l.wantCount("a1 deactivate", 2)
+				}
+				requests.Wait()
+				a.stop()
+			})
+		})
+	}
+}
+
+func TestStopPlan_Examples(t *testing.T) {
+	const s = time.Second
+	for f, want := range map[stopFlags]string{
+		{}:                            "9.5s 20s",
+		{leave: 30 * s}:               "9.5s 20s",
+		{leave: 70 * s}:               "49.5s 1m0s",
+		{leave: 8 * s}:                "0s 4.5s",
+		{stop: 5 * s}:                 "5s 10.5s",
+		{stop: 11 * s}:                "9.5s 21s",
+		{stop: 25 * s}:                "9.5s 35s",
+		{stop: 25 * s, leave: 30 * s}: "0s 25.5s",
+		{stop: 20 * s, leave: 60 * s}: "19.5s 40s",
+	} {
+		p := f.plan()
+		if got := fmt.Sprint(p.Serve, allowances(p)["a running request"]); got != want {
+			t.Errorf("%v: requests are admitted and cut at %s, want %s", f, got, want)
 		}
 	}
 }
@@ -54,7 +197,7 @@ func TestStopPlan_NoStepGetsLessThanInARelease(t *testing.T) {
 func TestStopPlan_RunFollowsIt(t *testing.T) {
 	for name, edit := range map[string]func(*Config){
 		"defaults":    func(*Config) {},
-		"short leave": func(c *Config) { c.LeaveTimeout = 5 * time.Second },
+		"short leave": func(c *Config) { c.LeaveTimeout, c.LeaveTimeoutIsSet = 5*time.Second, true },
 		"short stop":  func(c *Config) { c.StopTimeout = 2 * time.Second },
 		"long stop":   func(c *Config) { c.StopTimeout = 15 * time.Second },
 		"linger":      func(c *Config) { c.Member.Linger = 3 * time.Second },

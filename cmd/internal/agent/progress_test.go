@@ -284,6 +284,7 @@ func TestProgress_SlowExitIsNotKilled(t *testing.T) {
 			a := l.newAgent("a1")
 			a.config.Hooks, a.exitTime = "", 9800*time.Millisecond
 			a.config.Member.LeaveRate, a.config.LeaveTimeout = rate, timeout
+			a.config.LeaveTimeoutIsSet = true
 			defer l.startPair(a).load(2)()
 			a.stop()
 			time.Sleep(2 * time.Second)

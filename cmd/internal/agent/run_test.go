@@ -120,7 +120,7 @@ func TestRun_Leave(t *testing.T) {
 func TestRun_LeaveTimeout(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a := l.newAgent("a1")
-		a.config.LeaveTimeout = time.Second
+		a.config.LeaveTimeout, a.config.LeaveTimeoutIsSet = time.Second, true
 		a.handle = delay("deactivate", 2*time.Second)
 		a.start().want(200, "PUT", "/docs/1")
 		a.shutDown()

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/keys"
@@ -19,6 +22,8 @@ const (
 	longRequest = time.Second
 	// keyStopTime lets the keys stop and quick requests finish, even if the save is due.
 	keyStopTime = 90 * time.Millisecond
+	// abortInterval is how often a run whose saves are due looks for requests that delay them.
+	abortInterval = 100 * time.Millisecond
 )
 
 var errSaveIsDue = errors.New("the rest of --leave-timeout is needed to save the key")
@@ -32,7 +37,7 @@ func (r *run) cordonAndLinger() (runState, error) {
 		r.wait(lookupclient.LingerMax, func() bool { return r.linger.ctx.Err() != nil || r.service.Retired.Err() != nil || done() })
 	}
 	r.creator.stop()
-	r.finishCreations(r.plan.Save)
+	r.finishCreationsAtSignal()
 	if r.linger.limit == 0 {
 		return stateDraining, nil
 	}
@@ -48,14 +53,29 @@ func (r *run) cordonAndLinger() (runState, error) {
 	return stateDraining, nil
 }
 
-// finishCreations waits for the running requests that may create a key. The cluster places none on
-// a member that is leaving.
-func (r *run) finishCreations(limit time.Duration) {
+// finishCreationsAtSignal gives the requests that may create a key as much time as any other. The
+// member cannot leave meanwhile, so the run itself stops the keys when they may admit no more requests.
+func (r *run) finishCreationsAtSignal() {
+	limit := min(r.plan.Save, r.plan.Requests)
+	serveTime := r.linger.limit + max(r.plan.Serve, requestMargin)
+	if r.finishCreations(min(serveTime, limit)) || serveTime >= limit {
+		return
+	}
+	r.prepareKeyStops()
+	for a := range maps.Collect(r.keys.All) {
+		a.Stop()
+	}
+	r.finishCreations(limit - serveTime)
+}
+
+// finishCreations waits for the running requests that may create a key, and reports whether they have
+// finished. The cluster places no key on a member that is leaving.
+func (r *run) finishCreations(limit time.Duration) bool {
 	begin := time.Now()
 	mayCreate := func(q *service.Request) bool {
 		return !q.Begin.After(begin) && q.Responded.Load() == nil && accessOf(q.HTTP).target.Creation != nil
 	}
-	r.wait(min(limit, r.plan.Requests), func() bool {
+	return r.wait(min(limit, r.plan.Requests), func() bool {
 		return r.service.Retired.Err() != nil || (r.creator.pending.Load() == 0 && !r.service.Requests.Any(mayCreate))
 	})
 }
@@ -87,7 +107,7 @@ func (r *run) drainTimeLeft(begin time.Time) time.Duration {
 		case isKeyed && (q.Subscribed.Load() || r.service.Retired.Err() != nil): // waiting gains nothing
 		case mayBePoll && r.config.RepeatGetAfter > 0: // it moves with its key
 		case !q.Begin.After(begin):
-			waits = waits || mayBePoll || r.plan.SavesOnExit // otherwise it delays only its own key
+			waits = waits || mayBePoll || r.plan.ServesDuringAny
 		case !isGet:
 			left = min(left, longRequest-time.Since(q.Begin))
 		case responded != nil:
@@ -103,7 +123,7 @@ func (r *run) drainTimeLeft(begin time.Time) time.Duration {
 // leave stops all keys, and lets the running requests finish.
 func (r *run) leave() (runState, error) {
 	begin := time.Now()
-	r.holding.Store(r.plan.SavesOnExit)
+	r.prepareKeyStops()
 	r.member.EndLinger()
 	r.beginLeave()
 	allHeld := func() bool { return r.plan.SavesOnExit && r.keys.Counts().InState[keys.Serving] == 0 }
@@ -113,14 +133,20 @@ func (r *run) leave() (runState, error) {
 	keysStopped := func() bool { return allHeld() || r.hasLeft.Load() || r.hooks.stuck.Load() }
 	inTime := r.wait(max(r.until(r.plan.Save), keyStopTime), keysStopped)
 	if !inTime && !r.plan.SavesOnExit {
-		r.abortRequests()
-		r.awaitRelease(r.plan.Release-time.Since(begin), keysStopped)
+		r.awaitLateKeys(begin.Add(r.plan.Release), keysStopped)
+		r.awaitRelease(0, keysStopped)
 	}
 	if r.hooks.stuck.Load() {
 		return stateRescuing, nil
 	}
-	r.finishKeylessRequests(min(r.plan.Requests-time.Since(begin), r.until(r.plan.Save)))
+	r.wait(min(r.plan.Requests-time.Since(begin), r.until(r.plan.Save)), r.hasNoKeylessRequest)
 	return stateTerminating, nil
+}
+
+// prepareKeyStops must precede the stop of the keys.
+func (r *run) prepareKeyStops() {
+	r.holding.Store(r.plan.SavesOnExit)
+	r.proxy.stopping.Store(true) // a later request without a key would get less than a step
 }
 
 // runKey implements [lookupclient.Kind.Run] without hooks. The member releases a key only after it
@@ -139,10 +165,23 @@ func (r *run) runKey(a *lookupclient.Activation) {
 	}
 }
 
-// abortRequests ends the long requests that keep stopped keys from their saves.
-func (r *run) abortRequests() {
+// awaitLateKeys waits for the keys that are left when the save is due. A key is served until its turn
+// to stop, so it may have admitted a request only just now.
+func (r *run) awaitLateKeys(deadline time.Time, done func() bool) {
+	for !done() && time.Now().Before(deadline) && r.service.Context.Err() == nil {
+		allowed := r.plan.Step + requestMargin
+		if r.until(r.plan.LastSave) <= 0 {
+			allowed = requestMargin
+		}
+		r.abortRequests(allowed)
+		r.wait(min(abortInterval, time.Until(deadline)), done)
+	}
+}
+
+// abortRequests ends the requests that have had the allowed time, and keep stopped keys from their saves.
+func (r *run) abortRequests(allowed time.Duration) {
 	for q := range r.service.Requests.All {
-		if q.Activation == nil || time.Since(q.Begin) < requestMargin {
+		if q.Activation == nil || time.Since(q.Begin) < allowed {
 			continue
 		}
 		select {
@@ -156,9 +195,20 @@ func (r *run) abortRequests() {
 // rescue saves what can be saved before the kill that frees a stuck key.
 func (r *run) rescue() (runState, error) {
 	kill := func() { r.service.Kill(context.Cause(r.service.Retired)) }
-	defer time.AfterFunc(r.until(r.plan.Serve+r.plan.Release), kill).Stop()
-	r.hooks.saveAll()
-	r.finishKeylessRequests(r.plan.Step)
+	deadline := r.stopBegan.Add(r.plan.Step + r.plan.Release) // the stuck key has taken a step
+	defer time.AfterFunc(time.Until(deadline), kill).Stop()
+	var saved atomic.Bool
+	var saving sync.WaitGroup
+	defer saving.Wait()
+	saving.Go(func() {
+		r.hooks.saveAll()
+		saved.Store(true)
+		r.keys.Notify()
+	})
+	if !r.wait(r.until(r.plan.Save), saved.Load) {
+		r.awaitLateKeys(deadline, saved.Load)
+	}
+	r.wait(r.plan.Step, r.hasNoKeylessRequest)
 	kill()
 	return stateEnded, r.stopResult()
 }
@@ -220,13 +270,6 @@ func (r *run) beginLeave() {
 		r.hasLeft.Store(true)
 		r.keys.Notify()
 	}()
-}
-
-// finishKeylessRequests sends new requests without a key to other agents, and waits for the running
-// ones.
-func (r *run) finishKeylessRequests(limit time.Duration) {
-	r.proxy.stopping.Store(true)
-	r.wait(limit, r.hasNoKeylessRequest)
 }
 
 func (r *run) hasNoKeylessRequest() bool {

@@ -186,7 +186,7 @@ func TestStop_PortOutlivesSlowRelease(t *testing.T) {
 // Without hooks, all keys stop together. That must not happen long before the last request ends.
 func TestStop_ServesKeysDuringLongRequest(t *testing.T) {
 	for request, want := range map[string]time.Duration{
-		"/docs/0?wait=14s": time.Second, "/lobby?wait=14s": time.Second, "/docs/0?wait=1m": 6 * time.Second,
+		"/docs/0?wait=10s": time.Second, "/lobby?wait=10s": time.Second, "/docs/0?wait=1m": 11 * time.Second,
 	} {
 		runLab(t, func(l *lab) {
 			a := l.newScriptedAgent("a1").start()
@@ -243,7 +243,7 @@ func TestStop_AnsweredPollDoesNotEndDrain(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		end := l.startPair(a).load(2)
-		go l.request("POST", "http://a1:8080/docs/1?wait=12s")
+		go l.request("POST", "http://a1:8080/docs/1?wait=10s")
 		time.AfterFunc(time.Second, a.shutDown)
 		time.Sleep(2 * time.Second)
 		a.want(200, "GET", "/docs/1?wait=2s")
@@ -262,6 +262,7 @@ func TestStop_RescueHasTheTimeOfAllSaves(t *testing.T) {
 			return respond("deactivate 1", 500)(ctx, what, key)
 		}
 		a.config.StopTimeout, a.config.LeaveTimeout = 13*time.Second, 24*time.Second
+		a.config.LeaveTimeoutIsSet = true
 		a.start().placeKeys(2)
 		go l.request("GET", "http://a1:8080/docs/0")
 		go l.request("POST", "http://a1:8080/docs/0")
@@ -269,4 +270,32 @@ func TestStop_RescueHasTheTimeOfAllSaves(t *testing.T) {
 		a.wantError("cannot deactivate")
 		l.wantOrder("a1 deactivate 0", "a1 SIGKILL")
 	})
+}
+
+// With few turns, keys admit requests long after the others have stopped.
+func TestStop_KeyThatStopsLateFinishesItsRequest(t *testing.T) {
+	for wait, status := range map[time.Duration]int{10 * time.Second: 200, time.Minute: 502} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.config.MaxHooks = 1
+			a.handle = func(ctx context.Context, what, _ string) int {
+				ctxtime.Wait(ctx, map[string]time.Duration{"POST": wait, "deactivate": 2 * time.Second}[what])
+				return http.StatusOK
+			}
+			a.start().placeKeys(9)
+			l.newAgent("a2").start()
+			a.shutDown()
+			time.Sleep(15 * time.Second)
+			var last string
+			for key := range a.keys.All {
+				if key.Check() == nil && key.Context().Err() == nil {
+					last = key.Identity.Key
+				}
+			}
+			a.want(status, "POST", "/docs/"+last)
+			a.stop()
+			l.wantCount("a2 POST", 0)
+			l.wantCount("a1 deactivate", 9)
+		})
+	}
 }

@@ -39,6 +39,7 @@ func Agent(a *cli.App) *cobra.Command {
 	}
 	c = cli.NewCommand("agent --route KIND=PATTERN [-- COMMAND...]", "Run an HTTP or WebSocket service as a member", afterDash, func(ctx context.Context, args []string) error {
 		g.config.Command = args
+		g.config.LeaveTimeoutIsSet = c.Flags().Changed("leave-timeout")
 		err := cli.RejectZero(c.Flags(), "weight")
 		if err == nil {
 			err = g.run(ctx, c.Flags())
@@ -130,9 +131,9 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.HookTimeout, "hook-timeout", 10*time.Second, "timeout of the activate, start and alarm hooks")
 	f.DurationVar(&c.ResponseTimeout, "response-timeout", 30*time.Second, "time for the service to send a response's headers")
 	f.DurationVar(&c.IdleTimeout, "idle-timeout", 10*time.Minute, "release a key that has had no request or open connection for this long (0: never)")
-	f.DurationVar(&c.StopTimeout, "stop-timeout", agent.StopTimeoutDefault, "time for each step of a stop: running requests, the deactivate hook, and the service's exit; at 10s, requests and the exit may use more of --leave-timeout")
+	f.DurationVar(&c.StopTimeout, "stop-timeout", agent.StopTimeoutDefault, "time for each step of a stop: running requests, the deactivate hook, and the service's exit; from 10s up, requests and the exit may use more of --leave-timeout")
 	f.DurationVar(&c.Member.Linger, "linger", 0, "after SIGTERM, take no new keys, and wait this long for keys to become idle and connections to close; a second SIGTERM ends the wait")
-	f.DurationVar(&c.LeaveTimeout, "leave-timeout", agent.LeaveTimeoutDefault, "time to release all keys after SIGTERM and --linger; at 30s, it grows with --stop-timeout and --shutdown-delay")
+	f.DurationVar(&c.LeaveTimeout, "leave-timeout", agent.LeaveTimeoutDefault, "time to release all keys after SIGTERM and --linger, within which the save begins; unless it is set, it grows with --stop-timeout and --shutdown-delay")
 	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second, "keep forwarding requests for this long after a shutdown has released the keys, until load balancers and other agents have noticed")
 	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", 0, "send a GET to the next owner if it has no response this long after its key began to stop, and other requests wait (0: let it run)")
 	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations, "maximum concurrent activate hooks of a kind, and deactivate hooks")

@@ -87,11 +87,17 @@ type Request struct {
 
 	w        http.ResponseWriter
 	isSocket bool
+	aborted  bool
 	lastRead atomic.Int64 // of the body, as a duration since Begin
 }
 
-// Abort cancels a request, even if its handler is waiting for the client.
+// Abort cancels a request, even if its handler is waiting for the client. Call it only inside
+// [Requests.All]. Further calls do nothing.
 func (r *Request) Abort(cause error) {
+	if r.aborted {
+		return
+	}
+	r.aborted = true
 	const writeTime = 500 * time.Millisecond // for the error response
 	r.Cancel(cause)
 	_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(writeTime))
