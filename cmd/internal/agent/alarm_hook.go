@@ -16,6 +16,7 @@ import (
 // alarm implements [lookupclient.Kind.Alarm].
 func (h *hooks) alarm(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
 	key := a.Value.(*loadedKey)
+	h.keys.ObserveAlarm(a)
 	body, err := h.post(ctx, "alarm", key, nil)
 	if err != nil {
 		h.reportFailure("alarm", key, err)

@@ -6,13 +6,10 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/keys"
 	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -21,16 +18,13 @@ var errNotPlaced = errors.New("the service handled the request, but its new key 
 
 // creator places the keys that the service generates on this agent, and keeps them there.
 type creator struct {
-	config  *Config
-	client  *lookupclient.Client
-	peers   *peerList
-	keys    *keys.Table
-	report  *reporter
-	reserve int64 // the capacity that is only for key rotations
+	config *Config
+	client *lookupclient.Client
+	peers  *peerList
+	keys   *keys.Table
+	report *reporter
 
-	prepared                  sync.Map     // the kinds that are known to have the right settings
-	placing, placingTentative atomic.Int64 // placements in flight
-	pending                   atomic.Int64 // admitted requests whose keys are not placed yet
+	prepared sync.Map // the kinds that are known to have the right settings
 
 	// stop ends running. The creator then admits no more requests, and lets its keys become idle.
 	running context.Context
@@ -40,31 +34,16 @@ type creator struct {
 // admit returns nil if a new key of kind could not be placed on member. Otherwise the caller must
 // call finish, at least once, when the request has a response or has failed.
 func (c *creator) admit(ctx context.Context, member *lookupclient.Member, kind string) (finish func()) {
-	if member == nil || c.peers.isExcluded(ctx, member.State().Incarnation) {
+	if member == nil || c.running.Err() != nil || c.peers.isExcluded(ctx, member.State().Incarnation) {
 		return nil
 	}
 	if err := c.prepare(ctx, kind); err != nil {
 		c.report.warn("cannot serve --create", "error", err)
 		return nil
 	}
-	for begin := time.Now(); ; ctxtime.Sleep(ctx, rpcinfo.RoomWait/100) {
-		finish = c.reserveRoom(member)
-		if finish != nil || c.running.Err() != nil || ctx.Err() != nil || !c.keys.CanMakeRoom() || time.Since(begin) >= rpcinfo.RoomWait {
-			return finish
-		}
-	}
-}
-
-// reserveRoom returns nil if the member is full or the creator has stopped.
-func (c *creator) reserveRoom(member *lookupclient.Member) (finish func()) {
-	pending := c.pending.Add(1)
-	finish = sync.OnceFunc(func() {
-		c.pending.Add(-1)
-		c.keys.Notify()
-	})
-	capacity := int64(c.config.Member.Capacity)
-	full := capacity > 0 && int64(member.State().Held)+pending > capacity-c.reserve
-	if full || c.running.Err() != nil {
+	// The reservation comes first: a stop ends running, and then waits for the reservations.
+	finish, ok := c.keys.Reserve(ctx, keys.ForRequest)
+	if ok && c.running.Err() != nil {
 		finish()
 		return nil
 	}
@@ -131,11 +110,11 @@ func isOutage(err error) bool {
 
 func (c *creator) place(ctx context.Context, member *lookupclient.Member, id placement.Identity, from *routes.Creation, resp *http.Response) error {
 	if resp.StatusCode >= http.StatusBadRequest {
-		defer c.placingTentative.Add(-1) // the table counts it from then on
-		limit := (int64(c.config.Member.Capacity) + 1) / 2
-		if c.placingTentative.Add(1)+int64(c.keys.Counts().Tentative) > limit && limit > 0 {
+		finish, ok := c.keys.ReserveTentative()
+		if !ok {
 			return errors.New("such keys already use half of --capacity")
 		}
+		defer finish() // the key's record counts from then on
 	}
 	if err := errors.Join(id.Validate(), c.prepare(ctx, id.Kind)); err != nil {
 		return err

@@ -55,13 +55,13 @@ func newFrontend(c *Config, table *routes.Table, client *lookupclient.Client, tr
 	transport.Base.ResponseHeaderTimeout = c.ResponseTimeout + forwardMargin
 	f := &frontend{table: table, transport: transport, trust: trust, report: report, accessLog: c.AccessLog}
 	f.peers = newPeerList(c, client, report)
-	reserve := rotationReserve(table, int(c.Member.Capacity))
+	capacity := int(c.Member.Capacity)
 	f.keys = keys.NewTable(keys.Config{
-		Client: client, Capacity: int(c.Member.Capacity) - reserve, Released: report.released,
+		Client: client, Capacity: capacity, RotationRoom: rotationReserve(table, capacity), Released: report.released,
 		IdleTimeout: c.IdleTimeout, CreatedIdleTimeout: c.CreatedIdleTimeout,
 	})
 	f.polls = &pollMover{grace: c.RepeatGetAfter, peers: f.peers, keys: f.keys}
-	f.creator = &creator{config: c, client: client, peers: f.peers, keys: f.keys, report: report, reserve: int64(reserve)}
+	f.creator = &creator{config: c, client: client, peers: f.peers, keys: f.keys, report: report}
 	f.creator.running, f.creator.stop = context.WithCancel(context.Background())
 	f.router = httproute.Router{Client: client, Transport: transport, Scheme: "http", ErrorHandler: report.routingError}
 	f.router.OwnerTimeout = c.StopPlan().ownerWait()
@@ -111,7 +111,8 @@ func (f *frontend) handler(forPeers bool) http.Handler {
 		if rejected != nil {
 			f.report.respond(x, rejected.Status, rejected.Text)
 		} else if !forPeers || f.trust.Admit(x, req, to.ID.Kind) {
-			ctx := rpcinfo.WithRoomExpected(req.Context(), f.keys.CanMakeRoom)
+			// Any agent may be about to release rejected keys, and only that agent knows.
+			ctx := rpcinfo.WithRoomExpected(req.Context())
 			f.serve(x, req.WithContext(context.WithValue(ctx, accessKey{}, x)), to)
 		}
 		x.returned = true

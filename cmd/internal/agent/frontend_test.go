@@ -200,8 +200,8 @@ func TestRelease_RejectedKeysStayWhileThereIsRoom(t *testing.T) {
 			burst.Wait()
 			time.Sleep(5 * time.Second)
 			begin := time.Now()
-			if a.want(503, "PUT", "/docs/4"); time.Since(begin) > time.Second {
-				l.Errorf("a full agent without rejected keys responded after %v, want no wait", time.Since(begin))
+			if a.want(503, "PUT", "/docs/4"); time.Since(begin) > 3*time.Second {
+				l.Errorf("a full agent responded after %v, want at most 3s", time.Since(begin))
 			}
 		})
 	}

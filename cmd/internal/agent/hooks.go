@@ -47,6 +47,8 @@ type hooks struct {
 	plan    StopPlan
 	keys    *keys.Table
 	report  *reporter
+	turns   *turns
+	exited  context.Context // done once a graceful stop has seen the service exit
 
 	// stuck is set if the service does not give up a key. Only a kill can then free that key. It is
 	// also set if a kill interrupts a deactivate hook.
@@ -58,7 +60,7 @@ type hooks struct {
 // loadedKey orders the hooks of a key. It is the Value of its activation.
 type loadedKey struct {
 	*lookupclient.Activation
-	turn     chan struct{} // holds a token while the start or deactivate hook runs
+	busy     chan struct{} // holds a token while the start or deactivate hook runs
 	dropOnce sync.Once
 	dropErr  error
 }
@@ -80,7 +82,7 @@ func (h *hooks) reportFailure(name string, key *loadedKey, err error) {
 }
 
 func (h *hooks) activate(ctx context.Context, a *lookupclient.Activation) error {
-	key := &loadedKey{Activation: a, turn: make(chan struct{}, 1)}
+	key := &loadedKey{Activation: a, busy: make(chan struct{}, 1)}
 	a.Value = key
 	h.keys.Set(a, keys.Loading)
 	loading, cancel := context.WithTimeoutCause(h.service.Context, h.config.HookTimeout, service.NoResponse(h.config.HookTimeout))
@@ -112,17 +114,26 @@ func (h *hooks) activate(ctx context.Context, a *lookupclient.Activation) error 
 
 func (h *hooks) run(a *lookupclient.Activation) {
 	h.keys.Set(a, keys.Serving)
-	defer h.keys.Set(a, keys.Stopping)
-	if err := h.start(a.Value.(*loadedKey)); err != nil {
+	key := a.Value.(*loadedKey)
+	if err := h.start(key); err != nil {
 		a.Fail(err)
+		h.keys.Set(a, keys.Stopping)
 		return
 	}
-	<-a.Context().Done()
+	<-a.Context().Done() // follows the key's last request
+	if a.LeaseLeft() <= 0 || !h.keys.Postpone(a) {
+		h.keys.Set(a, keys.Stopping)
+		return
+	}
+	// A rejected key waits here, because in deactivate it would occupy one of the member's slots.
+	if h.drop(key, true, priorityRejected) == nil { // otherwise deactivate gets the error
+		h.keys.Set(a, keys.Dropped)
+	}
 }
 
 func (h *hooks) start(key *loadedKey) error {
-	key.turn <- struct{}{}
-	defer func() { <-key.turn }()
+	key.busy <- struct{}{}
+	defer func() { <-key.busy }()
 	if key.Check() != nil {
 		return nil // it is stopping already
 	}
@@ -152,7 +163,7 @@ func (h *hooks) dropOrAwaitKill(key *loadedKey, save bool) bool {
 		h.service.Fail(service.ReasonHook, fmt.Errorf("cannot deactivate %v in time", key.Identity))
 	})
 	defer lastResort.Stop()
-	err := h.drop(key, save)
+	err := h.drop(key, save, priorityNormal)
 	if err == nil {
 		return true
 	}
@@ -164,11 +175,26 @@ func (h *hooks) dropOrAwaitKill(key *loadedKey, save bool) bool {
 }
 
 // drop makes the service give up a key. Further calls return the result of the first.
-func (h *hooks) drop(key *loadedKey, save bool) error {
-	key.turn <- struct{}{}
-	defer func() { <-key.turn }()
-	key.dropOnce.Do(func() { key.dropErr = h.retryDeactivate(key, save) })
+func (h *hooks) drop(key *loadedKey, save bool, p priority) error {
+	key.busy <- struct{}{}
+	defer func() { <-key.busy }()
+	key.dropOnce.Do(func() { key.dropErr = h.deactivateInTurn(key, save, p) })
+	if h.exited.Err() != nil {
+		return nil // the copy has ended with the service
+	}
 	return key.dropErr
+}
+
+func (h *hooks) deactivateInTurn(key *loadedKey, save bool, p priority) error {
+	running, cancel := context.WithCancel(h.service.Context)
+	defer cancel()
+	defer context.AfterFunc(h.exited, cancel)()
+	finish, err := h.turns.await(running, key.Identity.Kind, p)
+	if err != nil {
+		return err
+	}
+	defer finish()
+	return h.retryDeactivate(key, save)
 }
 
 // retryDeactivate calls the deactivate hook until it succeeds, or no key has been dropped for the
@@ -177,6 +203,7 @@ func (h *hooks) retryDeactivate(key *loadedKey, save bool) error {
 	timeout := h.plan.Step
 	ctx, cancel := h.service.WithSilenceLimit(timeout, h.plan.hookLimit(timeout))
 	defer cancel()
+	defer context.AfterFunc(h.exited, cancel)()
 	delays := &backoff.ExponentialBackOff{InitialInterval: retryDelayMin, MaxInterval: retryDelayMax, Multiplier: 2, RandomizationFactor: 0.5}
 	drops, lastDrop := h.drops.Load(), time.Now()
 	for {
@@ -195,8 +222,9 @@ func (h *hooks) retryDeactivate(key *loadedKey, save bool) error {
 	}
 }
 
-// saveAll stops each key that the member owns, and waits until its deactivate hook has succeeded or
-// failed for good. The member could not, because stuck keys may fill all its slots for Deactivate.
+// saveAll stops each key that the member owns. Unless the key is rejected, it waits until its deactivate
+// hook has succeeded or failed for good. The member could not, because stuck keys may fill all its
+// slots for Deactivate.
 func (h *hooks) saveAll() {
 	var saves errgroup.Group
 	saves.SetLimit(h.config.MaxHooks)
@@ -205,11 +233,14 @@ func (h *hooks) saveAll() {
 		saves.Go(func() error {
 			key.Stop()
 			<-key.Context().Done() // follows the key's last request
+			if h.keys.Postpone(key.Activation) {
+				return nil
+			}
 			requestTimedOut := errors.Is(context.Cause(key.Context()), lookupclient.ErrStopTimeout)
 			if key.LeaseLeft() <= 0 && !requestTimedOut {
 				return nil // it is not this member's
 			}
-			return h.drop(key, true)
+			return h.drop(key, true, priorityNormal)
 		})
 	}
 	_ = saves.Wait() // drop has reported the errors

@@ -27,7 +27,7 @@ import (
 //	serving      the member stops by itself                           ended, with a kill
 //	lingering    the linger ends, or the service is idle or retired   draining
 //	draining     the long requests have ended, or overlap             leaving
-//	leaving      each key is released, or held without requests       terminating
+//	leaving      each key is released, or only waits for the exit     terminating
 //	leaving      a deactivate hook has failed for good                rescuing
 //	rescuing     the other keys are saved                             ended, with a kill
 //	terminating  the processes exit, or a timeout kills them          releasing
@@ -71,9 +71,10 @@ type run struct {
 	stopBegan time.Time // the plan counts from it
 	isLeaving bool
 	hasLeft   atomic.Bool
-	// Once holding is set, a key that stops stays the member's until exited is closed.
-	holding atomic.Bool
-	exited  chan struct{}
+	// Once holding is set, a key that stops stays the member's until exited is done.
+	holding   atomic.Bool
+	exited    context.Context
+	setExited context.CancelFunc
 
 	// tasks, such as the health checks, run until the service gets a signal.
 	tasks     sync.WaitGroup
@@ -82,8 +83,9 @@ type run struct {
 }
 
 func newRun(shutdown context.Context, s *supervisor, svc *service.Service) *run {
-	r := &run{supervisor: s, shutdown: shutdown, service: svc, exited: make(chan struct{})}
-	r.hooks = &hooks{service: svc, config: &s.config, plan: s.plan, keys: s.keys, report: s.report}
+	r := &run{supervisor: s, shutdown: shutdown, service: svc}
+	r.exited, r.setExited = context.WithCancel(context.Background())
+	r.hooks = &hooks{service: svc, config: &s.config, plan: s.plan, keys: s.keys, report: s.report, turns: newTurns(s.config.MaxHooks), exited: r.exited}
 	r.proxy = &serviceProxy{Service: svc, host: s.upstream.Host(), report: s.report, notify: s.keys.Notify}
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.Context)
 	return r

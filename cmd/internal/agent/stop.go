@@ -22,6 +22,8 @@ const (
 	longRequest = time.Second
 	// keyStopTime lets the keys stop and quick requests finish, even if the save is due.
 	keyStopTime = 90 * time.Millisecond
+	// rejectedSaveTime is how long a stop begins deactivate hooks for rejected keys.
+	rejectedSaveTime = time.Second
 	// abortInterval is how often a run whose saves are due looks for requests that delay them.
 	abortInterval = 100 * time.Millisecond
 )
@@ -44,11 +46,12 @@ func (r *run) cordonAndLinger() (runState, error) {
 	// Without a cordon, the agent can still take rotated keys. Other agents send it no new ones,
 	// because they prefer themselves.
 	delaysCordon := r.table.HasRotations() && r.table.CreatesAllKinds()
-	lingerUntil(func() bool { return r.creator.pending.Load() == 0 && !(delaysCordon && r.keys.CanFinish(true)) })
+	lingerUntil(func() bool { return r.keys.Counts().Creations == 0 && !(delaysCordon && r.keys.CanFinish(true)) })
 	r.beginLeave()
 	lingerUntil(func() bool {
 		onlyAlwaysOn := r.plan.SavesOnExit && !r.keys.CanFinish(false)
-		return (r.hasLeft.Load() || onlyAlwaysOn) && r.hasNoKeylessRequest()
+		keysFinished := r.hasLeft.Load() || onlyAlwaysOn || r.keys.HasOnlyRejected()
+		return keysFinished && r.hasNoKeylessRequest()
 	})
 	return stateDraining, nil
 }
@@ -76,7 +79,7 @@ func (r *run) finishCreations(limit time.Duration) bool {
 		return !q.Begin.After(begin) && q.Responded.Load() == nil && accessOf(q.HTTP).target.Creation != nil
 	}
 	return r.wait(min(limit, r.plan.Requests), func() bool {
-		return r.service.Retired.Err() != nil || (r.creator.pending.Load() == 0 && !r.service.Requests.Any(mayCreate))
+		return r.service.Retired.Err() != nil || (r.keys.Counts().Creations == 0 && !r.service.Requests.Any(mayCreate))
 	})
 }
 
@@ -130,7 +133,7 @@ func (r *run) leave() (runState, error) {
 	if allHeld() { // there is none, but one may be about to start
 		r.wait(keyStopTime, r.hasLeft.Load)
 	}
-	keysStopped := func() bool { return allHeld() || r.hasLeft.Load() || r.hooks.stuck.Load() }
+	keysStopped := func() bool { return allHeld() || r.allPostponed() || r.hasLeft.Load() || r.hooks.stuck.Load() }
 	inTime := r.wait(max(r.until(r.plan.Save), keyStopTime), keysStopped)
 	if !inTime && !r.plan.SavesOnExit {
 		r.awaitLateKeys(begin.Add(r.plan.Release), keysStopped)
@@ -139,6 +142,7 @@ func (r *run) leave() (runState, error) {
 	if r.hooks.stuck.Load() {
 		return stateRescuing, nil
 	}
+	r.saveRejectedKeys()
 	r.wait(min(r.plan.Requests-time.Since(begin), r.until(r.plan.Save)), r.hasNoKeylessRequest)
 	return stateTerminating, nil
 }
@@ -147,6 +151,29 @@ func (r *run) leave() (runState, error) {
 func (r *run) prepareKeyStops() {
 	r.holding.Store(r.plan.SavesOnExit)
 	r.proxy.stopping.Store(true) // a later request without a key would get less than a step
+
+	// Stopped now, rejected keys use neither the member's slots for Deactivate nor its --leave-rate.
+	r.hooks.turns.pauseRejected(true)
+	r.keys.StopRejected()
+}
+
+// allPostponed reports whether only rejected keys are left, and wait for their deactivate hooks.
+func (r *run) allPostponed() bool {
+	n := r.keys.Counts()
+	return n.InState[keys.Postponed] > 0 && n.InState[keys.Postponed] == n.Total()
+}
+
+// saveRejectedKeys gives the rejected keys turns for a short time, because the service may have more
+// to save on SIGTERM. The others get no hook, and are released after its exit.
+func (r *run) saveRejectedKeys() {
+	allSaved := func() bool { return r.keys.Counts().InState[keys.Postponed] == 0 }
+	if allSaved() || r.until(r.plan.LastSave) <= 0 {
+		return
+	}
+	r.hooks.turns.pauseRejected(false)
+	r.wait(min(rejectedSaveTime, r.until(r.plan.LastSave)), allSaved)
+	r.hooks.turns.pauseRejected(true)
+	r.wait(min(r.plan.Step, r.until(r.plan.LastSave)), r.hooks.turns.isIdle)
 }
 
 // runKey implements [lookupclient.Kind.Run] without hooks. The member releases a key only after it
@@ -158,7 +185,7 @@ func (r *run) runKey(a *lookupclient.Activation) {
 	if r.holding.Load() {
 		r.keys.Set(a, keys.Held)
 		select {
-		case <-r.exited:
+		case <-r.exited.Done():
 		case <-r.service.Context.Done():
 			_ = r.service.Wait() // if it survives, the member is closed by now
 		}
@@ -208,6 +235,7 @@ func (r *run) rescue() (runState, error) {
 	if !r.wait(r.until(r.plan.Save), saved.Load) {
 		r.awaitLateKeys(deadline, saved.Load)
 	}
+	r.saveRejectedKeys()
 	r.wait(r.plan.Step, r.hasNoKeylessRequest)
 	kill()
 	return stateEnded, r.stopResult()
@@ -232,7 +260,7 @@ func (r *run) terminate() (runState, error) {
 
 // release releases the keys that were held for the service's exit.
 func (r *run) release() (runState, error) {
-	close(r.exited)
+	r.setExited()
 	if r.member != nil {
 		r.awaitRelease(max(releaseTime, r.until(r.plan.Release)), r.hasLeft.Load)
 	}

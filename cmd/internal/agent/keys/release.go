@@ -2,14 +2,12 @@ package keys
 
 import (
 	"cmp"
-	"container/list"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/routes"
-	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -22,9 +20,6 @@ import (
 // HeaderRelease is the header with which a response ends its key.
 const HeaderRelease = "Berth-Release"
 
-// rejectedMax is how many rejected keys of a kind an agent retains, even if it has room for more.
-const rejectedMax = 10_000
-
 type reason int
 
 const (
@@ -32,21 +27,27 @@ const (
 	ended           // the service has ended the key
 	expired         // its cookie has expired, or was replaced or deleted
 	idle            // a created key has had no request for its timeout
+	notFound        // the service has no such key, and another copy may be asked to create it
 	rejected        // the service has rejected all its requests, so it is released if room is needed
 )
 
-var metricLabels = map[reason]string{ended: "service", expired: "service", rejected: "rejected"}
+var metricLabels = map[reason]string{ended: "service", expired: "service", notFound: "rejected", rejected: "rejected"}
 
 // usage is what the responses show about a key.
 type usage struct {
 	requested bool
 	hasState  bool // a request was not rejected, or the key is exempt from that rule
+	missing   bool // a response had status 404 or 410
+	denied    bool // a request got another rejection, which may have left state
 	ended     bool
 	created   bool
 	tentative bool // an error response has created it, and no request for it has succeeded
 	shared    bool // the service gave it to several clients, so one client's cookie does not end it
 	cookie    routes.Cookie
 }
+
+// isRejected reports whether the service has rejected all requests for the key.
+func (u *usage) isRejected() bool { return u.requested && !u.hasState }
 
 // decide returns why a key is released, and when. The time may have passed. inUse indicates a request,
 // an open socket or an always-on key.
@@ -65,35 +66,12 @@ func decide(c *Config, u *usage, inUse bool, lastUsed time.Time) (reason, time.T
 		return expired, u.cookie.End
 	case canIdle:
 		return idle, idleAt
-	case u.requested && !u.hasState:
+	case u.isRejected() && u.missing && !u.denied:
+		return notFound, lastUsed
+	case u.isRejected():
 		return rejected, lastUsed
 	}
 	return keep, time.Time{}
-}
-
-// kindRoom is one kind's use of its --member-capacity.
-type kindRoom struct {
-	staying, capacity int
-	rejected          list.List // of each *entry that may make room, the least recently used first
-}
-
-// needsRoom reports whether a rejected key must go. Until then it stays, because a rejection can leave
-// state too, such as a count of wrong PINs.
-func (t *Table) needsRoom(k *kindRoom) bool {
-	isNearlyFull := func(n, capacity int) bool { return capacity > 0 && n > capacity-max(1, capacity/10) }
-	return k.rejected.Len() > rejectedMax || isNearlyFull(t.counts.staying, t.config.Capacity) || isNearlyFull(k.staying, k.capacity)
-}
-
-// CanMakeRoom reports whether the table has a rejected key, or has just released one.
-func (t *Table) CanMakeRoom() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, k := range t.kinds {
-		if k.rejected.Len() > 0 {
-			return true
-		}
-	}
-	return time.Since(t.madeRoom) < rpcinfo.RoomWait
 }
 
 // Observe records the response to a request for a key. resp is nil if there was none.
@@ -103,6 +81,11 @@ func (t *Table) Observe(a *lookupclient.Activation, to routes.Target, resp *http
 		r.hasState = r.hasState || resp == nil || !isRejection(resp)
 		if resp == nil {
 			return
+		}
+		if resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusGone {
+			r.missing = true
+		} else if resp.Request.Method != http.MethodOptions { // a browser sends it before a request
+			r.denied = true
 		}
 		r.tentative = r.tentative && resp.StatusCode >= http.StatusBadRequest
 		r.ended = r.ended || (to.Releases && resp.StatusCode/100 == 2) || strings.EqualFold(resp.Header.Get(HeaderRelease), "true")
@@ -125,6 +108,11 @@ func (t *Table) ObserveCreation(a *lookupclient.Activation, from *routes.Creatio
 	return first
 }
 
+// ObserveAlarm records that the service has worked on a key without a request.
+func (t *Table) ObserveAlarm(a *lookupclient.Activation) {
+	t.update(a, func(r *record) { r.hasState = true })
+}
+
 // isRejection is false for a conflict, a lock and a rate limit, which are evidence of state.
 func isRejection(resp *http.Response) bool {
 	showsState := slices.Contains([]int{http.StatusConflict, http.StatusLocked, http.StatusTooManyRequests}, resp.StatusCode)
@@ -142,26 +130,19 @@ func (t *Table) settle(id placement.Identity, e *entry) {
 	a := e.activation
 	switch why, at := t.reconsider(e); {
 	case why == keep:
-	case why == rejected && !e.checked:
+	case (why == rejected || why == notFound) && !e.checked:
 		e.checked = true
 		e.requests++
 		go t.checkRejected(a)
 	case why == rejected:
 		e.inRejected = e.kind.rejected.PushBack(e)
+		t.Notify() // a linger does not wait for it
 	case time.Until(at) > 0:
 		e.timer = time.AfterFunc(time.Until(at), func() { t.update(a, func(*record) {}) })
 	default:
 		t.release(e.record, why)
 	}
-	for _, k := range t.kinds {
-		for k.rejected.Len() > 0 && t.needsRoom(k) {
-			oldest := k.rejected.Front().Value.(*entry)
-			if why, _ := t.reconsider(oldest); why == rejected {
-				t.release(oldest.record, why)
-				t.madeRoom = time.Now()
-			}
-		}
-	}
+	t.makeRoom()
 }
 
 // reconsider discards the previous decision about a key, and returns a new one.

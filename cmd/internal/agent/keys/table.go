@@ -1,6 +1,7 @@
 // Package keys holds one record for each key of an agent, and decides when a key is released.
 // The frontend reports requests and responses to a [Table], and the member's callbacks report states.
-// A stop waits for the table's signal. release.go has every reason for a release.
+// A stop waits for the table's signal. release.go has every reason for a release, and room.go
+// shares out the capacity.
 package keys
 
 import (
@@ -20,21 +21,25 @@ type State int
 
 // The states.
 const (
-	Loading  State = iota // the activate hook runs, or the cluster has yet to confirm the key
-	Serving               // it may have requests
-	Stopping              // it admits no requests, and its deactivate hook follows
-	Held                  // its last request has ended, and it waits for the service's exit
-	Dropped               // the service no longer acts for it
+	Loading   State = iota // the activate hook runs, or the cluster has yet to confirm the key
+	Serving                // it may have requests
+	Stopping               // it admits no requests, and its deactivate hook follows
+	Held                   // its last request has ended, and it waits for the service's exit
+	Postponed              // it has only had rejections, and its deactivate hook waits for those of other keys
+	Dropped                // the service no longer acts for it
 )
 
 // Config configures a [Table].
 type Config struct {
-	Client   *lookupclient.Client
-	Capacity int                    // for new keys; zero means no limit
-	Released *prometheus.CounterVec // by reason
+	Client       *lookupclient.Client
+	Capacity     int                    // zero means no limit
+	RotationRoom int                    // the part of Capacity that is only for keys which replace others
+	Released     *prometheus.CounterVec // by reason
 
 	IdleTimeout, CreatedIdleTimeout time.Duration
 }
+
+func (c *Config) newKeysMax() int { return c.Capacity - c.RotationRoom }
 
 // Table is safe for concurrent use. A request enters it before the member admits the request, so none
 // can be accepted while its key is being released.
@@ -47,7 +52,7 @@ type Table struct {
 	counts       Counts
 	kinds        map[string]*kindRoom
 	heldArrivals uint64
-	madeRoom     time.Time // the last release of a rejected key
+	roomChanged  chan struct{} // nil unless a caller of Reserve waits for it to close
 }
 
 // entry is an identity. Its requests can precede an activation, or be forwarded.
@@ -56,6 +61,10 @@ type entry struct {
 	arrivals uint64
 	lastUsed time.Time
 	*record  // nil without an activation; the member runs one at a time
+}
+
+func (e *entry) isIdleAndRejected() bool {
+	return e.record != nil && e.isRejected() && e.requests == 0 && !e.activation.Kept()
 }
 
 // record is a key under one epoch.
@@ -69,17 +78,33 @@ type record struct {
 	inRejected        *list.Element
 }
 
-// Counts has the numbers of records.
+// Counts has the numbers of records and reservations.
 type Counts struct {
 	InState   [Dropped]int
-	Tentative int
-	staying   int // loading or serving, and not released
+	Creations int // reservations ForRequest
+
+	placements int // reservations ForPlacement
+	waiters    int // callers of Reserve
+	tentative  int // records and reservations
+	rejected   int
+	staying    int // loading or serving, and not released
+}
+
+// Total returns the number of records.
+func (c Counts) Total() (n int) {
+	for _, inState := range c.InState {
+		n += inState
+	}
+	return n
 }
 
 func (c *Counts) add(r *record, n int) {
 	c.InState[r.state] += n
 	if r.tentative {
-		c.Tentative += n
+		c.tentative += n
+	}
+	if r.isRejected() {
+		c.rejected += n
 	}
 	if r.state <= Serving && !r.released {
 		c.staying += n
@@ -138,6 +163,30 @@ func (t *Table) Set(a *lookupclient.Activation, s State) {
 	t.Notify()
 }
 
+// Postpone moves a stopped key to Postponed if it has only had rejections, and reports whether it is in
+// that state.
+func (t *Table) Postpone(a *lookupclient.Activation) (postponed bool) {
+	t.update(a, func(r *record) {
+		if r.isRejected() && !a.Kept() {
+			r.state = Postponed
+		}
+		postponed = r.state == Postponed
+	})
+	t.Notify()
+	return postponed
+}
+
+// StopRejected stops the rejected keys that have no request.
+func (t *Table) StopRejected() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, e := range t.entries {
+		if e.isIdleAndRejected() {
+			e.activation.Stop()
+		}
+	}
+}
+
 // update changes the record of a. It creates one unless a has ended, because the first request can
 // precede the call of Set.
 func (t *Table) update(a *lookupclient.Activation, change func(*record)) {
@@ -149,6 +198,7 @@ func (t *Table) update(a *lookupclient.Activation, change func(*record)) {
 	if !isKnown && a.Context().Err() != nil {
 		return
 	}
+	before := t.counts
 	if e.record != nil {
 		t.counts.add(e.record, -1)
 		t.unschedule(e.record)
@@ -161,6 +211,9 @@ func (t *Table) update(a *lookupclient.Activation, change func(*record)) {
 		e.record = nil
 	} else {
 		t.counts.add(e.record, 1)
+	}
+	if t.counts != before {
+		t.signalRoom()
 	}
 }
 
@@ -203,10 +256,24 @@ func (t *Table) All(yield func(a *lookupclient.Activation, created bool) bool) {
 	}
 }
 
-// CanFinish reports whether a key is left that can end by itself, which an always-on key cannot.
+// CanFinish reports whether a key is left that is worth a wait, and can end by itself. A rejected key
+// is not worth one, and an always-on key never ends.
 func (t *Table) CanFinish(onlyCreated bool) bool {
-	for a, created := range t.All {
-		if (created || !onlyCreated) && !a.Kept() {
+	return t.hasKey(func(e *entry) bool {
+		return (e.created || !onlyCreated) && !e.activation.Kept() && !e.isIdleAndRejected()
+	})
+}
+
+// HasOnlyRejected reports whether keys are left, all of which are rejected and have no request.
+func (t *Table) HasOnlyRejected() bool {
+	return t.Counts().rejected > 0 && !t.hasKey(func(e *entry) bool { return !e.isIdleAndRejected() })
+}
+
+func (t *Table) hasKey(matches func(*entry) bool) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, e := range t.entries {
+		if e.record != nil && matches(e) {
 			return true
 		}
 	}

@@ -1,0 +1,153 @@
+package keys
+
+import (
+	"container/list"
+	"context"
+	"sync"
+
+	"github.com/berth/berth/internal/rpcinfo"
+)
+
+// This file shares out --capacity. The cluster enforces it for the keys that it places. A key that
+// the service generates must fit on this agent, so its request reserves room first.
+
+// rejectedMax is how many rejected keys of a kind an agent retains, even if it has room for more.
+const rejectedMax = 10_000
+
+// kindRoom is one kind's use of its --member-capacity.
+type kindRoom struct {
+	staying, capacity int
+	rejected          list.List // of each *entry that may make room, the least recently used first
+}
+
+// Purpose is what room is reserved for.
+type Purpose int
+
+const (
+	// ForRequest is for a request without a key, whose response may have one. It may not use the
+	// room for rotations, and waits only while rejected keys can make room.
+	ForRequest Purpose = iota
+	// ForPlacement is for a key that the service has generated. No other agent can take it, so it
+	// waits until its context is done.
+	ForPlacement
+)
+
+// Reserve waits for room for one key. If ok is true, the caller must call finish, at least once, when
+// the key has a record or is not needed.
+func (t *Table) Reserve(ctx context.Context, purpose Purpose) (finish func(), ok bool) {
+	reserved := &t.counts.placements
+	if purpose == ForRequest {
+		reserved = &t.counts.Creations
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.hasRoom(purpose) && !t.awaitRoom(ctx, purpose) {
+		return nil, false
+	}
+	*reserved++
+	t.makeRoom()
+	return t.finisher(reserved), true
+}
+
+// ReserveTentative is like Reserve for a key that an error response has generated, but does not wait.
+// Such keys may use half of the capacity.
+func (t *Table) ReserveTentative() (finish func(), ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	limit := (t.config.Capacity + 1) / 2
+	if limit > 0 && t.counts.tentative >= limit {
+		return nil, false
+	}
+	t.counts.tentative++
+	return t.finisher(&t.counts.tentative), true
+}
+
+// finisher returns a function that ends one of the reservations in a counter.
+func (t *Table) finisher(reserved *int) func() {
+	return sync.OnceFunc(func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		*reserved--
+		t.signalRoom()
+		t.Notify()
+	})
+}
+
+// Placements returns how many reservations ForPlacement there are.
+func (t *Table) Placements() int { return t.Counts().placements }
+
+// hasRoom reports whether one more key fits. The caller holds mu.
+func (t *Table) hasRoom(purpose Purpose) bool {
+	switch {
+	case t.config.Capacity == 0:
+		return true
+	case purpose == ForRequest:
+		return t.counts.Total()+t.counts.Creations < t.config.newKeysMax()
+	}
+	return t.counts.Total()+t.counts.placements < t.config.Capacity
+}
+
+// awaitRoom reports whether there is room before the purpose's wait ends. The caller holds mu, which
+// is unlocked during the wait.
+func (t *Table) awaitRoom(ctx context.Context, purpose Purpose) bool {
+	if purpose == ForRequest {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, rpcinfo.RoomWait)
+		defer cancel()
+	}
+	t.counts.waiters++
+	defer func() { t.counts.waiters-- }()
+	t.makeRoom()
+	for !t.hasRoom(purpose) {
+		isHopeless := purpose == ForRequest && t.counts.rejected == 0
+		if isHopeless || ctx.Err() != nil {
+			return false
+		}
+		if t.roomChanged == nil {
+			t.roomChanged = make(chan struct{})
+		}
+		changed := t.roomChanged
+		t.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		t.mu.Lock()
+	}
+	return true
+}
+
+// signalRoom wakes the callers of Reserve. The caller holds mu.
+func (t *Table) signalRoom() {
+	if t.roomChanged != nil {
+		close(t.roomChanged)
+		t.roomChanged = nil
+	}
+}
+
+// makeRoom releases rejected keys while their room is needed. The caller holds mu.
+func (t *Table) makeRoom() {
+	for _, k := range t.kinds {
+		for k.rejected.Len() > 0 && t.needsRoom(k) {
+			oldest := k.rejected.Front().Value.(*entry)
+			if why, _ := t.reconsider(oldest); why == rejected {
+				t.release(oldest.record, why)
+			}
+		}
+	}
+}
+
+// needsRoom reports whether a rejected key must go. Until then it stays, because a rejection can leave
+// state too, such as a count of wrong PINs.
+func (t *Table) needsRoom(k *kindRoom) bool {
+	limit := t.config.newKeysMax()
+	wanted := t.counts.staying + t.counts.Creations + t.counts.waiters
+	isOverbooked := limit > 0 && wanted > limit
+	return isOverbooked || isNearlyFull(t.counts.staying, limit) || isNearlyFull(k.staying, k.capacity) || k.rejected.Len() > rejectedMax
+}
+
+// isNearlyFull reports whether less than a tenth of a capacity is free, or nothing. That tenth is for
+// the keys that the cluster places, which the table learns of only afterwards.
+func isNearlyFull(keys, capacity int) bool {
+	return capacity > 0 && keys > capacity-max(1, capacity/10)
+}
