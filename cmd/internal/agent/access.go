@@ -23,7 +23,7 @@ type access struct {
 	target    routes.Target
 	fromAgent bool              // another agent has forwarded the request, and measures it
 	tunnel    *httpproxy.Tunnel // nil unless the request is for a WebSocket with a key
-	poll      *poll             // nil unless the request may be a long poll
+	get       *repeatableGet    // nil unless --repeat-get-after applies
 
 	begin    time.Time
 	wait     time.Duration // until the response's headers

@@ -56,7 +56,7 @@ type Agent struct {
 // New returns an agent. Its error lists the invalid settings, by the names of their flags. A write
 // to log must not block.
 func New(config Config, log *slog.Logger) (*Agent, error) {
-	table, err := routes.New(routes.Config{Routes: config.Routes, Pass: config.Pass, Create: config.Create, Release: config.Release, Hooks: config.Hooks})
+	table, err := routes.New(routes.Config{Routes: config.Routes, Pass: config.Pass, Create: config.Create, Release: config.Release, Poll: config.Poll, Hooks: config.Hooks})
 	runDir, dirErr := openRunDir(&config, log)
 	if err = errors.Join(err, config.validate(), dirErr); err != nil {
 		return nil, err
@@ -189,10 +189,11 @@ func (a *Agent) awaitConnections() {
 }
 
 // closeServers lets the requests that this agent forwards finish within limit. It ends the forwarded
-// WebSockets and subscriptions.
+// WebSockets, subscriptions and declared polls.
 func (a *Agent) closeServers(limit time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
+	defer time.AfterFunc(pollGrace, a.front.endPolls).Stop()
 	var closing sync.WaitGroup
 	closing.Go(func() { _ = a.front.router.Shutdown(ctx) })
 	for server := range a.servers {

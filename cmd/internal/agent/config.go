@@ -27,6 +27,8 @@ type Config struct {
 	Routes, Pass []string
 	// Create lists the requests whose responses have a new key, and Release those that end a key.
 	Create, Release []string
+	// Poll lists the requests that end with their key, as event streams do.
+	Poll []string
 	// CreatedIdleTimeout replaces IdleTimeout for the keys of Create. Zero means never.
 	CreatedIdleTimeout time.Duration
 	// AccessLog logs each request.

@@ -32,7 +32,7 @@ type frontend struct {
 	router    httproute.Router     // without a member
 	transport *httpproxy.Transport // of router
 	peers     *peerList
-	polls     *pollMover
+	gets      *getMover
 	keys      *keys.Table
 	creator   *creator
 	trust     *peertls.Trust // nil without TLS
@@ -40,6 +40,10 @@ type frontend struct {
 	accessLog bool
 
 	backend atomic.Pointer[backend]
+
+	// endPolls ends the declared polls that this agent carries.
+	pollsEnded context.Context
+	endPolls   context.CancelFunc
 }
 
 // backend is where requests go during one phase of the service's life.
@@ -60,7 +64,8 @@ func newFrontend(c *Config, table *routes.Table, client *lookupclient.Client, tr
 		Client: client, Capacity: capacity, RotationRoom: rotationReserve(table, capacity), Released: report.released,
 		IdleTimeout: c.IdleTimeout, CreatedIdleTimeout: c.CreatedIdleTimeout,
 	})
-	f.polls = &pollMover{grace: c.RepeatGetAfter, peers: f.peers, keys: f.keys}
+	f.pollsEnded, f.endPolls = context.WithCancel(context.Background())
+	f.gets = &getMover{grace: c.RepeatGetAfter, peers: f.peers, keys: f.keys}
 	f.creator = &creator{config: c, client: client, peers: f.peers, keys: f.keys, report: report}
 	f.creator.running, f.creator.stop = context.WithCancel(context.Background())
 	f.router = httproute.Router{Client: client, Transport: transport, Scheme: "http", ErrorHandler: report.routingError}
@@ -81,7 +86,7 @@ func (f *frontend) attach(proxy *serviceProxy, member *lookupclient.Member) {
 		b.keyed = router.Handler(identityOf, func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
 			f.serveOwned(b, w, req, a)
 		})
-		b.keyed = f.polls.wrap(b.keyed)
+		b.keyed = f.gets.wrap(b.keyed)
 	}
 	f.backend.Store(b)
 }
@@ -105,6 +110,7 @@ func (f *frontend) handler(forPeers bool) http.Handler {
 		if !forPeers || (to.ID.Key == "" && !isForAnyCopy) {
 			delete(req.Header, headerRoute)
 		}
+		to.IsPoll = to.IsPoll && !isWebSocket(req) // a socket ends with its key anyway, and may share the path
 		x := &access{ResponseWriter: w, report: f.report, req: req, target: to, fromAgent: req.Header[headerRoute] != nil}
 		x.start()
 		defer x.finish(f.accessLog)
@@ -124,7 +130,7 @@ func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to routes.Tar
 		addForwardedFor(req)
 	}
 	// After an upgrade to h2c, the client could send any request past the routes.
-	if upgrade := req.Header["Upgrade"]; len(upgrade) != 1 || !strings.EqualFold(upgrade[0], "websocket") {
+	if !isWebSocket(req) {
 		delete(req.Header, "Upgrade")
 	}
 	if to.Creation != nil {
@@ -143,12 +149,24 @@ func (f *frontend) serve(w http.ResponseWriter, req *http.Request, to routes.Tar
 		f.serveSocket(w, req, to.ID)
 		return
 	}
+	if to.IsPoll {
+		f.servePoll(w, req)
+		return
+	}
 	f.backend.Load().keyed.ServeHTTP(w, req)
+}
+
+func isWebSocket(req *http.Request) bool {
+	upgrade := req.Header["Upgrade"]
+	return len(upgrade) == 1 && strings.EqualFold(upgrade[0], "websocket")
 }
 
 // serveOwned serves a request for a key of this agent.
 func (f *frontend) serveOwned(b *backend, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
 	to, responded := accessOf(req).target, false
+	if !to.IsPoll {
+		defer f.warnIfOthersWaited(req, a)
+	}
 	f.callService(b, w, req, a, func(resp *http.Response) {
 		responded = true
 		f.keys.Observe(a, to, resp)

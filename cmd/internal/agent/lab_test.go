@@ -153,6 +153,7 @@ type labAgent struct {
 
 	dials    atomic.Int64                // to the service
 	process  atomic.Pointer[fakeProcess] // the latest
+	log      strings.Builder             // read it only after wait
 	keys     *keys.Table
 	shutDown context.CancelFunc
 	wait     func() error // for the result of the agent
@@ -174,7 +175,7 @@ func (l *lab) newAgent(name string) *labAgent {
 // launch starts the agent without waiting for it.
 func (a *labAgent) launch() {
 	l := a.lab
-	agent, err := New(a.config, slog.New(slog.NewTextHandler(l.Output(), nil)).With("agent", a.name))
+	agent, err := New(a.config, slog.New(slog.NewTextHandler(io.MultiWriter(l.Output(), &a.log), nil)).With("agent", a.name))
 	if err != nil {
 		l.Fatal(err)
 	}

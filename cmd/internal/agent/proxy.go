@@ -41,7 +41,11 @@ func newPool(responseTimeout time.Duration, report *reporter) *connpool.Pool {
 // before the client sees it. Its error goes to [reporter.serviceError].
 func (p *serviceProxy) serve(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation, inspect func(*http.Response) error) {
 	p.report.served.Inc()
-	r := p.Requests.Add(w, req, a)
+	r, x := p.Requests.Add(w, req, a), accessOf(req)
+	if x != nil && x.target.IsPoll {
+		r.Subscribed.Store(true)
+		defer p.endWithKey(r, x.get)()
+	}
 	p.notify()
 	defer p.notify()
 	defer p.Requests.Remove(r)
@@ -56,12 +60,14 @@ func (p *serviceProxy) serve(w http.ResponseWriter, req *http.Request, a *lookup
 			defer p.notify()
 			defer func() { r.Responded.Store(new(time.Now())) }()
 			hasEvents := strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
-			r.Subscribed.Store(hasEvents && req.Method == http.MethodGet)
+			if hasEvents && req.Method == http.MethodGet {
+				r.Subscribed.Store(true)
+			}
 			return inspect(resp)
 		},
 	}
-	if x := accessOf(req); x != nil && x.poll != nil {
-		defer x.poll.watch(&proxy, r).Stop()
+	if x != nil && x.get != nil {
+		defer x.get.watch(&proxy, r).Stop()
 	}
 	proxy.ServeHTTP(w, r.HTTP)
 }

@@ -121,7 +121,7 @@ func (r *reporter) rejectBadBody(w http.ResponseWriter, req *http.Request, err e
 // routingError responds to a request that got no response from an owner. Only the log has the
 // details, because they name members and their addresses.
 func (r *reporter) routingError(w http.ResponseWriter, req *http.Request, err error) {
-	if r.rejectBadBody(w, req, err) {
+	if respondToEndedPoll(w, req) || r.rejectBadBody(w, req, err) {
 		return
 	}
 	if clientIsGone(req) {
@@ -149,7 +149,7 @@ func (r *reporter) routingError(w http.ResponseWriter, req *http.Request, err er
 
 // serviceError responds to a request that got no response from this agent's service.
 func (r *reporter) serviceError(w http.ResponseWriter, req *http.Request, err error) {
-	if r.rejectBadBody(w, req, err) {
+	if respondToEndedPoll(w, req) || r.rejectBadBody(w, req, err) {
 		return
 	}
 	if clientIsGone(req) {

@@ -85,7 +85,7 @@ to each other's --peer-listen with mutual TLS.`
 		cli.FlagGroup{Title: "Keys", Flags: "pass create release idle-timeout created-idle-timeout"},
 		cli.FlagGroup{Title: "Service", Flags: "health health-interval start-timeout response-timeout upstream-close max-connections run-dir"},
 		cli.FlagGroup{Title: "Hooks", Flags: "hooks hook-timeout max-hooks alarms"},
-		cli.FlagGroup{Title: "Shutdown", Flags: "stop-timeout leave-timeout leave-rate linger shutdown-delay repeat-get-after"},
+		cli.FlagGroup{Title: "Shutdown", Flags: "stop-timeout leave-timeout leave-rate linger shutdown-delay poll repeat-get-after"},
 		cli.FlagGroup{Title: "Security", Flags: "tls-cert tls-key tls-ca peer-listen tls-crl require-roles grant"},
 		cli.FlagGroup{Title: "Monitoring", Flags: "admin-listen access-log log-level log-format otlp-endpoint"},
 	)
@@ -135,6 +135,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.Member.Linger, "linger", 0, "after SIGTERM, take no new keys, and wait this long for keys to become idle and connections to close; a second SIGTERM ends the wait")
 	f.DurationVar(&c.LeaveTimeout, "leave-timeout", agent.LeaveTimeoutDefault, "time to release all keys after SIGTERM and --linger, within which the save begins; unless it is set, it grows with --stop-timeout and --shutdown-delay")
 	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second, "keep forwarding requests for this long after a shutdown has released the keys, until load balancers and other agents have noticed")
+	f.StringSliceVar(&c.Poll, "poll", nil, "'[METHOD] PATH': a long poll or a feed, which ends when its key stops, as an event stream does; repeatable")
 	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", 0, "send a GET to the next owner if it has no response this long after its key began to stop, and other requests wait (0: let it run)")
 	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations, "maximum concurrent activate hooks of a kind, and deactivate hooks")
 	f.StringVar(&c.RunDir, "run-dir", "", "directory of this container alone that outlasts its restart, so that the next agent frees the keys of a killed one; needs PID 1 (default: none)")

@@ -47,12 +47,13 @@ type Table struct {
 	config  Config
 	changed chan struct{}
 
-	mu           sync.Mutex
-	entries      map[placement.Identity]*entry // those with a request or a record
-	counts       Counts
-	kinds        map[string]*kindRoom
-	heldArrivals uint64
-	roomChanged  chan struct{} // nil unless a caller of Reserve waits for it to close
+	mu            sync.Mutex
+	entries       map[placement.Identity]*entry // those with a request or a record
+	counts        Counts
+	kinds         map[string]*kindRoom
+	heldArrivals  uint64
+	heldWaitBegan time.Time     // the first request for a held key; zero if none is held
+	roomChanged   chan struct{} // nil unless a caller of Reserve waits for it to close
 }
 
 // entry is an identity. Its requests can precede an activation, or be forwarded.
@@ -76,6 +77,7 @@ type record struct {
 	checked, released bool
 	timer             *time.Timer
 	inRejected        *list.Element
+	waitBegan         time.Time // the first request after it began to stop
 }
 
 // Counts has the numbers of records and reservations.
@@ -134,10 +136,7 @@ func (t *Table) Enter(id placement.Identity) {
 	defer t.mu.Unlock()
 	e := t.entry(id)
 	e.requests++
-	e.arrivals++
-	if e.record != nil && e.state == Held {
-		t.heldArrivals++
-	}
+	t.recordArrival(e)
 }
 
 // Leave ends a request.
@@ -212,6 +211,9 @@ func (t *Table) update(a *lookupclient.Activation, change func(*record)) {
 	} else {
 		t.counts.add(e.record, 1)
 	}
+	if t.counts.InState[Held] == 0 {
+		t.heldWaitBegan = time.Time{}
+	}
 	if t.counts != before {
 		t.signalRoom()
 	}
@@ -222,17 +224,6 @@ func (t *Table) Counts() Counts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.counts
-}
-
-// Arrivals returns a number that grows with each request for id, and for any held key. A long poll
-// for id can make all of those wait.
-func (t *Table) Arrivals(id placement.Identity) uint64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if e := t.entries[id]; e != nil {
-		return e.arrivals + t.heldArrivals
-	}
-	return 0
 }
 
 // Find returns the activation of a key that has not been dropped, or nil.

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// endpoint selects requests for --create or --release. Unlike a route, it matches only its own path:
+// endpoint selects requests for --create, --release or --poll. Unlike a route, it matches only its own path:
 // the response to POST /docs/1/comments has the ID of a comment, and not that of a document.
 type endpoint struct {
 	method   string   // empty for any
@@ -105,6 +105,25 @@ func (t *Table) addRelease(text string) error {
 	if e.method == "" || rest != "" {
 		return errors.New("must be 'METHOD /path', such as 'DELETE /docs/{key}'")
 	}
+	t.releases = append(t.releases, e)
+	return t.checkHasKey(e)
+}
+
+// addPoll adds a value of --poll.
+func (t *Table) addPoll(text string) error {
+	e, rest, err := parseEndpoint(text)
+	if err != nil {
+		return err
+	}
+	if rest != "" {
+		return errors.New("must be '[METHOD] /path', such as 'GET /rooms/{key}/poll'")
+	}
+	t.polls = append(t.polls, e)
+	return t.checkHasKey(e)
+}
+
+// checkHasKey returns an error unless a --route matches the requests of an endpoint.
+func (t *Table) checkHasKey(e endpoint) error {
 	example := slices.Clone(e.segments)
 	for i := range example {
 		if example[i] == "" {
@@ -117,7 +136,6 @@ func (t *Table) addRelease(text string) error {
 	if r := t.find(example, strings.EqualFold); r == nil || r.kind == "" {
 		return errors.New("no --route matches that path")
 	}
-	t.releases = append(t.releases, e)
 	return nil
 }
 

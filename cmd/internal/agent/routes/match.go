@@ -37,6 +37,7 @@ type Target struct {
 	Secret   bool      // the key is a cookie, so it is not logged
 	Creation *Creation // non-nil if the response may have a new key
 	Releases bool      // a successful response ends the key
+	IsPoll   bool      // it has a key, and ends when that key stops
 }
 
 // Match returns the target of a request.
@@ -79,7 +80,9 @@ func (t *Table) Match(req *http.Request) (Target, *Rejection) {
 			return Target{}, rejected
 		}
 		_, to.Secret = r.source.(cookieSource)
-		to.Releases = slices.ContainsFunc(t.releases, func(e endpoint) bool { return e.matches(req.Method, normalized) })
+		matches := func(e endpoint) bool { return e.matches(req.Method, normalized) }
+		to.Releases = slices.ContainsFunc(t.releases, matches)
+		to.IsPoll = to.ID.Key != "" && slices.ContainsFunc(t.polls, matches)
 	}
 	if c != nil && to.ID.Key == "" {
 		to.ID.Kind = c.Kind

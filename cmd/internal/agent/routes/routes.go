@@ -117,19 +117,20 @@ func compareRoutes(a, b *route) int {
 	return 0
 }
 
-// Table holds the values of --route, --pass, --hooks, --create and --release.
+// Table holds the values of --route, --pass, --hooks, --create, --release and --poll.
 type Table struct {
 	routes    []*route // the most specific first
 	Kinds     []string // of each --route, in the user's order
 	hooks     *route   // nil without --hooks
 	creations []*Creation
 	releases  []endpoint
+	polls     []endpoint
 }
 
 // Config has the values of the flags with these names.
 type Config struct {
-	Routes, Pass, Create, Release []string
-	Hooks                         string
+	Routes, Pass, Create, Release, Poll []string
+	Hooks                               string
 }
 
 // New returns a table. Its error lists the invalid settings.
@@ -157,6 +158,7 @@ func New(c Config) (*Table, error) {
 	addAll("pass", c.Pass, t.addPass)
 	addAll("create", c.Create, t.addCreation)
 	addAll("release", c.Release, t.addRelease)
+	addAll("poll", c.Poll, t.addPoll)
 	return t, errors.Join(errs...)
 }
 

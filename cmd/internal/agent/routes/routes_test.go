@@ -156,6 +156,19 @@ func TestMatch_Endpoints(t *testing.T) {
 	})
 }
 
+func TestMatch_Polls(t *testing.T) {
+	c := Config{Routes: []string{"db=/db/{key}", "db=/io?db={key?}"}, Poll: []string{"/db/{key}/_changes", "GET /io"}}
+	checkMatches(t, c, map[string]string{
+		"GET /db/1/_changes?feed=longpoll": "db/1 polls",
+		"POST /db/1/_changes":              "db/1 polls",
+		"GET /db/1/_changes/x":             "db/1",
+		"GET /db/1":                        "db/1",
+		"GET /io/?db=1":                    "db/1 polls",
+		"POST /io/?db=1":                   "db/1",
+		"GET /io":                          "pass",
+	})
+}
+
 func TestInvalidEndpoints(t *testing.T) {
 	for _, test := range []struct{ flag, value, want string }{
 		{"create", "doc=POST /docs", "must be 'KIND="},
@@ -167,13 +180,14 @@ func TestInvalidEndpoints(t *testing.T) {
 		{"create", "doc=POST /berth/x Id:{key}", "below --hooks"},
 		{"release", "/docs/{key}", "must be 'METHOD"},
 		{"release", "DELETE /docs", "no --route matches"},
+		{"poll", "GET /docs", "no --route matches"},
+		{"poll", "GET /docs/{key} now", "must be '[METHOD]"},
+		{"poll", "/docs/{key}/changes?feed=longpoll", "neither a plain name"},
+		{"poll", "get /docs/{key}", "start with /"},
 	} {
 		c := validConfig()
-		if test.flag == "create" {
-			c.Create = []string{test.value}
-		} else {
-			c.Release = []string{test.value}
-		}
+		values := map[string]*[]string{"create": &c.Create, "release": &c.Release, "poll": &c.Poll}
+		*values[test.flag] = []string{test.value}
 		_, err := New(c)
 		if err == nil || !strings.HasPrefix(err.Error(), "invalid --"+test.flag) || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: got %v, want an invalid --%s with %q", test.value, err, test.flag, test.want)
@@ -209,6 +223,9 @@ func checkMatches(t *testing.T, c Config, cases map[string]string) {
 		}
 		if to.Releases {
 			got += " releases"
+		}
+		if to.IsPoll {
+			got += " polls"
 		}
 		if got != want {
 			t.Errorf("%.80q: got %s, want %s", request, got, want)

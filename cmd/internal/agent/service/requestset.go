@@ -47,6 +47,15 @@ func (s *Requests) Remove(r *Request) {
 	delete(s.requests, r)
 }
 
+// Abort aborts a request, unless it has ended.
+func (s *Requests) Abort(r *Request, cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, running := s.requests[r]; running {
+		r.Abort(cause)
+	}
+}
+
 // All holds the lock while it iterates, so no request's handler returns meanwhile.
 func (s *Requests) All(yield func(*Request) bool) {
 	s.Any(func(r *Request) bool { return !yield(r) })
@@ -83,7 +92,7 @@ type Request struct {
 	Cancel     context.CancelCauseFunc
 	Begin      time.Time
 	Responded  atomic.Pointer[time.Time] // when the client could get the response's headers
-	Subscribed atomic.Bool               // that response may never end
+	Subscribed atomic.Bool               // the request may never end, so it ends with its key
 
 	w        http.ResponseWriter
 	isSocket bool

@@ -14,29 +14,29 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// pollWatchDelay spares a quick request the cost of a goroutine.
-const pollWatchDelay = 100 * time.Millisecond
+// getWatchDelay spares a quick request the cost of a goroutine.
+const getWatchDelay = 100 * time.Millisecond
 
-var errPollMoved = errors.New("a GET kept other requests from the key's next owner")
+var errGetMoved = errors.New("a GET kept other requests from the key's next owner")
 
-// pollMover implements --repeat-get-after. A stopping key admits no requests while it waits for the
+// getMover implements --repeat-get-after. A stopping key admits no requests while it waits for the
 // running ones, so a long poll locks out the key's other clients. If that happens, the agent cancels
 // the poll, and sends it to the next owner.
-type pollMover struct {
+type getMover struct {
 	grace time.Duration // zero turns it off
 	peers *peerList
 	keys  *keys.Table
 }
 
-// poll is a GET for a key, which may be a long poll.
-type poll struct {
-	*pollMover
+// repeatableGet is a GET for a key, which may be a long poll.
+type repeatableGet struct {
+	*getMover
 	decided atomic.Bool // the service has responded, or the agent has canceled the request
 	moved   bool        // nothing was written to the client, and the request must be routed again
 }
 
 // wrap wraps the handler of a member's keys.
-func (m *pollMover) wrap(keyed http.Handler) http.Handler {
+func (m *getMover) wrap(keyed http.Handler) http.Handler {
 	if m.grace == 0 {
 		return keyed
 	}
@@ -47,10 +47,10 @@ func (m *pollMover) wrap(keyed http.Handler) http.Handler {
 		}
 		route := req.Header[headerRoute] // the handler removes it
 		for {
-			p := &poll{pollMover: m}
-			accessOf(req).poll = p
+			g := &repeatableGet{getMover: m}
+			accessOf(req).get = g
 			keyed.ServeHTTP(w, req)
-			if !p.moved {
+			if !g.moved {
 				return
 			}
 			// The key is stopping, so the handler now forwards the request, or returns it to its sender.
@@ -64,45 +64,45 @@ func (m *pollMover) wrap(keyed http.Handler) http.Handler {
 }
 
 // watch cancels a request that holds up its key's stop, and keeps proxy from responding to it.
-func (p *poll) watch(proxy *httpproxy.Proxy, r *service.Request) *time.Timer {
+func (g *repeatableGet) watch(proxy *httpproxy.Proxy, r *service.Request) *time.Timer {
 	ctx, inspect, fail := r.HTTP.Context(), proxy.Inspect, proxy.Fail
 	proxy.Inspect = func(resp *http.Response) error {
-		if p.decided.Swap(true) {
-			return errPollMoved
+		if g.decided.Swap(true) {
+			return errGetMoved
 		}
 		return inspect(resp)
 	}
 	proxy.Fail = func(w http.ResponseWriter, _ *http.Request, err error) {
-		p.moved = errors.Is(err, errPollMoved) || errors.Is(context.Cause(ctx), errPollMoved)
-		if !p.moved {
+		g.moved = errors.Is(err, errGetMoved) || errors.Is(context.Cause(ctx), errGetMoved)
+		if !g.moved {
 			fail(w, r.HTTP, err)
 		}
 	}
-	return time.AfterFunc(pollWatchDelay, func() {
-		if !p.decided.Load() && p.awaitLockout(ctx, r.Activation) && !p.decided.Swap(true) {
-			r.Cancel(errPollMoved)
+	return time.AfterFunc(getWatchDelay, func() {
+		if !g.decided.Load() && g.awaitLockout(ctx, r.Activation) && !g.decided.Swap(true) {
+			r.Cancel(errGetMoved)
 		}
 	})
 }
 
 // awaitLockout returns true once a has been stopping for the grace period, another request is waiting
 // for that stop, and another member could take the key. It returns false if the poll ends first.
-func (p *poll) awaitLockout(ctx context.Context, a *lookupclient.Activation) bool {
+func (g *repeatableGet) awaitLockout(ctx context.Context, a *lookupclient.Activation) bool {
 	select {
 	case <-ctx.Done():
 		return false
 	case <-a.Stopping():
 	}
-	before := p.keys.Arrivals(a.Identity)
-	for delay := p.grace; ctxtime.Wait(ctx, delay) && !p.decided.Load(); delay = pollWatchDelay {
-		if p.keys.Arrivals(a.Identity) > before && p.hasNextOwner(ctx, a.Identity.Kind) {
+	before := g.keys.Arrivals(a.Identity)
+	for delay := g.grace; ctxtime.Wait(ctx, delay) && !g.decided.Load(); delay = getWatchDelay {
+		if g.keys.Arrivals(a.Identity) > before && g.hasNextOwner(ctx, a.Identity.Kind) {
 			return true
 		}
 	}
 	return false
 }
 
-func (m *pollMover) hasNextOwner(ctx context.Context, kind string) bool {
+func (m *getMover) hasNextOwner(ctx context.Context, kind string) bool {
 	others := m.peers.others(ctx, kind)
 	return len(others) > 0 && !others[0].Cordoned
 }
