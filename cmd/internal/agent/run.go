@@ -36,7 +36,7 @@ import (
 //	any          the service is killed                                ended
 //
 // A service is retired if it needs a graceful restart: after failed health checks, or a stuck key.
-// stop.go has the states after serving, and [StopPlan] their time limits.
+// stop_linger.go and stop.go have the states after serving, and [StopPlan] their time limits.
 //
 // A kill never waits for the state machine. The goroutine that sees a failure calls service.Kill,
 // which cancels service.Context. SIGKILL and Member.Close follow concurrently, and the remaining states

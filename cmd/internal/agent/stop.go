@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -15,78 +14,25 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// This file has the states of a graceful stop.
+// This file has the states of a graceful stop that follow the linger.
 
 const (
 	// longRequest is the age at which a request that a draining run has admitted counts as long.
 	longRequest = time.Second
 	// keyStopTime lets the keys stop and quick requests finish, even if the save is due.
 	keyStopTime = 90 * time.Millisecond
-	// rejectedSaveTime is how long a stop begins deactivate hooks for rejected keys.
-	rejectedSaveTime = time.Second
 	// abortInterval is how often a run whose saves are due looks for requests that delay them.
 	abortInterval = 100 * time.Millisecond
 )
 
 var errSaveIsDue = errors.New("the rest of --leave-timeout is needed to save the key")
 
-// cordonAndLinger takes no new keys, and lets keys and requests finish within --linger.
-func (r *run) cordonAndLinger() (runState, error) {
-	r.report.log.Info("leaving the cluster", "keys", r.member.State().Held, "linger", r.linger.limit)
-	defer context.AfterFunc(r.linger.ctx, r.keys.Notify)()
-	defer context.AfterFunc(r.service.Retired, r.keys.Notify)()
-	lingerUntil := func(done func() bool) {
-		r.wait(lookupclient.LingerMax, func() bool { return r.linger.ctx.Err() != nil || r.service.Retired.Err() != nil || done() })
-	}
-	r.creator.stop()
-	r.finishCreationsAtSignal()
-	if r.linger.limit == 0 {
-		return stateDraining, nil
-	}
-	// Without a cordon, the agent can still take rotated keys. Other agents send it no new ones,
-	// because they prefer themselves.
-	delaysCordon := r.table.HasRotations() && r.table.CreatesAllKinds()
-	lingerUntil(func() bool { return r.keys.Counts().Creations == 0 && !(delaysCordon && r.keys.CanFinish(true)) })
-	r.beginLeave()
-	lingerUntil(func() bool {
-		onlyAlwaysOn := r.plan.SavesOnExit && !r.keys.CanFinish(false)
-		keysFinished := r.hasLeft.Load() || onlyAlwaysOn || r.keys.HasOnlyRejected()
-		return keysFinished && r.hasNoKeylessRequest()
-	})
-	return stateDraining, nil
-}
-
-// finishCreationsAtSignal gives the requests that may create a key as much time as any other. The
-// member cannot leave meanwhile, so the run itself stops the keys when they may admit no more requests.
-func (r *run) finishCreationsAtSignal() {
-	limit := min(r.plan.Save, r.plan.Requests)
-	serveTime := r.linger.limit + max(r.plan.Serve, requestMargin)
-	if r.finishCreations(min(serveTime, limit)) || serveTime >= limit {
-		return
-	}
-	r.prepareKeyStops()
-	for a := range maps.Collect(r.keys.All) {
-		a.Stop()
-	}
-	r.finishCreations(limit - serveTime)
-}
-
-// finishCreations waits for the running requests that may create a key, and reports whether they have
-// finished. The cluster places no key on a member that is leaving.
-func (r *run) finishCreations(limit time.Duration) bool {
-	begin := time.Now()
-	mayCreate := func(q *service.Request) bool {
-		return !q.Begin.After(begin) && q.Responded.Load() == nil && accessOf(q.HTTP).target.Creation != nil
-	}
-	return r.wait(min(limit, r.plan.Requests), func() bool {
-		return r.service.Retired.Err() != nil || (r.keys.Counts().Creations == 0 && !r.service.Requests.Any(mayCreate))
-	})
-}
-
 // drain serves the keys while long requests run, because a stopped key would have to wait for them.
 func (r *run) drain() (runState, error) {
 	r.stopBegan = r.linger.leaveStart()
-	r.proxy.stopping.Store(r.plan.SavesOnExit)
+	if r.plan.SavesOnExit { // a request without a key would delay all keys
+		r.proxy.stopping.Store(true)
+	}
 	if !r.table.HasRotations() {
 		r.beginLeave() // the member lingers behind a cordon until EndLinger
 	}
@@ -99,7 +45,8 @@ func (r *run) drain() (runState, error) {
 
 // drainTimeLeft returns how much longer the keys may be served. That ends with the last request that
 // was running at begin. It also ends once a later request is long: such requests then overlap, and
-// each further one could be cut. A long poll is no sign of that, because its client expects a cut.
+// waiting for them gains nothing. A GET without a response is no sign of that: it may be a poll that
+// the next request ends.
 func (r *run) drainTimeLeft(begin time.Time) time.Duration {
 	left, waits := r.until(r.plan.Serve), false
 	for q := range r.service.Requests.All {
@@ -151,29 +98,7 @@ func (r *run) leave() (runState, error) {
 func (r *run) prepareKeyStops() {
 	r.holding.Store(r.plan.SavesOnExit)
 	r.proxy.stopping.Store(true) // a later request without a key would get less than a step
-
-	// Stopped now, rejected keys use neither the member's slots for Deactivate nor its --leave-rate.
-	r.hooks.turns.pauseRejected(true)
-	r.keys.StopRejected()
-}
-
-// allPostponed reports whether only rejected keys are left, and wait for their deactivate hooks.
-func (r *run) allPostponed() bool {
-	n := r.keys.Counts()
-	return n.InState[keys.Postponed] > 0 && n.InState[keys.Postponed] == n.Total()
-}
-
-// saveRejectedKeys gives the rejected keys turns for a short time, because the service may have more
-// to save on SIGTERM. The others get no hook, and are released after its exit.
-func (r *run) saveRejectedKeys() {
-	allSaved := func() bool { return r.keys.Counts().InState[keys.Postponed] == 0 }
-	if allSaved() || r.until(r.plan.LastSave) <= 0 {
-		return
-	}
-	r.hooks.turns.pauseRejected(false)
-	r.wait(min(rejectedSaveTime, r.until(r.plan.LastSave)), allSaved)
-	r.hooks.turns.pauseRejected(true)
-	r.wait(min(r.plan.Step, r.until(r.plan.LastSave)), r.hooks.turns.isIdle)
+	r.postponeRejectedKeys()
 }
 
 // runKey implements [lookupclient.Kind.Run] without hooks. The member releases a key only after it
