@@ -4,6 +4,7 @@ package agent
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -24,7 +25,7 @@ import (
 )
 
 // startProxies starts an agent, a gateway in front of it, and httputil.ReverseProxy and nginx in front
-// of its service. An agent with --upstream-close and one of the last release run further copies of the
+// of its service. An agent with --upstream-close and one of a release run further copies of the
 // service. Each proxy has its own process.
 func startProxies(b *testing.B) (l *agentLab, addresses map[string]string, agents map[string]*proctest.Agent) {
 	l = newAgentLab(b)
@@ -34,7 +35,7 @@ func startProxies(b *testing.B) (l *agentLab, addresses map[string]string, agent
 		"forwarded": l.NewAgent("gateway", nil, docRoute),
 		"closing":   l.NewAgent("closing", docService, "--route=closing=/docs/{key}", "--upstream-close"),
 	}
-	l.Binary = l.buildLastRelease()
+	l.Binary = l.buildRelease()
 	agents["release"] = l.NewAgent("release", docService, "--route=release=/docs/{key}")
 	addresses = map[string]string{"go": l.Address()}
 	for name, a := range agents {
@@ -51,12 +52,13 @@ func startProxies(b *testing.B) (l *agentLab, addresses map[string]string, agent
 	return l, addresses, agents
 }
 
-// buildLastRelease returns the path of the binary that the compatibility checks build.
-func (l *agentLab) buildLastRelease() string {
+// buildRelease returns the path of the binary that the compatibility checks build. It is that of the
+// last release, or of the one in BENCH_RELEASE.
+func (l *agentLab) buildRelease() string {
 	releases, err := os.ReadFile("../compat/releases.txt")
 	l.Must(err)
 	words := strings.Fields(string(releases))
-	version := words[len(words)-2]
+	version := cmp.Or(os.Getenv("BENCH_RELEASE"), words[len(words)-2])
 	if log, err := exec.Command("go", "-C", "../compat", "test", "-count=1", "-run", "TestCompat/build/"+version).CombinedOutput(); err != nil {
 		l.T.Fatalf("build %s: %v\n%s", version, err, log)
 	}
