@@ -17,7 +17,14 @@ import (
 	"time"
 )
 
-const factOthersServed = "another key is served during the request"
+const (
+	factOthersServed  = "another key is served during the request"
+	factOneCompletes  = "a slow request completes"
+	factAllComplete   = "all slow requests complete"
+	factLateCompletes = "the late request completes"
+	factSavedInTime   = "the service has saved before a supervisor would kill it"
+	factNoWriteLost   = "no acknowledged write is lost"
+)
 
 // checkBehavior runs each situation with the agent of each version. Its facts are only the good
 // results, so the tree must get right whatever any release did.
@@ -53,8 +60,18 @@ func checkBehavior(t *testing.T, releases []*version, tree *version) {
 				return // that run has failed
 			}
 			t.Logf("the tree: %v", got)
+			for _, fact := range s.required {
+				if !got.(facts)[fact] {
+					t.Errorf("the tree lacks the fact %q", fact)
+				}
+			}
 			for name, want := range results.Range {
-				delete(want.(facts), s.conflict.fact)
+				for _, fact := range s.conflict.facts {
+					if want.(facts)[fact] && !got.(facts)[fact] {
+						t.Logf("%s: the priority %q wins over %q: %s", name, s.conflict.wins, fact, s.conflict.wrongResult)
+						delete(want.(facts), fact)
+					}
+				}
 				expect(t, name.(string), want.(facts), got.(facts), 1)
 			}
 		})
@@ -62,7 +79,9 @@ func checkBehavior(t *testing.T, releases []*version, tree *version) {
 	for _, s := range slices.Concat(limitSituations, generateSituations(8)) {
 		compareAll(s, (*fleet).observeEvent)
 	}
-	compareAll(situation{name: "serving", flags: "--capacity=10"}, (*fleet).observeServing)
+	compareAll(situation{name: "serving", flags: "--capacity=10", conflict: keptMissing}, (*fleet).observeServing)
+	compareAll(situation{name: "missing keys", flags: "--linger=12s --shutdown-delay=0s"}, (*fleet).observeMissingKeys)
+	compareAll(situation{name: "gateway", flags: "--capacity=20", required: []string{factGatewayFindsRoom}}, (*fleet).observeGateway)
 }
 
 // fleet is one run of a situation. It has its own kind and directory, in a shared cluster.
@@ -78,19 +97,26 @@ type fleet struct {
 // startTurn keeps a burst of starts from starving the situations that are running.
 var startTurn sync.Mutex
 
-// start starts an agent with those flags of the situation that its version has.
-func (f *fleet) start(version, name string) *agent {
-	a, upstream := &agent{server{name: f.kind + name, http: freeAddress(f.t)}, freeAddress(f.t)}, freeAddress(f.t)
-	args := []string{
-		"agent", "--server", f.addresses(), "--listen", a.listen, "--admin-listen", a.http, "--name", a.name,
-		"--upstream", upstream, "--route", f.kind + "=/docs/{key}", "--pass=/lobby",
-	}
-	for flag := range strings.FieldsSeq(f.flags) {
+// start starts an agent with those flags of the situation, and of more, that its version has.
+func (f *fleet) start(version, name string, more ...string) *agent {
+	upstream := freeAddress(f.t)
+	args := []string{"--name", f.kind + name, "--upstream", upstream}
+	for _, flag := range append(strings.Fields(f.flags), more...) {
 		if name, _, _ := strings.Cut(flag, "="); bytes.Contains(f.help[version], []byte(name+" ")) {
 			args = append(args, flag)
 		}
 	}
 	args = append(args, "--", f.versions[treeName].client(), "scripted", upstream, f.hookTime.String(), f.exitTime.String())
+	return f.launch(version, name, args...)
+}
+
+// launch starts berth agent, which is a gateway unless more has a command.
+func (f *fleet) launch(version, name string, more ...string) *agent {
+	a := &agent{server{name: f.kind + name, http: freeAddress(f.t)}, freeAddress(f.t)}
+	args := append([]string{
+		"agent", "--server", f.addresses(), "--listen", a.listen, "--admin-listen", a.http,
+		"--route", f.kind + "=/docs/{key}", "--pass=/lobby",
+	}, more...)
 	startTurn.Lock()
 	defer startTurn.Unlock()
 	a.process = start(f.t, f.command(f.versions[version].berth(), args...))
@@ -133,6 +159,9 @@ func (f *fleet) observeEvent() facts {
 			f.t.Fatalf("the first write: got %+v\n%s", got, owner.logTail())
 		}
 	}
+	for i := range f.rejected {
+		f.send(owner, fmt.Sprintf("POST /docs/stranger%d/pin?401", i))
+	}
 	other := f.start(cmp.Or(f.entrance, f.owner), "b")
 	move := func(key string) { f.call(f.versions[treeName], "move", f.kind+"/"+key, "--to", other.name) }
 	entrance := other
@@ -144,7 +173,8 @@ func (f *fleet) observeEvent() facts {
 	}
 
 	var clients sync.WaitGroup
-	var writes, failedWrites, writesDuringRequest, completed atomic.Int64
+	var writes, failedWrites, completed atomic.Int64
+	var othersServed, lateCompleted atomic.Bool
 	if request := f.situation.request; request != "" {
 		for i := range 1 + f.repeats {
 			clients.Go(func() {
@@ -153,8 +183,9 @@ func (f *fleet) observeEvent() facts {
 				if f.send(entrance, request).status == http.StatusOK {
 					completed.Add(1)
 				}
-				if i == 0 && time.Since(begin) > 6*time.Second { // a shorter one races with the writes
-					writesDuringRequest.Store(writes.Load())
+				if i == 0 {
+					isShort := time.Since(begin) < 6*time.Second // it races with the writes
+					othersServed.Store(!isShort && writes.Load() > 0)
 				}
 			})
 		}
@@ -172,13 +203,21 @@ func (f *fleet) observeEvent() facts {
 			}
 		}
 	})
-	good := facts{}
+	if f.late != "" {
+		clients.Go(func() {
+			time.Sleep(f.lateAfter)
+			lateCompleted.Store(f.send(other, f.late).status == http.StatusOK)
+		})
+	}
+	good, begin := facts{}, time.Now()
 	if f.move {
 		move("long")
 		move("counter")
 	} else {
 		good.addIf(owner.stop(syscall.SIGTERM) == 0, "the agent exits with status 0")
 		good.addIf(f.stat("flushed") == nil, "the service finishes its exit")
+		flushed, err := os.Stat(f.path("flushed"))
+		good.addIf(err == nil && f.saveBy > 0 && flushed.ModTime().Sub(begin) < f.saveBy, factSavedInTime)
 	}
 	finished.Store(true)
 	clients.Wait()
@@ -186,11 +225,12 @@ func (f *fleet) observeEvent() facts {
 	good.addIf(last.status == http.StatusOK, "the next owner serves the key")
 	// With --leave-rate and no hooks, the save races with the next owner's load in every version.
 	races := strings.Contains(f.flags, "--leave-rate") && !strings.Contains(f.flags, withHooks)
-	good.addIf(!races && last.body == fmt.Sprint(writes.Load()+2), "no acknowledged write is lost")
+	good.addIf(!races && last.body == fmt.Sprint(writes.Load()+2), factNoWriteLost)
 	good.addIf(failedWrites.Load() == 0, "no write fails")
-	good.addIf(completed.Load() > 0, "a slow request completes")
-	good.addIf(completed.Load() > int64(f.repeats), "all slow requests complete")
-	good.addIf(writesDuringRequest.Load() > 0, factOthersServed)
+	good.addIf(completed.Load() > 0, factOneCompletes)
+	good.addIf(completed.Load() > int64(f.repeats), factAllComplete)
+	good.addIf(lateCompleted.Load(), factLateCompletes)
+	good.addIf(othersServed.Load(), factOthersServed)
 	return good
 }
 
@@ -209,9 +249,51 @@ func (f *fleet) observeServing() facts {
 		good.addIf(last.body == "3", fmt.Sprint("state survives the status ", status))
 	}
 	good.addIf(repeat("POST /docs/1/job?150ms").header.Get("Jobs") > "0", "work continues after a response")
+	time.Sleep(1500 * time.Millisecond) // the idle connections close
+	f.send(a, "POST /docs/1/fail?800ms")
+	time.Sleep(200 * time.Millisecond)
+	good.addIf(f.send(a, "POST /docs/1/slow?1500ms").status == http.StatusOK, "a failed task fails no other request")
 	for i := range 6 {
 		f.send(a, fmt.Sprintf("POST /docs/stranger%d/pin?401", i))
 	}
 	good.addIf(f.send(a, "POST /docs/user/write").status == http.StatusOK, "rejected requests do not fill the capacity")
+	return good
+}
+
+// observeMissingKeys covers what a key costs that has only had status 404.
+func (f *fleet) observeMissingKeys() facts {
+	create := "--create=" + f.kind + "=POST /lobby/create Id:{key}"
+	a, good := f.start(f.owner, "a", create), facts{}
+	good.addIf(f.send(a, "GET /docs/free/pin?404").status == http.StatusNotFound, "the service's status 404 reaches the client")
+	f.send(a, "GET /docs/stale/pin?404")
+	other := f.start(f.owner, "b", create)
+	time.Sleep(2 * time.Second)
+	good.addIf(f.send(other, "POST /lobby/create?free").status == http.StatusOK, "another copy can create a missing key")
+	begin := time.Now()
+	a.stop(syscall.SIGTERM)
+	good.addIf(time.Since(begin) < 8*time.Second, "an agent does not linger for a missing key")
+	return good
+}
+
+const factGatewayFindsRoom = "a gateway finds room at an agent that has only rejected keys"
+
+// observeGateway sends a burst of new keys to a gateway.
+func (f *fleet) observeGateway() facts {
+	a, gateway, good := f.start(f.owner, "a"), f.launch(f.owner, "g"), facts{}
+	for i := range 20 {
+		good.addIf(f.send(a, fmt.Sprintf("POST /docs/stranger%d/pin?401", i)).status == http.StatusUnauthorized, "the service rejects strangers")
+	}
+	time.Sleep(3 * time.Second)
+	var burst sync.WaitGroup
+	var failed atomic.Bool
+	for i := range 6 {
+		burst.Go(func() {
+			if f.send(gateway, fmt.Sprintf("POST /docs/%d/write", i)).status != http.StatusOK {
+				failed.Store(true)
+			}
+		})
+	}
+	burst.Wait()
+	good.addIf(!failed.Load(), factGatewayFindsRoom)
 	return good
 }

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -25,6 +27,9 @@ type scriptedKey struct {
 	epoch                   string
 	writes, wrongPINs, jobs int
 }
+
+// connKey is the context key for a request's connection.
+type connKey struct{}
 
 func init() {
 	commands["scripted"] = func(args []string) {
@@ -49,7 +54,10 @@ func runScripted(address string, hookTime, exitTime time.Duration) {
 	})
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM)
-	go func() { check(http.ListenAndServe(address, nil)) }()
+	server := &http.Server{Addr: address, ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+		return context.WithValue(ctx, connKey{}, c)
+	}}
+	go func() { check(server.ListenAndServe()) }()
 	<-signals
 	time.Sleep(exitTime)
 	s.mu.Lock()
@@ -106,6 +114,11 @@ func (s *scriptedService) serve(w http.ResponseWriter, r *http.Request) {
 		if wait() {
 			s.update(r, func(k *scriptedKey) { k.jobs++ })
 		}
+	case "fail": // like uvicorn, it closes the connection if a task fails after the response
+		conn := r.Context().Value(connKey{}).(net.Conn)
+		time.AfterFunc(must(time.ParseDuration(r.URL.RawQuery)), func() { _ = conn.Close() })
+	case "create":
+		w.Header().Set("Id", r.URL.RawQuery)
 	case "events":
 		w.Header().Set("Content-Type", "text/event-stream")
 		fallthrough
