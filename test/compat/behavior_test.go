@@ -100,7 +100,7 @@ var startTurn sync.Mutex
 // start starts an agent with those flags of the situation, and of more, that its version has.
 func (f *fleet) start(version, name string, more ...string) *agent {
 	upstream := freeAddress(f.t)
-	args := []string{"--name", f.kind + name, "--upstream", upstream}
+	args := []string{"--name", f.kind + name, "--upstream", upstream, "--pass=/lobby"}
 	for _, flag := range append(strings.Fields(f.flags), more...) {
 		if name, _, _ := strings.Cut(flag, "="); bytes.Contains(f.help[version], []byte(name+" ")) {
 			args = append(args, flag)
@@ -115,7 +115,7 @@ func (f *fleet) launch(version, name string, more ...string) *agent {
 	a := &agent{server{name: f.kind + name, http: freeAddress(f.t)}, freeAddress(f.t)}
 	args := append([]string{
 		"agent", "--server", f.addresses(), "--listen", a.listen, "--admin-listen", a.http,
-		"--route", f.kind + "=/docs/{key}", "--pass=/lobby",
+		"--route", f.kind + "=/docs/{key}",
 	}, more...)
 	startTurn.Lock()
 	defer startTurn.Unlock()
