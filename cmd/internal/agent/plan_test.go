@@ -157,7 +157,7 @@ func TestStopPlan_RunKeepsPriorities(t *testing.T) {
 
 				var requests sync.WaitGroup
 				requests.Go(func() {
-					time.Sleep(arrival + 200*time.Millisecond)
+					time.Sleep(arrival + requestMargin + 100*time.Millisecond) // the keys may take that long to stop
 					other.want(200, "POST", fmt.Sprint("/docs/1?wait=", f.stop))
 				})
 				time.Sleep(f.latestSave() + 200*time.Millisecond)
