@@ -21,6 +21,7 @@ import (
 	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/advertise"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/internal/runrecord"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -150,22 +151,11 @@ func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(erro
 			}
 			l = &limitListener{Listener: l, limit: int64(c.MaxConnections), secure: port.trust != nil, report: a.report, emptied: make(chan struct{}, 1)}
 		}
-		server := &http.Server{Handler: closeAfter(ctx, port.handler), ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: headerBytesMax, IdleTimeout: keepAliveTimeout, ErrorLog: a.report.httpLog}
+		server := &http.Server{Handler: httpproxy.CloseAfter(ctx, port.handler), ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: headerBytesMax, IdleTimeout: keepAliveTimeout, ErrorLog: a.report.httpLog}
 		a.servers[server] = l
 		go func() { fail(fmt.Errorf("--%s: %w", port.flag, server.Serve(port.trust.Listener(l)))) }()
 	}
 	return peerAddress, nil
-}
-
-// closeAfter makes clients close their connections once ctx is done. If the server closed an idle
-// connection, it could lose a request that is in flight.
-func closeAfter(ctx context.Context, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if ctx.Err() != nil && req.Header["Upgrade"] == nil {
-			w.Header().Set("Connection", "close")
-		}
-		next.ServeHTTP(w, req)
-	})
 }
 
 // awaitConnections accepts no more connections, and waits until the open ones have closed or the
