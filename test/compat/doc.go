@@ -45,7 +45,8 @@
 //   - routers: the last release's own external tests of httproute and grpcroute pass.
 //   - behavior: in each situation of situations_test.go, the agent gets right whatever the agent of
 //     any release did: the clients' responses, the saved state and the exit status. The flag
-//     -situations.seed generates other situations.
+//     -situations.seed generates other situations. A situation can require facts that no release has,
+//     and a difference names the priority that wins: see the type conflict.
 //
 // A difference is tolerated only with the wrong result that it corrects: see the type tolerated.
 //

@@ -18,7 +18,7 @@ import "time"
 // A spare is a further connection to a configured address whose server the client has left. It has a
 // record of its own, because a load balancer may lead it to another server.
 
-// listing says what the cluster's list of servers has said of an address. It decides whether the client
+// listing is what the cluster's list of servers has reported of an address. It decides whether the client
 // connects there at all.
 //
 //	state       event                                       function        next state
@@ -47,7 +47,7 @@ const (
 	listingForeign                   // it is skipped
 )
 
-// health says whether a server should get calls. A call goes to a server in the best state that any
+// health is whether a server should get calls. A call goes to a server in the best state that any
 // connected one has: healthy or probation, then unhealthy, then left, and last a spare in one of those two.
 // After a stall or a failed probe, a server owes three lookups: it must serve them to be healthy again.
 //
@@ -75,7 +75,7 @@ const (
 // fails or has waited for 1 s. A server fails it if it is not ready, if it responds to nothing for 1 s, or
 // if its connection takes no new calls while others wait there.
 //
-// Observations no longer apply if an address is neither configured nor discovered any more. Those of a
+// Observations no longer apply if an address is no longer configured or discovered. Those of a
 // spare also end when the client leaves the spare's address, because they concern an earlier connection.
 type health uint8
 
@@ -97,7 +97,7 @@ const (
 	reprobeInterval = time.Second
 )
 
-// role says whether a server has led, as far as its responses show. [LeaderWatcher] uses it for the calls
+// role is whether a server has led, as far as its responses show. [LeaderWatcher] uses it for the calls
 // that wait at a leader. Deposing a server also ends its place as [Registry.Leader], where new calls go.
 //
 //	state    event                                         function          next state
