@@ -29,6 +29,7 @@ type (
 	}
 	cached struct {
 		Items []string
+		//lint:ignore U1000 fill sets it by reflection.
 		index map[string]int
 		Seen  opaque `json:"-"`
 	}
