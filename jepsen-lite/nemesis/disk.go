@@ -70,7 +70,7 @@ func beginDiskFault(w World, s Step, targets []string) (*Begun, error) {
 
 // readFiles are the file patterns for BadReads; the empty pattern matches all files. Failing one
 // file at a time matters: if all reads fail, a starting server never gets past its first file.
-var readFiles = []string{"", "server.json", "log.db", "log.journal", "vote.db", "meta.json", "meta.crc", "state.bin"}
+var readFiles = []string{"", "server.json", "log.db", "log.journal", "vote.db", "meta.json", "meta.crc", "state.bin", "founding-level"}
 
 // forEach returns a function that calls do for every name in list and joins the errors.
 func forEach(list []string, do func(string) error) func(context.Context) error {
