@@ -35,9 +35,10 @@ const (
 //  5. A relay, if the direct attempts have failed or are overdue. A follower that has named the leader
 //     then passes the stream on to it.
 //
-// While any attempt is in flight, rounds repeat, because an election may have finished. The timeout
-// counts from the latest event, and doubles with each round. It starts again at dialStagger when a
-// relay or the round's last server responds without a leader. An attempt on what may be a load balancer
+// While any attempt is in flight, rounds repeat, because an election may have finished. They include a
+// leader that has refused the member, even if it is not configured. The timeout counts from the latest
+// event, and doubles with each round. It starts again at dialStagger when a relay or the round's last
+// server responds without a leader, or the leader is not ready. An attempt on what may be a load balancer
 // can use several connections, which the search does not see: see [Dialer.dialOne].
 //
 // The search fails when no attempt is in flight, and nothing is left to dial. The member then starts
@@ -54,7 +55,7 @@ type search struct {
 	relayBy       time.Time // when the first of relays is tried at the latest
 	relayFailedAt map[route]time.Time
 	named         map[string]bool // the addresses in redirects
-	leaderRefused bool            // the leader itself has responded, with an error or as not ready, so no relay would help
+	refusedBy     string          // the leader's address, if it has responded with an error or as not ready; no relay would help
 
 	errs          map[string]error // by address
 	foreignErr    error            // set if a server of another cluster responded
@@ -128,6 +129,9 @@ func (s *search) onResult(at situation, res dialResult) step {
 	}
 	s.queueRelay(at, res)
 	s.noteLeader(res)
+	if isYoung && s.isUnreadyLeader(res) {
+		s.timeout = dialStagger // it is ready after one commit
+	}
 
 	endsRound := len(s.untried) == 0 && !wasRedirect && slices.Contains(s.configured, res.address)
 	if endsRound && isYoung && res.leader == "" && !s.foundLeader() {
@@ -152,8 +156,11 @@ func (s *search) onTimeout(at situation) step {
 	if len(s.untried) == 0 && s.timeout < streamOpenTimeout {
 		s.untried = s.configured
 		s.timeout *= 2
-		if !s.foundLeader() { // the lease may end before the attempts in flight time out
+		// The lease may end before the attempts in flight time out.
+		if !s.foundLeader() {
 			s.dialDiscovered(at)
+		} else if !slices.Contains(s.configured, s.refusedBy) {
+			s.dial(at, route{address: s.refusedBy}, attempt{})
 		}
 	}
 	s.dialNextConfigured(at)
@@ -169,7 +176,7 @@ func (s *search) onRelayDue(at situation) step {
 // finishEvent starts the relays that are due, and returns the event's step.
 func (s *search) finishEvent(at situation) step {
 	var relayIn time.Duration
-	for len(s.relays) > 0 && !s.leaderRefused {
+	for len(s.relays) > 0 && s.refusedBy == "" {
 		if relayIn = s.relayWait(at.now); relayIn > 0 {
 			break
 		}
@@ -186,7 +193,7 @@ func (s *search) finishEvent(at situation) step {
 	return next
 }
 
-// dial adds an attempt, and reports whether it did.
+// dial adds an attempt, unless the address is empty or the route has one. It reports whether it did.
 func (s *search) dial(at situation, r route, a attempt) bool {
 	if _, isInFlight := s.inFlight[r]; isInFlight || r.address == "" || at.stopped {
 		return false
@@ -264,22 +271,26 @@ func (s *search) noteLeader(res dialResult) {
 	if res.isRelay() {
 		return
 	}
-	// A server that has won the election but is not ready to lead redirects to no server. It is
-	// reachable, and a relay that happened to arrive a moment later would stay in use.
-	redirectsNowhere := res.err == nil && res.leader == "" && res.leaderName == ""
-	if redirectsNowhere && s.named[res.address] {
-		s.leaderRefused = true
+	if s.isUnreadyLeader(res) { // a relay that happened to arrive a moment later would stay in use
+		s.refusedBy = res.address
 	}
 	// Followers refuse a member for only these reasons. Any other comes from the leader.
 	switch reason, _, _ := apiv1.ReasonOf(res.err); reason {
 	case "", apiv1.ReasonClusterMismatch, apiv1.ReasonPermissionDenied:
 	default:
-		s.leaderRefused = true
+		s.refusedBy = res.address
 	}
 }
 
+// isUnreadyLeader reports whether res comes from a server that has won the election, but is not ready
+// to lead. The followers name it, and it redirects to no server.
+func (s *search) isUnreadyLeader(res dialResult) bool {
+	redirectsNowhere := res.err == nil && res.leader == "" && res.leaderName == ""
+	return redirectsNowhere && !res.isRelay() && s.named[res.address]
+}
+
 // foundLeader reports whether the leader has responded, or a relay to it has yet to be tried.
-func (s *search) foundLeader() bool { return s.leaderRefused || len(s.relays) > 0 }
+func (s *search) foundLeader() bool { return s.refusedBy != "" || len(s.relays) > 0 }
 
 // recordError keeps the latest error of each address.
 func (s *search) recordError(res dialResult) {

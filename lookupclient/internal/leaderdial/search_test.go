@@ -130,6 +130,19 @@ func TestSearch(t *testing.T) {
 			{0, redirect("f", "s1"), "s1 timeout=300 relay=500"},
 			{10, refusal("s1", apiv1.ReasonOverloaded), "fail s1: rpc error: code = ResourceExhausted desc = OVERLOADED, no server accepted the member"},
 		}},
+		{name: "a leader without a tenure is dialed again while a server hangs", configured: "s1", discovered: "f s2", events: []event{
+			{0, start(""), "s1 timeout=300"},
+			{300, timeout, "f s2 timeout=600"},
+			{360, redirect("f", "s2"), "timeout=600 relay=440"},
+			{360, redirect("s2", ""), "timeout=300"},
+			{660, timeout, "s2 timeout=600"},
+		}},
+		{name: "a leader that refuses is dialed again while a server hangs", configured: "s1", discovered: "f s2", events: []event{
+			{0, start(""), "s1 timeout=300"},
+			{300, timeout, "f s2 timeout=600"},
+			{360, refusal("s2", apiv1.ReasonOverloaded), "timeout=600"},
+			{960, timeout, "s2 timeout=1200"},
+		}},
 		{name: "a second redirect is not followed", configured: "f", events: []event{
 			{0, start(""), "f timeout=300"},
 			{0, redirect("f", "s1"), "s1 timeout=300 relay=500"},
