@@ -23,6 +23,9 @@ var (
 // untrackedDirs may hold other versions of the source, or files that only root can read.
 var untrackedDirs = []string{".git", ".ci/cache", ".ci/failed", ".ci/faults", "berth-faults", "out"}
 
+// movedPages only link to the new place of their text. They exist because a release names them.
+var movedPages = []string{"docs/sizing.md"}
+
 // TestReadme_Links checks the relative links of the manual, and the pages that source files cite.
 // It also checks that the index links to every page.
 func TestReadme_Links(t *testing.T) {
@@ -33,7 +36,7 @@ func TestReadme_Links(t *testing.T) {
 	const index = "docs/README.md"
 	links := readProse(t, repo, index)
 	for _, page := range manualPages(t, repo) {
-		if page != index && !strings.Contains(links, "("+strings.TrimPrefix(page, "docs/")+")") {
+		if page != index && !slices.Contains(movedPages, page) && !strings.Contains(links, "("+strings.TrimPrefix(page, "docs/")+")") {
 			t.Errorf("%s does not link to %s", index, page)
 		}
 	}
@@ -72,10 +75,8 @@ func brokenLinks(t *testing.T, repo fs.FS) []string {
 		if file != "" {
 			target = filepath.Join(dir, file)
 		}
-		if _, err := fs.Stat(repo, target); err != nil {
-			broken = append(broken, fmt.Sprintf("%s: %s: no such file", source, link))
-		} else if anchor != "" && !hasAnchor(readProse(t, repo, target), anchor) {
-			broken = append(broken, fmt.Sprintf("%s: %s: no such heading", source, link))
+		if problem := linkProblem(t, repo, target, anchor); problem != "" {
+			broken = append(broken, fmt.Sprintf("%s: %s: %s", source, link, problem))
 		}
 	}
 	for _, page := range append([]string{"README.md", "CHANGELOG.md"}, manualPages(t, repo)...) {
@@ -107,6 +108,18 @@ func brokenLinks(t *testing.T, repo fs.FS) []string {
 	return broken
 }
 
+// linkProblem returns why a link to file and its optional anchor is broken, or "" if it works.
+func linkProblem(t *testing.T, repo fs.FS, file, anchor string) string {
+	t.Helper()
+	if _, err := fs.Stat(repo, file); err != nil {
+		return "no such file"
+	}
+	if anchor != "" && !hasAnchor(readProse(t, repo, file), anchor) {
+		return "no such heading"
+	}
+	return ""
+}
+
 // manualPages returns the paths of the pages under docs.
 func manualPages(t *testing.T, repo fs.FS) []string {
 	t.Helper()
@@ -131,8 +144,12 @@ func readProse(t *testing.T, repo fs.FS, name string) string {
 	return codeBlock.ReplaceAllString(string(b), "")
 }
 
-// hasAnchor reports whether GitHub derives anchor from one of the headings in markdown.
+// hasAnchor reports whether GitHub derives anchor from one of the headings in markdown, or
+// whether markdown keeps it for a heading that has moved.
 func hasAnchor(markdown, anchor string) bool {
+	if strings.Contains(markdown, `<a id="`+anchor+`">`) {
+		return true
+	}
 	for _, m := range heading.FindAllStringSubmatch(markdown, -1) {
 		title := notInAnchor.ReplaceAllString(strings.ToLower(m[1]), "")
 		if strings.ReplaceAll(title, " ", "-") == anchor {

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// TestReleasedLinks checks the pages and anchors that each release names in its messages, help
+// texts, alerts, units and chart. Users of that release look them up in today's manual.
+func TestReleasedLinks(t *testing.T) {
+	releases, err := os.ReadFile("../../test/compat/releases.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	repo := os.DirFS("../..")
+	checked := 0
+	for line := range strings.Lines(string(releases)) {
+		version, commit, _ := strings.Cut(strings.TrimSpace(line), " ")
+		for link, source := range releasedLinks(t, commit) {
+			checked++
+			file, anchor, _ := strings.Cut(link, "#")
+			if problem := linkProblem(t, repo, file, anchor); problem != "" {
+				t.Errorf("%s of %s: %s: %s", source, version, link, problem)
+			}
+		}
+	}
+	if checked == 0 {
+		t.Error("found no links in the releases")
+	}
+}
+
+// releasedLinks maps each link to the manual in a commit's programs and deployment files to a file
+// that has it.
+func releasedLinks(t *testing.T, commit string) map[string]string {
+	t.Helper()
+	if err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
+		t.Skipf("needs the full git history: commit %s: %v", commit, err)
+	}
+	grep := exec.Command("git", "grep", "--no-color", "--no-line-number", "--no-column", "--null", "-e", `\.md`, commit,
+		"--", "*.go", "deploy", ":!*_test.*")
+	grep.Dir = "../.."
+	matches, err := grep.Output()
+	if err != nil {
+		t.Fatalf("git grep in %s: %v", commit, err)
+	}
+	links := map[string]string{}
+	for match := range strings.Lines(string(matches)) {
+		source, line, _ := strings.Cut(strings.TrimPrefix(match, commit+":"), "\x00")
+		// The reader of a Go comment has the manual of the same commit beside it.
+		if strings.HasPrefix(strings.TrimSpace(line), "//") {
+			continue
+		}
+		for _, link := range pageReference.FindAllString(line, -1) {
+			links[link] = source
+		}
+	}
+	return links
+}
