@@ -1,4 +1,4 @@
-// Runs a temporary cluster, three copies of server.js behind berth agent, and a gateway in front of
+// Runs a temporary cluster, three instances of server.js behind berth agent, and a gateway in front of
 // them. BERTH names the binary if it is not on the PATH, and PORT the gateway's port (0: any).
 
 import { spawn } from "node:child_process";
@@ -99,7 +99,7 @@ async function startAgent(name, servers, port, args) {
 }
 
 /**
- * Starts three copies of the service.
+ * Starts three instances of the service.
  * @param {string} servers
  * @param {number} version
  */

@@ -55,8 +55,8 @@ var stores = []subject{
 }
 
 var recipes = []subject{
-	{"members.md", "pgx", func(t *testing.T, m *machine) *state { return recipeState(m.pool(t)) }, "carts", "items", cartsSchema, true},
-	{"locks.md", "postgres", openLocksRecipe, "report", "body", reportSchema, true},
+	{"own-tables", "pgx", func(t *testing.T, m *machine) *state { return recipeState(m.pool(t)) }, "carts", "items", cartsSchema, true},
+	{"transaction", "postgres", openLocksRecipe, "report", "body", reportSchema, true},
 	{"WritePgx", "pgx", openPgxHelpers, "documents", "body", documentsSchema, false},
 	{"WriteSQL", "postgres", openSQLHelpers, "documents", "body", documentsSchema, false},
 	{"WriteSQL", "sqlite", openSQLHelpers, "documents", "body", documentsSchema, false},
@@ -223,9 +223,9 @@ func openRedisHelpers(t *testing.T, m *machine) *state {
 	})
 }
 
-// openLocksRecipe runs the transaction of docs/locks.md.
+// openLocksRecipe runs the transaction of docs/stored-state.md.
 func openLocksRecipe(t *testing.T, m *machine) *state {
-	_, block, _ := strings.Cut(text("../../docs/locks.md"), "```sql\nBEGIN;\n")
+	_, block, _ := strings.Cut(text("../../docs/stored-state.md"), "```sql\nBEGIN;\n")
 	lines, db := strings.Split(block, "\n"), m.db(t)
 	return textState(func(ctx context.Context, key string, epoch placement.Epoch, body *string) error {
 		err := db.QueryRowContext(ctx, "UPDATE report SET token = $1 WHERE id = $2 AND token <= $1 RETURNING body", epoch, key).Scan(body)

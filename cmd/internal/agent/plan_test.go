@@ -223,7 +223,7 @@ func TestStopPlan_RunFollowsIt(t *testing.T) {
 }
 
 func TestStopPlan_InManual(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/agent.md")
+	manual, err := os.ReadFile("../../../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,8 +42,8 @@ spec:
   selector: {matchLabels: {app: shop}}
   template:
     metadata: {labels: {app: shop}}`
-	template := strings.ReplaceAll("\n"+samples(t, "takeover.md", "Kubernetes", "yaml")[0], "\n", "\n    ")
+	template := strings.ReplaceAll("\n"+samples(t, "deploy.md", "The reaper in Kubernetes", "yaml")[0], "\n", "\n    ")
 	cmd := kubectl("create --validate=strict --warnings-as-errors -f - " + flags)
-	cmd.Stdin = strings.NewReader(samples(t, "agent.md", "Kubernetes", "yaml")[0] + "---\n" + shop + template)
+	cmd.Stdin = strings.NewReader(samples(t, "deploy.md", "The agent in Kubernetes", "yaml")[0] + "---\n" + shop + template)
 	must(t, cmd)
 }

@@ -117,7 +117,7 @@ func (s *shop) installChart() {
 func (s *shop) applySamples() {
 	t := s.t
 	t.Log("the manual's samples start agents, and a member with a reaper")
-	must(t, s.shell(manual(t, "agent.md", "Kubernetes")[0]))
+	must(t, s.shell(manual(t, "deploy.md", "The agent in Kubernetes")[0]))
 	must(t, s.shell("kubectl create secret generic shop-berth-tls --from-file tls.crt=certs/shop.crt --from-file tls.key=certs/shop.key --from-file certs/ca.crt"))
 	createSamples(t, "")
 	must(t, kubectl("expose deployment docs --port 8080"))

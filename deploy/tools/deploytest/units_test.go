@@ -87,14 +87,14 @@ func TestInstall_Units(t *testing.T) {
 func (m *machine) startUnits() {
 	t := m.t
 	m.upload(buildService(t), "/usr/local/bin")
-	m.write("/etc/berth/agent-docs.yaml", samples(t, "agent.md", "systemd", "yaml")[0]+"advertise: 127.0.0.1\n")
+	m.write("/etc/berth/agent-docs.yaml", samples(t, "deploy.md", "The agent under systemd", "yaml")[0]+"advertise: 127.0.0.1\n")
 	m.run("adduser --system --group shop")
 	m.configureTLS()
 
 	t.Log("the agent and the reaper start without a cluster")
-	m.run(strings.Join(manual(t, "agent.md", "systemd"), ""))
+	m.run(strings.Join(manual(t, "deploy.md", "The agent under systemd"), ""))
 	wantText(t, m.property(agentUnit, "StatusText"), "has not joined")
-	m.run(manual(t, "takeover.md", "systemd")[0])
+	m.run(manual(t, "deploy.md", "The reaper under systemd")[0])
 	m.run(manual(t, "install.md", "Debian and Ubuntu")[1] + "systemctl enable --now berth")
 	m.await(request)
 
@@ -114,7 +114,7 @@ func (m *machine) configureTLS() {
 
 func (m *machine) reapMember() {
 	m.t.Log("the reaper reports a killed member, even after its own restart")
-	m.write("/run/units/shop.service", samples(m.t, "takeover.md", "systemd", "ini")[0]+`User=shop
+	m.write("/run/units/shop.service", samples(m.t, "deploy.md", "The reaper under systemd", "ini")[0]+`User=shop
 ProtectSystem=strict
 EnvironmentFile=/etc/default/berth-reaper-shop
 ExecStart=/usr/bin/berth host --name shop-1 --kinds cart --run-dir /run/berth-members/shop

@@ -7,7 +7,7 @@ spec:
   template:
     metadata: {labels: {app: wallet}}
     spec:
-      terminationGracePeriodSeconds: 40 # a stop can take 30 s more than ShutdownDelay
+      terminationGracePeriodSeconds: 40 # a shutdown can take 30 s more than ShutdownDelay
       securityContext: {runAsUser: 1000, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: wallet
