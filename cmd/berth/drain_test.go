@@ -43,7 +43,7 @@ func TestDrain_PrintsStateAfterWait(t *testing.T) {
 	}{
 		{"no wait", output.Table, 0, drained, 0, `\nm +- +draining +- +40 `},
 		{"drained", output.Table, time.Minute, drained, 0, `\nm +- +draining +- +0 `},
-		{"JSON", output.JSONL, time.Minute, drained, 0, `^\{"member":\{[^}]*"DRAINING"\},"changed":true,"read":\{"index":"9"\}\}\n$`},
+		{"JSON", output.JSONL, time.Minute, drained, 0, `^\{"member":\{[^}]*"DRAINING"[^}]*\},"changed":true,"read":\{"index":"9"\}\}\n$`},
 		{"timeout", output.Table, time.Second, []*apiv1.Member{member(5, apiv1.Member_DRAINING, 7)}, cli.ExitUnsettled, `\nm +- +draining +- +7 `},
 		{"left", output.Table, time.Minute, nil, 0, `\nm +- +gone +- +0 `},
 		{"joined again", output.Table, time.Minute, []*apiv1.Member{member(7, apiv1.Member_LIVE, 2), member(5, apiv1.Member_EXPIRED, 0)}, cli.ExitLost, `\nm +- +live +- +2 `},

@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"strings"
 	"time"
@@ -27,10 +28,10 @@ func Server(a *cli.App) *cobra.Command {
 			}
 			if err != nil {
 				return cmd.reportNoLeader(ctx, polled, err, func(resp *apiv1.StatusResponse, table func(*output.Rows)) error {
-					return output.List(&a.Printer, &apiv1.StatusResponse{Servers: resp.Servers}, resp.Servers, table)
+					return printServers(&a.Printer, resp.Servers, table)
 				})
 			}
-			return output.List(&a.Printer, &apiv1.StatusResponse{Servers: resp.Servers}, resp.Servers, func(r *output.Rows) { serverTable(r, resp.Servers) })
+			return printServers(&a.Printer, resp.Servers, func(r *output.Rows) { serverTable(r, resp.Servers) })
 		})
 	})
 	remove := cli.NewCommand("remove NAME", "Permanently remove a server from the cluster", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
@@ -75,4 +76,18 @@ func removeServer(ctx context.Context, c apiv1.ClusterClient, name string) (*api
 			return nil, err
 		}
 	}
+}
+
+// printServers prints only the servers of a status. The whole message would show empty lists of
+// problems and warnings, whatever the cluster has.
+func printServers(p *output.Printer, servers []*apiv1.ServerInfo, table func(*output.Rows)) error {
+	var encoded []json.RawMessage
+	for _, s := range servers {
+		b, err := output.Marshal(s, false)
+		if err != nil {
+			return err
+		}
+		encoded = append(encoded, b)
+	}
+	return output.List(p, map[string]any{"servers": encoded}, servers, table)
 }

@@ -3,7 +3,7 @@
 // Standard output carries only the result. A table has no borders and an upper-case header, so that
 // grep and awk can read it. The json format is one indented document, the API's own message. The
 // jsonl format is one object per line. As in the API, 64-bit integers are JSON strings and unset
-// fields are omitted.
+// fields are omitted, except that an empty list is [].
 package output
 
 import (
@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"reflect"
 	"strings"
 	"text/tabwriter"
 
@@ -98,9 +99,10 @@ func Marshal(message any, indent bool) ([]byte, error) {
 	var b []byte
 	var err error
 	if m, ok := message.(proto.Message); ok {
-		b, err = protojson.MarshalOptions{}.Marshal(m)
-	} else {
-		b, err = json.Marshal(message)
+		// The check for required fields, of which the API has none, accepts only generated messages.
+		b, err = protojson.MarshalOptions{AllowPartial: true}.Marshal(listedMessage{m.ProtoReflect()})
+	} else if b, err = json.Marshal(message); err == nil {
+		b, err = addEmptyLists(b, reflect.ValueOf(message))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("print %T: %w", message, err)
