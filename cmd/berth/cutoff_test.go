@@ -72,10 +72,21 @@ func TestCommands_OnlyCutOffServerIsGiven(t *testing.T) {
 				t.Errorf("berth %s: got %q, want %q and no advice to restore", command, got, want)
 			}
 		}
+		if got := output("status -o jsonl"); !strings.Contains(got, `"healthy":true`) || !strings.Contains(got, `"health":"DEGRADED"`) {
+			t.Errorf("berth status -o jsonl: got %s, want healthy and DEGRADED", got)
+		}
+		if got := output("server list -o json"); strings.Contains(got, "problems") {
+			t.Errorf("berth server list -o json: got %s, want only the servers", got)
+		}
 		c.Servers[1].Kill()
 		c.Servers[2].Kill()
 		if got := output("status"); !strings.Contains(got, "NO MAJORITY") || !strings.Contains(got, "snapshot restore") {
 			t.Errorf("berth status without a majority: got %q, want NO MAJORITY and the advice to restore", got)
+		}
+		for _, want := range []string{`"health":"NO_MAJORITY"`, `{"name":"s2","grpcAddress":"s2:7420"`, `{"name":"s3","grpcAddress":"s3:7420"`} {
+			if got := output("status -o jsonl"); !strings.Contains(got, want) {
+				t.Errorf("berth status -o jsonl without a majority: got %s, want %s", got, want)
+			}
 		}
 		time.Sleep(time.Second) // for the dials
 	})

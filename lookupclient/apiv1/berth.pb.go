@@ -10461,7 +10461,10 @@ type StatusResponse struct {
 	// The 20 highest rates of the past 30 to 60 seconds on the reachable servers, highest first.
 	BusiestCallers []*CallerRate `protobuf:"bytes,57,rep,name=busiest_callers,json=busiestCallers,proto3" json:"busiest_callers,omitempty"`
 	// The number of alarms.
-	Alarms        uint64 `protobuf:"varint,80,opt,name=alarms,proto3" json:"alarms,omitempty"`
+	Alarms uint64 `protobuf:"varint,80,opt,name=alarms,proto3" json:"alarms,omitempty"`
+	// The verdict of berth status: HEALTHY, DEGRADED, NO_LEADER, LEADER_UNREACHABLE, NO_MAJORITY or
+	// SEPARATE_CLUSTERS. Only that command sets it, because it also depends on each server's own view.
+	Health        string `protobuf:"bytes,81,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10676,6 +10679,13 @@ func (x *StatusResponse) GetAlarms() uint64 {
 		return x.Alarms
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
 }
 
 // KeptWait is a group of kept identities of one kind that wait for the same thing.
@@ -16490,7 +16500,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06Cordon\",\n" +
 	"\bCordoned\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\tR\vunsupported\"\x0f\n" +
-	"\rStatusRequest\"\xe3\a\n" +
+	"\rStatusRequest\"\xfb\a\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -16522,7 +16532,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\rfeature_level\x18F \x01(\rR\ffeatureLevel\x12A\n" +
 	"\x0fpending_upgrade\x18G \x01(\v2\x18.berth.v1.PendingUpgradeR\x0ependingUpgrade\x12=\n" +
 	"\x0fbusiest_callers\x189 \x03(\v2\x14.berth.v1.CallerRateR\x0ebusiestCallers\x12\x16\n" +
-	"\x06alarms\x18P \x01(\x04R\x06alarmsB\r\n" +
+	"\x06alarms\x18P \x01(\x04R\x06alarms\x12\x16\n" +
+	"\x06health\x18Q \x01(\tR\x06healthB\r\n" +
 	"\v_generation\"r\n" +
 	"\bKeptWait\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +

@@ -37,7 +37,8 @@ The command also queries every address in --server. It names a server that canno
 cluster, with the cause and the next step, and addresses that belong to separate clusters.
 
 A cluster is healthy if every server passes the checks of its /readyz, and the voters reach each other.
-If it has three or more voters, you can then stop any one of them.
+If it has three or more voters, you can then stop any one of them. In JSON, "health" has the verdict,
+such as HEALTHY or DEGRADED, while "healthy" only means that a majority is reachable.
 
 The exit status is 4 if no server responds, or if a majority responds but has no leader. It is 8 if
 only a minority responds, or if the servers have any other problem.
@@ -67,8 +68,9 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 		}
 		if err == nil {
 			cmd.poll(ctx, cmd.givenAddresses()).amend(resp, cmd.ExpectedCluster() != "")
+			resp.Health = leaderHealth(resp)
 		}
-		good := err == nil && resp.Healthy && len(resp.Problems) == 0 && (!cmd.strict || !slices.ContainsFunc(resp.Warnings, isFault))
+		good := err == nil && cmd.passes(resp)
 		if !good && !lastTry {
 			select {
 			case <-time.After(200 * time.Millisecond):
@@ -91,6 +93,14 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 	}
 }
 
+// passes reports whether a leader's status gives the exit status 0.
+func (cmd *statusCmd) passes(resp *apiv1.StatusResponse) bool {
+	if cmd.strict && slices.ContainsFunc(resp.Warnings, isFault) {
+		return false
+	}
+	return resp.Health == healthy
+}
+
 // leaderlessReasons are the failures of a status call that the servers' own views can explain.
 var leaderlessReasons = []apiv1.Reason{apiv1.ReasonNoLeader, apiv1.ReasonNoQuorum, apiv1.ReasonClusterMismatch}
 
@@ -105,7 +115,8 @@ const noMajorityHint = "restart servers, each with its own disk and its usual co
 // returns that leader's status. Otherwise it returns the poll, if any, and cause.
 func (cmd *statusCmd) findLeaderStatus(ctx context.Context, c *lookupclient.Client, cause error) (*apiv1.StatusResponse, serverPoll, error) {
 	e, ok := errors.AsType[*lookupclient.Error](cause)
-	if !ok || !slices.Contains(leaderlessReasons, e.Reason) || ctx.Err() != nil {
+	leaderless := ok && slices.Contains(leaderlessReasons, e.Reason)
+	if !leaderless || ctx.Err() != nil {
 		return nil, nil, cause
 	}
 	polled := cmd.pollCluster(ctx, c)
@@ -115,6 +126,7 @@ func (cmd *statusCmd) findLeaderStatus(ctx context.Context, c *lookupclient.Clie
 			return resp, nil, nil
 		}
 	}
+	polled.nameUnreachable(ctx, c)
 	return nil, polled, cause
 }
 
@@ -134,35 +146,14 @@ func (cmd *statusCmd) reportNoLeader(ctx context.Context, polled serverPoll, cau
 	if e.Reason == apiv1.ReasonNoQuorum || separate {
 		resp.Healthy = false
 	}
-	err := show(resp, func(r *output.Rows) {
-		word, leader := "NO LEADER", "no leader"
-		if s, found := polled.leader(); found {
-			word, leader = "LEADER UNREACHABLE", "leader "+s.status.Name
-		}
-		if !resp.Healthy {
-			word = "NO MAJORITY"
-		}
-		if separate {
-			r.Line("SEPARATE CLUSTERS: showing each server's own view")
-		} else {
-			r.Line("cluster %s   %s   term %d, %s: showing each server's own view", cmp.Or(resp.Cluster, "not formed"), word, resp.Term, leader)
-		}
-		r.Line("")
-		serverTable(r, resp.Servers)
-		if resp.Generation != nil {
-			r.Line("")
-			r.Line("generation %d", *resp.Generation)
-		}
-		r.Line("")
-		for _, p := range resp.Problems {
-			r.Line("! %s", p)
-		}
-	})
+	resp.Health = polled.health(resp.Healthy)
+	err := show(resp, func(r *output.Rows) { leaderlessTable(r, resp, polled) })
 	_, hasLeader := polled.leader()
 	switch status := cli.ExitStatus(e.Reason); {
 	case cmd.Printer.Format != output.Table: // a JSON error has no hint
 	case separate || resp.Cluster == "": // the reason's own hint is to retry
-		cause = &cli.ExitError{Status: status, Err: fmt.Errorf("%s  the servers have not formed one cluster", e.Reason), Hint: `follow the lines that start with "!"`}
+		notFormed := fmt.Errorf("%s  the servers have not formed one cluster", e.Reason)
+		cause = &cli.ExitError{Status: status, Err: notFormed, Hint: `follow the lines that start with "!"`}
 	case e.Reason == apiv1.ReasonNoQuorum && !hasLeader:
 		cause = &cli.ExitError{Status: status, Err: fmt.Errorf("%s  %s", e.Reason, e.Message), Hint: noMajorityHint}
 	}
@@ -171,6 +162,30 @@ func (cmd *statusCmd) reportNoLeader(ctx context.Context, polled serverPoll, cau
 	}
 	cmd.Report(ctx, cause)
 	return &cli.ExitError{Status: cli.ExitCheckFailed}
+}
+
+// leaderlessTable shows a status that comes from a poll.
+func leaderlessTable(r *output.Rows, resp *apiv1.StatusResponse, polled serverPoll) {
+	leader := "no leader"
+	if s, found := polled.leader(); found {
+		leader = "leader " + s.status.Name
+	}
+	if resp.Health == separateClusters {
+		r.Line("%s: showing each server's own view", healthText(resp))
+	} else {
+		cluster := cmp.Or(resp.Cluster, "not formed")
+		r.Line("cluster %s   %s   term %d, %s: showing each server's own view", cluster, healthText(resp), resp.Term, leader)
+	}
+	r.Line("")
+	serverTable(r, resp.Servers)
+	if resp.Generation != nil {
+		r.Line("")
+		r.Line("generation %d", *resp.Generation)
+	}
+	r.Line("")
+	for _, p := range resp.Problems {
+		r.Line("! %s", p)
+	}
 }
 
 func (cmd *statusCmd) table(r *output.Rows, s *apiv1.StatusResponse) {
@@ -186,18 +201,11 @@ func (cmd *statusCmd) table(r *output.Rows, s *apiv1.StatusResponse) {
 }
 
 func statusTable(r *output.Rows, s *apiv1.StatusResponse) {
-	word := "HEALTHY"
-	switch {
-	case !s.Healthy:
-		word = "NO MAJORITY"
-	case len(s.Problems) > 0:
-		word = "DEGRADED"
-	}
 	warnings := ""
 	if len(s.Warnings) > 0 {
 		warnings = "   " + english.Plural(len(s.Warnings), "WARNING", "WARNINGS")
 	}
-	r.Line("cluster %s   %s   term %d, leader %s%s", s.Cluster, word, s.Term, s.Leader, warnings)
+	r.Line("cluster %s   %s   term %d, leader %s%s", s.Cluster, healthText(s), s.Term, s.Leader, warnings)
 	r.Line("")
 	serverTable(r, s.Servers)
 	r.Line("")
@@ -250,5 +258,9 @@ func serverTable(r *output.Rows, list []*apiv1.ServerInfo) {
 
 // isFault is false for advice about settings that an operator may have chosen. It would never pass.
 func isFault(w *apiv1.Warning) bool {
-	return w.Code != apiv1.Warning_SHORT_LEASE && w.Code != apiv1.Warning_SLOW_NETWORK && w.Code != apiv1.Warning_ADDRESS_UNREACHABLE
+	switch w.Code {
+	case apiv1.Warning_SHORT_LEASE, apiv1.Warning_SLOW_NETWORK, apiv1.Warning_ADDRESS_UNREACHABLE:
+		return false
+	}
+	return true
 }

@@ -25,7 +25,8 @@ type polledServer struct {
 	address string
 	status  *apiv1.ServerStatusResponse // nil if err is set
 	err     error
-	extra   bool // the cluster does not list the address, so it does not count for a majority
+	extra   bool              // the cluster does not list the address, so it does not count for a majority
+	listed  *apiv1.ServerInfo // what another server knows of one that does not respond; may be nil
 }
 
 func (cmd *statusCmd) givenAddresses() []string {
@@ -63,6 +64,32 @@ func (cmd *statusCmd) pollCluster(ctx context.Context, c *lookupclient.Client) s
 		}
 	}
 	return p
+}
+
+// nameUnreachable records what a responding server knows of the addresses that do not respond.
+func (p serverPoll) nameUnreachable(ctx context.Context, c *lookupclient.Client) {
+	if !slices.ContainsFunc(p, func(s polledServer) bool { return s.err != nil }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	req := &apiv1.ServerStatusRequest{ListServers: true}
+	resp, _ := apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, req) // the addresses remain
+	for _, listed := range resp.GetServers() {
+		for i := range p {
+			if p[i].address == listed.GrpcAddress {
+				p[i].listed = listed
+			}
+		}
+	}
+}
+
+// unreachableInfo returns the row of a server that does not respond. Its role is unknown.
+func (s polledServer) unreachableInfo() *apiv1.ServerInfo {
+	return &apiv1.ServerInfo{
+		Name: s.listed.GetName(), Version: s.listed.GetVersion(),
+		GrpcAddress: s.address, RaftAddress: s.listed.GetRaftAddress(), HttpAddress: s.listed.GetHttpAddress(),
+	}
 }
 
 // isSame reports whether two results belong to one process, which may have several addresses.
@@ -167,7 +194,7 @@ func (p serverPoll) status() *apiv1.StatusResponse {
 			resp.Problems = append(resp.Problems, polled.describeFailure())
 			if !polled.extra {
 				down++
-				resp.Servers = append(resp.Servers, &apiv1.ServerInfo{GrpcAddress: polled.address})
+				resp.Servers = append(resp.Servers, polled.unreachableInfo())
 			}
 			continue
 		}
