@@ -12,10 +12,10 @@ import (
 // checkHelpTopic rejects "berth help" for an unknown command, which cobra would treat as a success.
 func checkHelpTopic(c *cobra.Command, args []string) error {
 	found, rest, err := c.Root().Find(args)
-	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("unknown command %q for %q", rest[0], found.CommandPath())
+	if err != nil {
+		return err
 	}
-	return err
+	return OnlySubcommands(found, rest)
 }
 
 // RejectZero returns a usage error if any of the named flags was set to zero. Use it for flags
@@ -51,12 +51,7 @@ func NewCommand(use, short string, args cobra.PositionalArgs, do func(ctx contex
 func NewGroup(use, short string, below ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short, DisableFlagsInUseLine: true,
-		Args: func(c *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return fmt.Errorf("unknown command %q for %q", args[0], c.CommandPath())
-			}
-			return nil
-		},
+		Args: OnlySubcommands,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(below...)

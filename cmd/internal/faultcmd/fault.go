@@ -38,6 +38,7 @@ also 1 if a run missed a time limit while the machine was too slow to judge it.`
 	f.DurationVar(&run.config.Duration, "duration", 0, "how long to inject faults, even if some are then left out (default: until each has been injected, and at least 15s)")
 	f.Uint64Var(&run.config.Seed, "seed", 0, "seed for all random choices (default: random, and printed)")
 	f.IntVar(&run.config.Tier, "tier", 0, "2: processes on the loopback interface; 3: each process in its own network namespace (default: the lowest that the scenario supports)")
+	cli.SetEnum(f, "tier", "2", "3")
 	f.StringVar((*string)(&run.config.Network), "network", "", "tier 3 network: tap supports all link faults, veth only partitions (default: tap if /dev/net/tun exists)")
 	cli.SetEnum(f, "network", "tap", "veth")
 	f.StringSliceVar(&run.where.sites, "site", nil, "run in each of these networks, with TLS and DNS names: zone (round trips of 1ms), region (20ms), regions (80ms)")
@@ -45,6 +46,7 @@ also 1 if a run missed a time limit while the machine was too slow to judge it.`
 	cli.SetEnum(f, "site", siteNames()...)
 	f.StringSliceVar(&run.where.sizes, "cluster-size", nil, "with --site, run with each of these numbers of servers: 3, 5 (default: that of the scenario)")
 	cli.SetSyntax(f, cli.Words, "cluster-size")
+	cli.SetEnum(f, "cluster-size", "3", "5")
 	f.BoolVar(&run.all, "all", false, "run every scenario")
 	f.IntVar(&run.parallel, "at-once", 1, "number of concurrent runs, except those that judge times; each run's log is printed when it finishes")
 	cli.AddAlias(f, "at-once", "parallel")
@@ -58,6 +60,15 @@ also 1 if a run missed a time limit while the machine was too slow to judge it.`
   berth fault run failovers --site zone,regions --cluster-size 3,5
   berth fault run --all --for 8h`
 	return cli.NewGroup("fault", "Inject faults into a test cluster and check what its clients observed", append(processCommands(a), list, c)...)
+}
+
+// unknownScenario returns the usage error for a name that no scenario has.
+func unknownScenario(name string) error {
+	var names []string
+	for _, s := range runner.Scenarios() {
+		names = append(names, s.Name)
+	}
+	return cli.Usagef("unknown scenario %q; see berth fault list%s", name, cli.Suggest(name, names))
 }
 
 // scenarioOutput is the JSON output for one scenario.

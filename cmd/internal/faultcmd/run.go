@@ -195,7 +195,7 @@ func (f *runCmd) selectScenarios(names []string) ([]runner.Scenario, error) {
 	for _, name := range names {
 		s, ok := runner.Find(name)
 		if !ok {
-			return nil, cli.Usagef("unknown scenario %q; see berth fault list", name)
+			return nil, unknownScenario(name)
 		}
 		if f.customBinary && s.Clocks() {
 			return nil, cli.Usagef("%s cannot be run with --binary: "+needsOwnBuild, name, f.config.Binary)
