@@ -51,7 +51,16 @@ func TestCommandTree(t *testing.T) {
 }
 
 func TestRoot_SuggestsCommand(t *testing.T) {
-	if got := query(t, lookupclient.Config{}, "members").stderr; !strings.Contains(got, "  member\n") {
-		t.Errorf("got %q, want the suggestion member, indented with spaces", got)
+	for line, want := range map[string]string{
+		"members":             "member",
+		"member drian":        "drain",
+		"help member drian":   "drain",
+		"dev stpo":            "stop",
+		"fault run partitons": "partitions",
+	} {
+		got := query(t, lookupclient.Config{}, line)
+		if got.status != cli.ExitUsage || !strings.Contains(got.stderr, "  "+want+"\n") {
+			t.Errorf("berth %s: got %+v, want a usage error and the suggestion %s, indented with spaces", line, got, want)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
@@ -55,13 +56,15 @@ func (c *Config) note(format string, args ...any) {
 	}
 }
 
-// Cluster is a local cluster that this process started.
+// Cluster is a local cluster in which this process has started some or all processes.
 type Cluster struct {
-	// Servers and Hosts are the processes, in the same order as in [State].
+	// Servers and Hosts are those processes, in the same order as in [State].
 	Servers, Hosts []*Process
 
 	mu    sync.Mutex
 	state *State
+	// revived means that the cluster was running, and this process started only what had exited.
+	revived bool
 	// The processes inherit the read end of a pipe and exit at EOF, so they exit with this process
 	// even if it is killed.
 	pipe, inherited *os.File
@@ -80,6 +83,9 @@ var ErrSize = fmt.Errorf("a local cluster must have 1 to %d servers and 0 to %d 
 // Start starts a cluster and waits until all servers are voters and all members have joined. If it
 // fails, it stops all processes and keeps their data. If ctx is done, an ephemeral cluster's data
 // is removed.
+//
+// If the cluster is running, Start starts only the processes that have exited. If that fails, it
+// leaves the others and the data alone.
 func Start(ctx context.Context, config Config) (_ *Cluster, err error) {
 	if config.Servers < 1 || config.Servers > ServersMax || config.Hosts < 0 || config.Hosts > HostsMax {
 		return nil, ErrSize
@@ -92,7 +98,7 @@ func Start(ctx context.Context, config Config) (_ *Cluster, err error) {
 	defer func() {
 		switch {
 		case err == nil || c == nil:
-		case ctx.Err() != nil:
+		case ctx.Err() != nil && !c.revived:
 			err = errors.Join(err, c.Stop())
 		default:
 			c.stop()
@@ -111,6 +117,9 @@ func (c *Config) startProcesses() (*Cluster, error) {
 		return nil, err
 	}
 	defer lockDir(c.Dir)()
+	if s, err := Load(c.Dir); err == nil && s.IsRunning() {
+		return c.revive(s)
+	}
 	s, err := c.prepare()
 	if err != nil {
 		return nil, err
@@ -130,10 +139,10 @@ func (c *Config) startProcesses() (*Cluster, error) {
 	return started, started.launch(c)
 }
 
-// prepare loads or creates the cluster's state.
+// prepare loads or creates the state of a cluster that is not running.
 func (c *Config) prepare() (*State, error) {
 	s, err := Load(c.Dir)
-	if err == nil && s.Ephemeral && c.Ephemeral && !s.IsRunning() { // left behind by a crash
+	if err == nil && s.Ephemeral && c.Ephemeral { // left behind by a crash
 		if err := s.clear(); err != nil {
 			return nil, err
 		}
@@ -150,12 +159,11 @@ func (c *Config) prepare() (*State, error) {
 		}
 	case err != nil:
 		return nil, err
-	case s.IsRunning():
-		return s, fmt.Errorf("%w, in %s", ErrRunning, c.Dir)
 	case len(s.Servers) != c.Servers && c.FixedServers:
 		return nil, fmt.Errorf("the cluster in %s has %d servers, not %d: use the same number, or choose another directory", c.Dir, len(s.Servers), c.Servers)
 	}
 	s.Ephemeral = c.Ephemeral // overrides the setting of the previous start
+	s.Started = time.Now()
 	return s, nil
 }
 
@@ -187,7 +195,7 @@ func (c *Config) assignCommands(s *State) error {
 	return nil
 }
 
-// launch starts the processes.
+// launch starts the processes that are not running.
 func (c *Cluster) launch(config *Config) error {
 	// first, because files without cluster.json would cause ErrForeignFiles
 	if err := c.state.save(); err != nil {
@@ -209,6 +217,9 @@ func (c *Cluster) launch(config *Config) error {
 	}
 	for i := range c.state.Servers {
 		x := &c.state.Servers[i]
+		if x.PID != 0 {
+			continue
+		}
 		p := process(x.Name, x.Args)
 		if err := p.start(); err != nil {
 			return err
@@ -217,6 +228,9 @@ func (c *Cluster) launch(config *Config) error {
 	}
 	for i := range c.state.Hosts {
 		h := &c.state.Hosts[i]
+		if h.PID != 0 {
+			continue
+		}
 		p := process(h.Name, h.Args)
 		if err := p.start(); err != nil {
 			return err

@@ -26,7 +26,7 @@ func (c *Cluster) awaitReady(ctx context.Context, config *Config) error {
 	defer func() { _ = client.Close() }()
 	for {
 		resp, err := Status(ctx, client)
-		if err == nil && c.ready(resp, config.Hosts) {
+		if err == nil && c.ready(resp, len(c.Hosts)) {
 			return c.saveRoles(resp)
 		}
 		if !ctxtime.Wait(ctx, 50*time.Millisecond) {

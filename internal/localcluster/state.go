@@ -45,6 +45,8 @@ type State struct {
 	Ephemeral bool `json:"ephemeral,omitempty"`
 	// Kinds lists the kinds that the demo members host.
 	Kinds []string `json:"kinds,omitempty"`
+	// Started is when the cluster was last started as a whole. It tells one run from the next.
+	Started time.Time `json:"started,omitzero"`
 	// Born maps each pid to its start time, so that a process that reuses the pid is never
 	// signaled.
 	Born map[int]string `json:"born,omitempty"`

@@ -11,8 +11,12 @@ import (
 // stopTimeout is how long processes may take to exit after SIGTERM.
 const stopTimeout = 20 * time.Second
 
-// Stop shuts the cluster down gracefully, and removes its data if it is ephemeral.
+// Stop shuts the cluster down gracefully, including the processes that other callers have started.
+// It removes the data of an ephemeral cluster.
 func (c *Cluster) Stop() error {
+	if s := c.stored(); s != nil {
+		s.terminate(stopTimeout)
+	}
 	c.stop()
 	if s := c.State(); s.Ephemeral {
 		return s.remove()
@@ -20,6 +24,7 @@ func (c *Cluster) Stop() error {
 	return nil
 }
 
+// stop stops only the processes that this process started.
 func (c *Cluster) stop() {
 	terminateAll(c.Hosts, time.Now().Add(stopTimeout))
 	terminateAll(c.Servers, time.Now().Add(stopTimeout))

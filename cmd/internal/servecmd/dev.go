@@ -13,6 +13,7 @@ import (
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/cmd/internal/telemetry"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
@@ -25,7 +26,7 @@ var devKinds = []string{"cart", "room", "device", "file"}
 func Dev(a *cli.App) *cobra.Command {
 	d := &devCmd{App: a}
 	var c *cobra.Command
-	c = cli.NewCommand("dev", "Run a local cluster of servers and demo members", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+	c = cli.NewCommand("dev", "Run a local cluster of servers and demo members", cli.OnlySubcommands, func(ctx context.Context, _ []string) error {
 		d.config.FixedPort, d.config.FixedServers = c.Flags().Changed("port"), c.Flags().Changed("servers")
 		return d.run(ctx)
 	})
@@ -43,6 +44,9 @@ loopback addresses. Other berth commands find it automatically.
 
 Ctrl-C stops the cluster and keeps its data for the next start. The demo members leave gracefully
 and release their identities, so those have to be placed again.
+
+If the cluster is running, berth dev starts its servers and members that have exited, each with its
+previous arguments. Without --detach, it then stays in the foreground, and Ctrl-C stops the whole cluster.
 
 With -o json, the addresses of all processes are printed as one document once the cluster is ready.`
 	c.Example = `  berth dev
@@ -74,16 +78,7 @@ func (d *devCmd) run(ctx context.Context) error {
 	if err := telemetry.CheckEndpoint(d.config.OTLP); err != nil {
 		return cli.Usagef("invalid --otlp-endpoint %w", err)
 	}
-	d.config.Dir = d.dir
-	if d.dir == "" {
-		if s := localcluster.Running(); s != nil {
-			return d.startError(fmt.Errorf("%w, in %s", localcluster.ErrRunning, s.Directory))
-		}
-		d.config.Dir = localcluster.DefaultDir()
-		if d.config.Ephemeral {
-			d.config.Dir = localcluster.EphemeralDir()
-		}
-	}
+	d.config.Dir = d.startDirectory()
 	d.config.Note = d.Logf
 	c, err := localcluster.Start(ctx, d.config)
 	if err != nil {
@@ -96,17 +91,30 @@ func (d *devCmd) run(ctx context.Context) error {
 		d.Note("commands use the context " + file.Current + ", not this cluster, until you run: berth context use " + cli.NoContext)
 	}
 	if d.config.Detach {
-		which := ""
-		if d.dir != "" {
-			which = " --data-dir " + safetext.Shell(d.dir)
-		}
-		d.Logf("\nThe cluster is running in the background: berth dev status%[1]s, berth dev stop%[1]s.", which)
+		d.Logf("\nThe cluster is running in the background: berth dev status%[1]s, berth dev stop%[1]s.", d.dirFlag())
 		return nil
 	}
-	d.Logf("\nCtrl-C stops the cluster%s.", map[bool]string{true: " and removes its data", false: " and keeps its data; berth dev reset removes it"}[d.config.Ephemeral])
+	d.Logf("\nCtrl-C stops the cluster%s.", map[bool]string{true: " and removes its data", false: " and keeps its data; berth dev reset removes it"}[c.State().Ephemeral])
 	d.waitForProcesses(ctx, c)
 	d.Logf("stopping …")
 	return cli.DuringShutdown(c.Stop())
+}
+
+// startDirectory returns the directory of the cluster to start. Without --data-dir, only one cluster
+// may run, because other commands must find it.
+func (d *devCmd) startDirectory() string {
+	if d.dir == "" && d.config.Ephemeral && localcluster.Running() == nil {
+		return localcluster.EphemeralDir()
+	}
+	return d.directory()
+}
+
+// dirFlag returns the flag, if any, with which another berth dev finds this cluster.
+func (d *devCmd) dirFlag() string {
+	if d.dir == "" {
+		return ""
+	}
+	return " --data-dir " + safetext.Shell(d.dir)
 }
 
 // startError adds an exit status and a hint to an error of [localcluster.Start].
@@ -170,7 +178,11 @@ func devTable(r *output.Rows, s *localcluster.State) {
 	}
 }
 
-// waitForProcesses reports each process that exits. It returns when ctx is done or all have exited.
+// revivedPoll is how often berth dev checks the processes that another berth dev has started.
+const revivedPoll = 200 * time.Millisecond
+
+// waitForProcesses reports each of its own processes that exits. It returns when ctx is done, or no
+// process of the cluster is running.
 func (d *devCmd) waitForProcesses(ctx context.Context, c *localcluster.Cluster) {
 	ended := make(chan *localcluster.Process)
 	for _, p := range slices.Concat(c.Servers, c.Hosts) {
@@ -188,8 +200,13 @@ func (d *devCmd) waitForProcesses(ctx context.Context, c *localcluster.Cluster) 
 	for range len(c.Servers) + len(c.Hosts) {
 		select {
 		case p := <-ended:
-			d.Logf("%s exited. Restart it with the same command line:\n  %s", p.Name, p.Command())
+			d.Logf("%s exited. To start it again, run in another terminal: berth dev --detach%s", p.Name, d.dirFlag())
 		case <-ctx.Done():
+			return
+		}
+	}
+	for c.IsRunning() {
+		if !ctxtime.Wait(ctx, revivedPoll) {
 			return
 		}
 	}
@@ -260,6 +277,7 @@ func (d *devCmd) status(ctx context.Context, _ []string) error {
 		d.Logf("cannot determine the leader: %v", err)
 	}
 	if !s.Complete() {
+		d.Note("berth dev" + d.dirFlag() + " starts the stopped processes")
 		return &cli.ExitError{Status: cli.ExitCheckFailed}
 	}
 	return nil
