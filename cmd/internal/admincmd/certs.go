@@ -54,6 +54,7 @@ old certificate stays valid until it expires or you revoke it.`
 	c.Flags().StringSliceVar(&i.hosts, "host", nil, "host names and IP addresses of a server")
 	cli.SetSyntax(c.Flags(), cli.Host, "host")
 	c.Flags().StringVar(&i.role, "role", "", "role of the holder: "+strings.Join(role.Names(), ", "))
+	cli.SetEnum(c.Flags(), "role", role.Names()...)
 	c.Flags().StringSliceVar(&i.kinds, "kinds", nil, "the only kinds that the holder may use (default: all)")
 	cli.SetSyntax(c.Flags(), cli.Words, "kinds")
 	// BERTH_KINDS is usually meant for berth host, and access must not depend on a stray variable.

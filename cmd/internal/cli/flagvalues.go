@@ -36,11 +36,15 @@ func SetSyntax(flags *pflag.FlagSet, syntax Syntax, names ...string) {
 	}
 }
 
-// SetEnum declares the values of an enum flag. Any other value reaches the command unchanged, and
-// the command or the server rejects it. The enum of on and off also takes a boolean.
+// SetEnum declares the values of an enum flag, which shells then complete. Any other value reaches the
+// command unchanged, and the command or the server rejects it.
+// The enum of on and off also takes a boolean.
 func SetEnum(flags *pflag.FlagSet, name string, values ...string) {
 	annotate(flags, name, enum, values)
 }
+
+// EnumValues returns the values that [SetEnum] has declared for a flag, or nil.
+func EnumValues(f *pflag.Flag) []string { return f.Annotations[string(enum)] }
 
 func annotate(flags *pflag.FlagSet, name string, syntax Syntax, values []string) {
 	if err := flags.SetAnnotation(name, string(syntax), values); err != nil {
@@ -111,7 +115,7 @@ func (v *lenientValue) rewrite(s string) (string, error) {
 
 // rewriteItem rewrites a string flag, or one item of a list. It leaves free text alone.
 func (v *lenientValue) rewriteItem(s string) (string, error) {
-	values := v.flag.Annotations[string(enum)]
+	values := EnumValues(v.flag)
 	if name, ok := parse.Enum(s, values...); ok {
 		return name, nil
 	}

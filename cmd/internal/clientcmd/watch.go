@@ -59,6 +59,7 @@ crashed repeatedly and will not be placed for a while; the event gives the count
 	c.Flags().StringVar(&w.config.Prefix, "prefix", "", "only identities whose keys have this prefix")
 	c.Flags().StringVar(&member, "member", "", "only this member and its placements")
 	c.Flags().StringSliceVar(&types, "type", nil, "only events of these types: placed, settled, removed, member-expired, lock-granted …")
+	cli.SetEnum(c.Flags(), "type", eventNames()...)
 	c.Flags().Uint64Var(&since, "since", 0, "start after this log index; alias --from (default: now)")
 	c.Flags().BoolVar(&w.config.Snapshot, "snapshot", false, "first print the current state if --since is unset or too old")
 	c.Flags().Uint64Var(&w.count, "count", 0, "exit after this many events (default: no limit)")

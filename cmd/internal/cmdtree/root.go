@@ -13,6 +13,7 @@ import (
 	"github.com/berth/berth/cmd/internal/admincmd"
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/clientcmd"
+	"github.com/berth/berth/cmd/internal/completion"
 	"github.com/berth/berth/cmd/internal/faultcmd"
 	"github.com/berth/berth/cmd/internal/servecmd"
 )
@@ -38,6 +39,7 @@ func New(a *cli.App) *cobra.Command {
 		&cobra.Group{ID: "running", Title: "Running berth:"},
 	)
 	root.Short, root.Long = "Exactly one owner for each identity", rootHelp
+	completion.Enable(a, root)
 	return root
 }
 
