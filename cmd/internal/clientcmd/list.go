@@ -2,7 +2,10 @@ package clientcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +19,7 @@ import (
 	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 )
 
 const pageMax = 1000
@@ -24,9 +28,12 @@ const pageMax = 1000
 func List(a *cli.App) *cobra.Command {
 	var from source.Flags
 	l := &listCmd{App: a}
-	var phase string
+	var phase, sortBy string
 	var kept bool
-	c := cli.NewCommand("list", "List placements", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+	c := cli.NewCommand("list [KIND]", "List placements", checkListArgs, func(ctx context.Context, args []string) error {
+		if len(args) > 0 {
+			l.req.Kind = args[0]
+		}
 		if phase != "" {
 			p, ok := apiv1.Placement_Phase_value[strings.ToUpper(phase)]
 			if !ok || apiv1.Placement_Phase(p) <= apiv1.Placement_ABSENT {
@@ -37,11 +44,24 @@ func List(a *cli.App) *cobra.Command {
 		if l.limit == 0 {
 			return cli.Usagef("invalid --limit 0: must be at least 1; use --all for no limit")
 		}
+		order := listOrders[sortBy]
+		switch {
+		case sortBy == "":
+		case order == nil:
+			return cli.Usagef("invalid --sort %q: must be identity, member or epoch", sortBy)
+		case l.req.PageToken != "":
+			return cli.Usagef("--sort cannot be combined with --page: it reads all pages")
+		case kept:
+			return cli.Usagef("--sort cannot be combined with --kept, which is always sorted by identity")
+		}
 		return from.Read(a, func(conn grpc.ClientConnInterface) error {
 			l.stale = from.IsStale()
 			l.conn, l.api = conn, apiv1.NewPlacementsClient(conn)
 			if kept {
 				return l.runKept(ctx)
+			}
+			if order != nil {
+				return l.runSorted(ctx, order)
 			}
 			return l.run(ctx)
 		})
@@ -50,9 +70,13 @@ func List(a *cli.App) *cobra.Command {
 that returned the first page retains that state for one minute. After that, further pages fail with
 INDEX_COMPACTED and the list has to be restarted.
 
+Without --sort, the servers choose which placements come first, and a table sorts each page of up to
+1,000 by identity. --sort reads all placements that match, and shows the first in that order.
+
 With --kept, list the identities that were placed with --keep, sorted. That includes those that have
 no owner, with what each is waiting for. Each page may then come from a later state.`
-	c.Example = `  berth list --kind cart --member host-2
+	c.Example = `  berth list cart --member host-2
+  berth list --sort member --all --no-headers
   berth list --unsettled
   berth list --kept
   berth list --member host-2 --snapshot before.berth
@@ -68,20 +92,41 @@ no owner, with what each is waiting for. Each page may then come from a later st
 	c.Flags().Uint32Var(&l.limit, "limit", 50, "maximum number of placements to show")
 	c.Flags().BoolVar(&l.showAll, "all", false, "show all placements")
 	c.Flags().StringVar(&l.req.PageToken, "page", "", "page token from a previous list with the same filters")
+	c.Flags().StringVar(&sortBy, "sort", "", "sort all matching placements by identity, member or epoch")
+	cli.SetEnum(c.Flags(), "sort", slices.Sorted(maps.Keys(listOrders))...)
+	c.Flags().BoolVar(&l.noHeaders, "no-headers", false, "omit the table's header")
 	from.AddTo(c)
 	a.AddClientFlags(c)
 	return c
 }
 
+// checkListArgs runs before the environment is read, so KIND overrides BERTH_KIND.
+func checkListArgs(c *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	kind, prefix, isIdentity := strings.Cut(args[0], "/")
+	switch {
+	case len(args) > 1:
+		return fmt.Errorf("expected at most one kind, got %d arguments", len(args))
+	case c.Flags().Changed("kind"):
+		return errors.New("--kind cannot be combined with the argument KIND")
+	case isIdentity:
+		return fmt.Errorf("%q is not a kind; try berth list %s --prefix %s", args[0], safetext.Shell(kind), safetext.Shell(prefix))
+	}
+	return placement.ValidateKind(kind)
+}
+
 // listCmd implements berth list.
 type listCmd struct {
 	*cli.App
-	conn    grpc.ClientConnInterface
-	stale   bool
-	api     apiv1.PlacementsClient
-	req     apiv1.ListRequest
-	limit   uint32
-	showAll bool
+	conn      grpc.ClientConnInterface
+	stale     bool
+	api       apiv1.PlacementsClient
+	req       apiv1.ListRequest
+	limit     uint32
+	showAll   bool
+	noHeaders bool
 
 	all    apiv1.ListResponse // accumulates the single document of -o json
 	header bool
@@ -101,6 +146,9 @@ func (l *listCmd) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if l.Printer.Format == output.Table { // JSON keeps the servers' order, as the API does
+			slices.SortFunc(resp.Placements, compareIdentities)
+		}
 		if err := l.printPage(resp); err != nil {
 			return err
 		}
@@ -109,28 +157,35 @@ func (l *listCmd) run(ctx context.Context) error {
 		}
 		l.req.PageToken = resp.NextPageToken
 		left -= min(left, uint32(len(resp.Placements)))
-		if resp.NextPageToken == "" || !l.showAll && left == 0 {
+		atLimit := !l.showAll && left == 0
+		if resp.NextPageToken == "" || atLimit {
 			l.all.NextPageToken, l.all.More, l.all.MoreAtLeast = resp.NextPageToken, resp.More, resp.MoreAtLeast
 			break
 		}
 	}
 	progress.Done()
-	if left == l.limit {
+	if err := l.finish(ctx, left == l.limit); err != nil {
+		return err
+	}
+	if l.all.NextPageToken != "" && l.Printer.Format != output.JSON {
+		l.Logf("%s more: --page %s, or --all", l.remainingText(), safetext.Shell(l.all.NextPageToken))
+	}
+	return nil
+}
+
+// finish prints what follows the last page.
+func (l *listCmd) finish(ctx context.Context, empty bool) error {
+	if empty {
 		l.explainEmpty(ctx)
 	}
 	if err := l.fetchHold(ctx); err != nil {
 		return err
 	}
-	if l.Printer.Format == output.JSON {
+	switch l.Printer.Format {
+	case output.JSON:
 		return l.Printer.Print(&l.all, nil)
-	}
-	if l.Printer.Format == output.Table {
-		if err := l.Printer.Table(func(r *output.Rows) { cli.PrintHold(r, l.all.Hold) }); err != nil {
-			return err
-		}
-	}
-	if l.all.NextPageToken != "" {
-		l.Logf("%s more: --page %s, or --all", l.remainingText(), safetext.Shell(l.all.NextPageToken))
+	case output.Table:
+		return l.Printer.Table(func(r *output.Rows) { cli.PrintHold(r, l.all.Hold) })
 	}
 	return nil
 }
@@ -169,7 +224,7 @@ func (l *listCmd) printPage(resp *apiv1.ListResponse) error {
 		return output.List(&l.Printer, resp, lines, nil)
 	}
 	return l.Printer.Table(func(r *output.Rows) {
-		if !l.header {
+		if !l.header && !l.noHeaders {
 			columns := []any{"IDENTITY", "PHASE", "MEMBER", "ADDRESS", "EPOCH", "WHY"}
 			if l.req.Unsettled {
 				columns = append(columns, "AGE")

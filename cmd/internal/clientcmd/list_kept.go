@@ -31,7 +31,7 @@ func (l *listCmd) runKept(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := output.List(&l.Printer, &all, all.Kept, func(r *output.Rows) { keptTable(r, all.Kept) }); err != nil {
+	if err := output.List(&l.Printer, &all, all.Kept, func(r *output.Rows) { l.keptTable(r, all.Kept) }); err != nil {
 		return err
 	}
 	if len(all.Kept) == 0 {
@@ -43,8 +43,10 @@ func (l *listCmd) runKept(ctx context.Context) error {
 	return nil
 }
 
-func keptTable(r *output.Rows, list []*apiv1.KeptIdentity) {
-	r.Row("IDENTITY", "PHASE", "MEMBER", "ADDRESS", "EPOCH", "WAITS FOR")
+func (l *listCmd) keptTable(r *output.Rows, list []*apiv1.KeptIdentity) {
+	if !l.noHeaders {
+		r.Row("IDENTITY", "PHASE", "MEMBER", "ADDRESS", "EPOCH", "WAITS FOR")
+	}
 	for _, k := range list {
 		p := k.Placement
 		phase, epoch := phaseText(p.Phase), any(p.Epoch)

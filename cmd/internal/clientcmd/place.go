@@ -66,6 +66,7 @@ type placeCmd struct {
 	created  int
 	existing int
 	failures cli.Failures
+	similar  similarErrors
 }
 
 func (p *placeCmd) run(ctx context.Context, from cli.IdentitySource, args []string) error {
@@ -83,13 +84,15 @@ func (p *placeCmd) run(ctx context.Context, from cli.IdentitySource, args []stri
 		part := ids[:min(len(ids), lookupclient.BatchMax)]
 		ids = ids[len(part):]
 		resp, err := p.placeBatch(ctx, part)
-		if err != nil {
-			return err
+		if err == nil {
+			err = p.printBatch(resp)
 		}
-		if err := p.printBatch(resp); err != nil {
+		if err != nil {
+			p.printOmitted()
 			return err
 		}
 	}
+	p.printOmitted()
 	return errors.Join(p.printDocument(), p.failures.Err())
 }
 
@@ -127,6 +130,7 @@ func (p *placeCmd) placeStream(ctx context.Context, from cli.IdentitySource) err
 		return p.printBatch(b.Results)
 	})
 	bar.Done()
+	p.printOmitted()
 	err = errors.Join(err, p.printDocument())
 	n := p.created + p.existing
 	took := time.Since(begin)
@@ -152,7 +156,7 @@ func (p *placeCmd) printBatch(resp *apiv1.BatchPlaceResponse) error {
 	}
 	switch {
 	case p.quiet:
-		p.failures.Print(p.App, resultErrors(resp.Results))
+		p.failures.Print(p.App, p.similar.filter(resultErrors(resp.Results)))
 		return nil
 	case p.Printer.Format == output.JSON:
 		p.all.Results, p.all.Read = append(p.all.Results, resp.Results...), resp.Read
@@ -160,7 +164,7 @@ func (p *placeCmd) printBatch(resp *apiv1.BatchPlaceResponse) error {
 	case p.Printer.Format == output.JSONL:
 		return output.List(&p.Printer, resp, jsonLines(resp), nil)
 	}
-	p.failures.Print(p.App, resultErrors(resp.Results))
+	p.failures.Print(p.App, p.similar.filter(resultErrors(resp.Results)))
 	return p.Printer.Table(func(rows *output.Rows) {
 		if !p.header {
 			placeHeader(rows)
@@ -173,6 +177,9 @@ func (p *placeCmd) printBatch(resp *apiv1.BatchPlaceResponse) error {
 		}
 	})
 }
+
+// printOmitted counts the errors that printBatch has not printed.
+func (p *placeCmd) printOmitted() { p.failures.Print(p.App, p.similar.summaries()) }
 
 // printDocument prints the accumulated results if the format is JSON.
 func (p *placeCmd) printDocument() error {
