@@ -133,10 +133,14 @@ func runSteps(ctx context.Context, steps []nemesis.Step, duration time.Duration,
 	return errors.Join(append(errs, ctx.Err())...)
 }
 
+// elapsed returns the time on the history's clock, which the HTML report shows too. The time of a
+// [nemesis.Step] is only a plan, and counts from the start of the faults.
+func (r *run) elapsed() time.Duration { return time.Duration(r.rec.Now()) }
+
 // step injects one fault, waits for its duration, and ends it.
 func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
 	name := r.faultName(ctx, s)
-	began := time.Now()
+	began, at := time.Now(), r.elapsed()
 	b, err := r.beginFault(ctx, s)
 	if b == nil {
 		return err
@@ -151,7 +155,7 @@ func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
 	if s.Kind == nemesis.Pause {
 		began = time.Now() // the pause must outlast leases, however long it took to stop the process
 	}
-	r.config.Note("%s %v %s", s, b.Targets, b.Detail)
+	r.config.Note("%6.2fs %s for %.2fs %v %s", at.Seconds(), s.Fault, s.Lasts.Seconds(), b.Targets, b.Detail)
 	if b.Do != nil {
 		err = errors.Join(err, b.Do(ctx))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -87,6 +88,22 @@ func checkPasses(t *testing.T, c Config) *Report {
 	return report
 }
 
+// checkFaultTimes verifies that each fault was printed with the time that it has in the history, and
+// thus in the HTML report.
+func checkFaultTimes(t *testing.T, report *Report, printed []float64) {
+	t.Helper()
+	h, err := history.Open(report.Dir.History())
+	must(t, err)
+	for _, f := range h.Faults {
+		want := time.Duration(f.At - f.V.Took).Seconds()
+		// A time that counts from the start of the faults would differ by at least steadyWindow.
+		matches := func(got float64) bool { return math.Abs(got-want) < steadyWindow.Seconds()/2 }
+		if !f.V.Ends && !slices.ContainsFunc(printed, matches) {
+			t.Errorf("printed times = %v, want %.2f for %s", printed, want, f.V.Kind)
+		}
+	}
+}
+
 func TestRun_ProcessFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -94,7 +111,20 @@ func TestRun_ProcessFaults(t *testing.T) {
 	c := short(t,
 		fault(nemesis.Kill, nemesis.Leader, 300*ms, 800*ms), fault(nemesis.Pause, nemesis.Follower, 300*ms, 800*ms), fault(nemesis.Kill, nemesis.Member, 300*ms, 800*ms))
 	c.Duration = 5500 * ms // enough for two faults, whatever the gap between them
+	var mu sync.Mutex
+	var printed []float64
+	c.Note = func(format string, args ...any) {
+		line := fmt.Sprintf(format, args...)
+		t.Log(line)
+		var seconds float64
+		if _, err := fmt.Sscanf(line, "%fs", &seconds); err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			printed = append(printed, seconds)
+		}
+	}
 	report := checkPasses(t, c)
+	checkFaultTimes(t, report, printed)
 	if len(report.Steps) < 2 {
 		t.Errorf("faults = %v, want at least two", report.Steps)
 	}
