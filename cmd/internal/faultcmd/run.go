@@ -52,6 +52,8 @@ type runResult struct {
 	Faults     int     `json:"faults"`
 	Seconds    float64 `json:"seconds"`
 	Folder     string  `json:"folder,omitempty"`
+	// Report is the path of the HTML report. It is empty if the run was not checked.
+	Report string `json:"report,omitempty"`
 	// ScenarioFaults is the number of different faults in the scenario, and MissingFaults names those
 	// that were not injected. Faults counts the injections.
 	ScenarioFaults int      `json:"scenarioFaults,omitempty"`
@@ -143,7 +145,7 @@ func (f *runCmd) freeDiskSpace(results []runResult, bytes uint64) {
 			return
 		}
 		f.Logf("removed %s to free disk space", r.Folder)
-		r.Folder = ""
+		r.Folder, r.Report = "", ""
 	}
 }
 
@@ -162,11 +164,19 @@ func (f *runCmd) runSequential(ctx context.Context, scenarios []runner.Scenario)
 		r := f.runOne(ctx, s)
 		results = append(results, r)
 		f.Logf("%s: %s  %s", r.Scenario, r.Verdict, r.Why)
+		f.logReport(r)
 		if ctx.Err() != nil {
 			break
 		}
 	}
 	return results
+}
+
+// logReport prints the path of a run's HTML report, if it has one.
+func (f *runCmd) logReport(r runResult) {
+	if r.Report != "" {
+		f.Logf("  report: %s", r.Report)
+	}
 }
 
 // sourceDir returns the root of berth's source if the working directory is inside it and Go is
@@ -258,6 +268,7 @@ func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 	if judged != nil {
 		r.Operations = int64(judged.Ops) // of all processes, as in the report
 		r.ScenarioFaults, r.MissingFaults = judged.Faults.Scenario, judged.Faults.Missing
+		r.Report = report.Dir.Report()
 	}
 	r.Seconds = time.Since(begin).Seconds()
 	var missing *runner.UnavailableError
@@ -335,6 +346,7 @@ func (f *runCmd) printSummary(results []runResult) error {
 	for _, r := range results {
 		if r.Verdict != verdictPassed {
 			f.Logf("%s %s: %s", r.Scenario, r.Verdict, r.Why)
+			f.logReport(r)
 			if r.Again != "" {
 				f.Logf("  to repeat: %s", r.Again)
 			}
