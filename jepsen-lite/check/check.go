@@ -74,6 +74,7 @@ const optional = "-"
 // checkers prove nothing.
 const runChecker = "run"
 
+// checkers lists all checkers. Package report needs a description of each.
 var checkers = []checker{
 	{runChecker, "", checkRun},
 	{"processes", "", checkProcesses},

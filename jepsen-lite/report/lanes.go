@@ -16,7 +16,7 @@ type group struct {
 	Title, Legend string
 	Rows          []row
 	More          string
-	Keys          []fact // the color legend
+	Keys          []key
 }
 
 // row is one lane of the timeline.
@@ -57,7 +57,7 @@ func serverGroup(h *history.History, end int64) group {
 			g.Rows = append(g.Rows, r)
 		}
 	}
-	g.Keys = []fact{{"leader", "", "leader"}, {"follower", "", "follower"}, {"other", "", "other"}, {"read lease", "", "lease"}, {"stopped", "", "stopped"}, {"down", "", "down"}}
+	g.Keys = []key{{"leader", "leader"}, {"follower", "follower"}, {"other role", "other"}, {"read lease", "lease"}, {"paused", "stopped"}, {"down", "down"}}
 	return g
 }
 
@@ -152,10 +152,13 @@ func (r *row) addDowntime(h *history.History, name string, end int64) {
 
 func formatTime(ns int64) string { return time.Duration(ns).Round(10 * time.Microsecond).String() }
 
+// holderColors is the number of colors that style.css has for holders.
+const holderColors = 10
+
 // holdGroup returns one row of holds for each name that of returns. Rows with overlaps come first.
 // If there are too many rows, it keeps those with the most overlaps and owner changes.
 func holdGroup(h *history.History, title string, of func(*history.Hold) string) group {
-	g := group{Title: title, Legend: "each bar is a hold, colored by holder; overlapping holds are red"}
+	g := group{Title: title, Legend: "each bar is a time in which its holder verified its hold"}
 	by := map[string][]*history.Hold{}
 	members := map[string]bool{}
 	for i := range h.Holds {
@@ -167,11 +170,15 @@ func holdGroup(h *history.History, title string, of func(*history.Hold) string) 
 	}
 	colours := map[string]string{}
 	for i, m := range slices.Sorted(maps.Keys(members)) {
-		colours[m] = fmt.Sprintf("m%d", i%10)
-		if i < 10 {
-			g.Keys = append(g.Keys, fact{m, "", colours[m]})
+		colours[m] = fmt.Sprintf("m%d", i%holderColors)
+		if i < holderColors {
+			g.Keys = append(g.Keys, key{m, colours[m]})
 		}
 	}
+	if len(members) > holderColors {
+		g.Legend += fmt.Sprintf("; %d holders share the colors, so see the tooltips", len(members))
+	}
+	g.Keys = append(g.Keys, key{"overlap", "overlap"})
 	type named struct {
 		row
 		overlaps, changes int

@@ -20,12 +20,13 @@ type view struct {
 	Command                  string // repeats the run
 	Facts                    []fact
 	Tiles                    []fact
-	Checkers                 []checker
+	Checkers, Idle           []checker // those that checked something, and the others
 	Failures                 []failure // one for each violation
 	End                      float64   // end of the time axis, in milliseconds
 	Ticks                    []tick    // labels of the time axis
 	Phases                   []mark
 	Bands                    []band  // faults
+	FaultKeys                []key   // legend of Bands
 	Rate                     rate    // plot of the throughput
 	Latency                  latency // plot of the latency
 	Groups                   []group // lanes of the timeline
@@ -34,11 +35,8 @@ type view struct {
 
 type fact struct{ Name, Value, Class string }
 
-type checker struct {
-	check.Result
-	Time string
-	Text string
-}
+// key is an entry of a legend. Class gives its swatch the color of what it names.
+type key struct{ Name, Class string }
 
 // tick is a label on an axis. At is in percent of the axis length.
 type tick struct {
@@ -71,12 +69,14 @@ func newPage(h *history.History, r *check.Results, o Options) *view {
 	p.setVerdict(h, r)
 	p.addFacts(h, r)
 	for _, c := range r.Checkers {
-		x := checker{Result: c, Time: c.Took.Round(10 * time.Microsecond).String(), Text: c.Why}
 		if c.Valid == check.False {
-			x.Text = strings.TrimSpace("violated " + c.Subject)
 			p.Failures = append(p.Failures, newFailure(h, &c, o))
 		}
-		p.Checkers = append(p.Checkers, x)
+		if c.Valid == check.Idle {
+			p.Idle = append(p.Idle, newChecker(c))
+		} else {
+			p.Checkers = append(p.Checkers, newChecker(c))
+		}
 	}
 	for i := range 11 {
 		p.Ticks = append(p.Ticks, tick{At: float64(i) * 10, Text: axisLabel(end / 10 * int64(i))})
@@ -261,7 +261,9 @@ type faultSpan struct {
 
 // title describes the fault in full, for a tooltip.
 func (s faultSpan) title() string {
-	t := fmt.Sprintf("%s %s from %s to %s", s.f.V.Kind, strings.Join(s.f.V.Targets, " "), time.Duration(s.from).Round(time.Millisecond), time.Duration(s.to).Round(time.Millisecond))
+	// These are seconds with two decimals, as berth fault run prints them.
+	from, to := time.Duration(s.from).Seconds(), time.Duration(s.to).Seconds()
+	t := fmt.Sprintf("%s %s from %.2fs to %.2fs", s.f.V.Kind, strings.Join(s.f.V.Targets, " "), from, to)
 	if s.f.V.Detail != "" {
 		t += ": " + s.f.V.Detail
 	}
@@ -295,16 +297,17 @@ func faultSpans(h *history.History, end int64) []faultSpan {
 // in at most bandRowsMax rows.
 func (p *view) addBands(h *history.History, end int64) {
 	spans := faultSpans(h, end)
-	kinds := map[string]int{}
-	var rows []int64 // time until which each row is occupied
+	classes := map[string]string{} // by kind
+	var rows []int64               // time until which each row is occupied
 	for _, s := range spans {
 		kind := s.f.V.Kind
-		if _, ok := kinds[kind]; !ok {
-			kinds[kind] = len(kinds)
+		if classes[kind] == "" {
+			classes[kind] = fmt.Sprintf("f%d", len(classes)%faultColors)
+			p.FaultKeys = append(p.FaultKeys, key{kind, classes[kind]})
 		}
 		b := band{
 			From: ms(s.from), Length: max(ms(s.to-s.from), p.End/2000), Left: percent(s.from, end), Width: max(percent(s.to-s.from, end), 0.15),
-			Kind: faultLabel(s.f), Class: fmt.Sprintf("f%d", kinds[kind]%6),
+			Kind: faultLabel(s.f), Class: classes[kind],
 		}
 		b.Title = s.title()
 		b.Row = slices.IndexFunc(rows, func(until int64) bool { return until <= s.from })
@@ -326,6 +329,8 @@ const (
 	bandRowsMax, pageChars = 6, 160
 	// targetsMax limits the number of targets listed in a fault's label.
 	targetsMax = 3
+	// faultColors is the number of colors that style.css has for kinds of faults.
+	faultColors = 6
 )
 
 // faultLabel returns a short label for a fault.

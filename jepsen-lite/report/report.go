@@ -1,7 +1,7 @@
 // Package report renders a history and its check results as an HTML page. The verdict comes first,
-// then each violation with the smallest part of the history that shows it. Below that, one time
-// axis aligns throughput, latency, faults, the servers' roles, terms and leases, and the owners of
-// identities and locks.
+// then each violation with the smallest part of the history that shows it, then what each checker
+// checks. Below that, one time axis aligns throughput, latency, faults, the servers' roles, terms and
+// leases, and the owners of identities and locks.
 //
 // The page is a single file that loads no external resources. It works without JavaScript and
 // supports dark mode. With JavaScript, dragging over the timeline zooms in. All names are escaped,

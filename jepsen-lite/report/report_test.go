@@ -119,6 +119,32 @@ func TestWrite_ViolationWindow(t *testing.T) {
 	}
 }
 
+func TestWrite_Legends(t *testing.T) {
+	page, _ := pageOf(t, corrupt)
+	checkLegends(t, page)
+}
+
+// checkLegends verifies that each class of shapes in a chart has an entry in that chart's legend.
+func checkLegends(t *testing.T, page string) {
+	t.Helper()
+	shape := regexp.MustCompile(`class="(?:area|points named|points|quantile|span|bar|fault) (\w+)`)
+	charts := 0
+	for _, chart := range regexp.MustCompile(`<h3>|<section`).Split(page, -1) {
+		shapes := shape.FindAllStringSubmatch(chart, -1)
+		if len(shapes) > 0 {
+			charts++
+		}
+		for _, s := range shapes {
+			if !strings.Contains(chart, `<i class="`+s[1]+`">`) {
+				t.Fatalf("no legend for %s in %.200s", s[1], chart)
+			}
+		}
+	}
+	if charts < 5 {
+		t.Errorf("found %d charts, want at least 5", charts)
+	}
+}
+
 // If a violation has no operations, its window shows the servers, processes and streams involved.
 func TestWrite_ViolationWithoutOperations(t *testing.T) {
 	first := func(events []history.Event, want func(*history.Event) bool) int {
@@ -156,6 +182,7 @@ func TestWrite_ViolationWithoutOperations(t *testing.T) {
 	} {
 		t.Run(c.checker, func(t *testing.T) {
 			page, _ := pageOf(t, c.corrupt)
+			checkLegends(t, page)
 			_, after, _ := strings.Cut(page, `<section class="failure" data-checker="`+c.checker+`">`)
 			section, _, _ := strings.Cut(after, "</section>")
 			for _, name := range c.lanes {

@@ -16,6 +16,7 @@ type failure struct {
 	check.Result
 	Order  string // file with the linearizability visualization, if any
 	Window []lane
+	Keys   []key // legend of Window
 	From   string
 	To     string
 	Height int
@@ -115,7 +116,31 @@ func newFailure(h *history.History, r *check.Result, o Options) failure {
 		f.Window = append(f.Window, lane{Name: cmp.Or(actor, "fault"), Y: i * laneHeight, Bars: lanes[name]})
 	}
 	f.From, f.To, f.Height = formatTime(from), formatTime(to), len(names)*laneHeight
+	f.Keys = windowKeys(f.Window)
 	return f
+}
+
+// barKeys names each class of bars.
+var barKeys = []key{
+	{"operation: ok", "ok"}, {"operation: failed", "fail"}, {"operation: unknown outcome", "info"},
+	{"hold", "hold"}, {"fault", "fault"}, {"event", "event"}, {"crash", "crash"},
+	{"leader", "leader"}, {"follower", "follower"}, {"other role", "other"}, {"paused", "stopped"}, {"down", "down"},
+}
+
+// windowKeys returns the legend for the bars that a window has.
+func windowKeys(window []lane) (keys []key) {
+	drawn := map[string]bool{}
+	for _, l := range window {
+		for _, b := range l.Bars {
+			drawn[b.Class] = true
+		}
+	}
+	for _, k := range barKeys {
+		if drawn[k.Class] {
+			keys = append(keys, k)
+		}
+	}
+	return keys
 }
 
 // charWidth is the maximum width of a character, in percent of a window on a wide page.
