@@ -60,3 +60,47 @@ test("killed and stalled servers", async (t) => {
 
   for (const tab of [atLeader, events, atFollower]) await tab.check();
 });
+
+test("without a majority, members and identities are shown as stale", async (t) => {
+  const cluster = new Sandbox();
+  t.after(() => cluster.close());
+  const [survivor, ...others] = await cluster.dev("--hosts", "1");
+  const [cart] = await place(survivor, "cart", ["42"]);
+  const { page, sees, go, check } = await cluster.open(`http://${survivor.http}/console/#/identity?id=cart/42`);
+  await sees("dd", cart.member);
+  await sees("#freshness", "Live");
+  for (const server of others) process.kill(server.pid, "SIGKILL");
+  const stale = new RegExp(`Stale: this is the state of ${survivor.name} at log index [1-9]`);
+
+  await t.test("members", async () => {
+    await go("#/members");
+    await sees("[aria-label=Members] tr", cart.member);
+    await sees("#banner", stale);
+    await sees("#banner", /NO_(QUORUM|LEADER): /);
+    await sees("#freshness", /Stale, at most \d.* old/);
+  });
+
+  await t.test("a search", async () => {
+    await go("#/identity?q=cart");
+    await sees("[aria-label=Placements] tr", "cart/42");
+    await sees(".card .problem", stale);
+  });
+
+  await t.test("a page without data does not claim a state", async () => {
+    await go("#/kinds");
+    await sees(".empty", "No data.");
+    assert.match(await page.locator("#banner").innerText(), /^Cannot load this page/);
+  });
+
+  await t.test("an identity, until the majority returns", async () => {
+    await go("#/identity?id=cart/42");
+    await sees("dd", cart.member);
+    await sees("[aria-label=History] tr", "settled");
+    await sees("#banner", stale);
+    cluster.start(...others[0].args.slice(1));
+    await sees("#freshness", "Live");
+    assert.equal(await page.locator("#banner").textContent(), "");
+  });
+
+  await check();
+});

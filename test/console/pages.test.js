@@ -38,6 +38,31 @@ test("overview", async () => {
   await check();
 });
 
+test("a narrow window does not split a port", async () => {
+  const { page, sees, go, check } = await open("/", { viewport: { width: 390, height: 800 } });
+  // Returns the ports on the page, each with the number of lines that it occupies.
+  const findPorts = `{
+    const ports = [], texts = document.createTreeWalker(document.querySelector("main"), NodeFilter.SHOW_TEXT);
+    while (texts.nextNode()) {
+      const match = /:\\d{4,5}$/.exec(texts.currentNode.data), range = new Range();
+      if (!match) continue;
+      range.selectNodeContents(texts.currentNode);
+      range.setStart(texts.currentNode, match.index);
+      ports.push({ port: match[0], lines: new Set([...range.getClientRects()].map((r) => r.top)).size });
+    }
+    ports;
+  }`;
+  for (const hash of ["#/overview", "#/members", "#/identity?id=cart/1"]) {
+    await go(hash);
+    await sees("main", /127\.0\.0\.1:\d+/);
+    /** @type {{port: string, lines: number}[]} */
+    const ports = await page.evaluate(findPorts);
+    assert.ok(ports.length > 0, hash);
+    assert.deepEqual(ports.filter((p) => p.lines !== 1), [], hash);
+  }
+  await check();
+});
+
 test("identity", async () => {
   const { page, sees, check } = await open("/#/identity");
   await sees(".note", "50 placements");

@@ -10,6 +10,7 @@ export const pollMs = 2000;
  * @property {number} updated when the server last confirmed the data, or 0 if it never has
  * @property {import("./api.js").ApiError | null} error why the last attempt failed
  * @property {number} staleAfterMs the age at which the data is stale even without an error
+ * @property {import("./stale.js").Fallback} [fallback] set if the data is only the server's own state
  */
 
 /** Dispatches "change" when a source has changed. */
@@ -20,7 +21,10 @@ export function notify() {
 }
 
 /** @param {Source} source */
-export const isStale = (source) => source.error !== null || (source.updated > 0 && Date.now() - source.updated > source.staleAfterMs);
+export function isStale(source) {
+  const overdue = source.updated > 0 && Date.now() - source.updated > source.staleAfterMs;
+  return source.error !== null || source.fallback !== undefined || overdue;
+}
 
 /**
  * Waits for ms, and then until the tab is visible: a hidden tab puts no load on the cluster.

@@ -3,7 +3,7 @@
 import { getJSON, proxied, serverName } from "./api.js";
 import { h, patch } from "./dom.js";
 import { Feed, changes, isStale, notify } from "./feed.js";
-import { clock, duration, sentence } from "./format.js";
+import { clock, duration, seconds, sentence } from "./format.js";
 import { metricsLoader } from "./metrics.js";
 import { openBlocks } from "./pages/blocks.js";
 import { openEvents } from "./pages/events.js";
@@ -12,6 +12,7 @@ import { openKinds } from "./pages/kinds.js";
 import { openLocks } from "./pages/locks.js";
 import { openMembers } from "./pages/members.js";
 import { openOverview } from "./pages/overview.js";
+import { describeFallback, lacksLeader } from "./stale.js";
 import { consoleLink, href } from "./widgets.js";
 
 /** @import {Source} from "./feed.js" */
@@ -80,35 +81,64 @@ function navigate() {
   if (previous) ((previous.path === page.path && focused && document.getElementById(focused)) || heading).focus();
 }
 
-function renderFreshness() {
-  const sources = [...(current?.sources ?? []), status];
+/**
+ * How fresh a page's data is.
+ * @typedef {object} Freshness
+ * @property {string} tone
+ * @property {string} label for the header
+ * @property {string} [headline] for the banner. It has no counter, because a screen reader reads each change.
+ * @property {boolean} [dimmed] whether the page shows old data
+ */
+
+/**
+ * @param {Source[]} own the page's sources
+ * @returns {Freshness}
+ */
+function freshness(own) {
+  const sources = [...own, status];
   const stale = sources.filter(isStale);
+  if (stale.length === 0) return sources.some((s) => s.updated === 0) ? { tone: "plain", label: "Loading" } : { tone: "good", label: "Live" };
+
+  const local = own.find((s) => s.fallback);
+  if (local?.fallback) {
+    const { age } = local.fallback.read;
+    const sinceRead = (Date.now() - local.updated) / 1000;
+    const label = age ? `Stale, at most ${duration(Math.ceil(seconds(age) + sinceRead))} old` : "Stale, of unknown age";
+    return { tone: "bad", label, headline: describeFallback(local.fallback), dimmed: true };
+  }
+
+  // An old status says nothing about a page that has no data of its own.
+  const hasData = own.some((s) => s.updated > 0);
   const times = stale.map((s) => s.updated).filter((t) => t > 0);
-  const since = times.length > 0 && Math.min(...times);
-  const [tone, label] = since
-    ? ["bad", `Stale for ${duration((Date.now() - since) / 1000)}`]
-    : stale.length > 0
-      ? ["bad", "No data"]
-      : sources.some((s) => s.updated === 0)
-        ? ["plain", "Loading"]
-        : ["good", "Live"];
+  if (hasData && times.length > 0) {
+    const since = Math.min(...times);
+    return { tone: "bad", label: `Stale for ${duration((Date.now() - since) / 1000)}`, headline: `Stale: this is the state at ${clock(since)}.`, dimmed: true };
+  }
+  if (own.some(isStale)) return { tone: "bad", label: "No data", headline: "Cannot load this page." };
+  return { tone: "bad", label: "No status", headline: "Cannot read the cluster's status." };
+}
+
+function renderFreshness() {
+  const own = current?.sources ?? [];
+  const { tone, label, headline, dimmed = false } = freshness(own);
+  const error = own.map((s) => s.error ?? s.fallback?.cause).find(Boolean) ?? status.error;
   patch(find("#freshness"), h("span", { class: `dot ${tone}` }), label, serverName && ` · ${serverName}`);
-  document.body.classList.toggle("stale", Boolean(since));
-  patch(find("#banner"), stale.length > 0 && banner(stale.find((s) => s.error)?.error, since));
+  document.body.classList.toggle("stale", dimmed);
+  patch(find("#banner"), headline && banner(headline, error));
 }
 
 /**
- * Explains why the data is stale. The text has no counter, because a screen reader reads each change.
+ * Explains why the data is stale or missing.
+ * @param {string} headline
  * @param {Source["error"] | undefined} error
- * @param {number | false} since
  */
-function banner(error, since) {
+function banner(headline, error) {
   const others = (ownView.value ?? status.value?.servers ?? []).filter((s) => !proxied && s.name !== serverName);
-  const serverFailed = !error?.reason || /^(NO_LEADER|NO_QUORUM|UNREACHABLE)$/.test(error.reason);
+  const serverFailed = !error?.reason || lacksLeader(error);
   return h(
     "p",
     {},
-    h("strong", {}, since ? `Stale: this is the state at ${clock(since)}. ` : "Cannot load this page. "),
+    h("strong", {}, headline, " "),
     error ? sentence(error.reason ? `${error.reason}: ${error.message}` : error.message) : "The server has not responded since.",
     serverFailed && " Retrying.",
     serverFailed && others.length > 0 && [" Other servers:", ...others.map((s) => [" ", consoleLink(s)])],

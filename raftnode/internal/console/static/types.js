@@ -1,7 +1,7 @@
 // The parts of berth.proto that the console reads, in their JSON form: 64-bit numbers and
 // durations are strings, and unset fields are missing.
 
-/** @typedef {{servedBy?: string, index?: string}} Read */
+/** @typedef {{servedBy?: string, index?: string, age?: string}} Read */
 
 /**
  * @typedef {object} Server

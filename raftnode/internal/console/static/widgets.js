@@ -19,6 +19,15 @@ export const href = (page, params = {}) => `#/${page}${query(params)}`;
  */
 export const userText = (text) => h("bdi", { class: "name" }, text);
 
+/**
+ * Shows a network address. If it needs more than one line, its port stays in one piece.
+ * @param {string | undefined} text
+ */
+export function address(text = "") {
+  const [, host, port] = /^(.*?)(:\d+)?$/s.exec(text) ?? [];
+  return h("bdi", { class: "name" }, host, port && h("span", { class: "port" }, port));
+}
+
 /** @param {{kind?: string, key?: string}} id */
 export const identityLink = ({ kind, key }) => h("a", { href: href("identity", { id: `${kind}/${key}` }) }, userText(`${kind}/${key}`));
 

@@ -2,9 +2,9 @@
 
 import { ApiError, getJSON, pathEnd } from "../api.js";
 import { h, patch } from "../dom.js";
-import { Feed } from "../feed.js";
 import { count, plural, timestamp } from "../format.js";
-import { badge, card, empty, facts, form, loading, memberLink, muted, note, table, userText } from "../widgets.js";
+import { FallbackFeed } from "../stale.js";
+import { address, badge, card, empty, facts, form, loading, memberLink, muted, note, table, userText } from "../widgets.js";
 import { eventDetails } from "./events.js";
 import { startSearch } from "./search.js";
 
@@ -12,8 +12,9 @@ import { startSearch } from "./search.js";
 /** @import {Candidate, ClusterEvent, Explanation, Placement, Read} from "../types.js" */
 /** @import {Column} from "../widgets.js" */
 
-/** @typedef {{placement: Placement, explanation: Explanation}} Lookup */
+/** @typedef {{placement: Placement, explanation: Explanation, read: Read}} Lookup */
 /** @typedef {{events?: ClusterEvent[], afterIndex?: string, more?: boolean, read: Read}} History */
+/** @typedef {{lookup: Lookup, history: History, read: Read} | {problem: string, read?: undefined}} Data */
 
 const historyMax = 100;
 const candidatesMax = 10;
@@ -53,29 +54,36 @@ export function openIdentity({ root, params, signal }) {
   if (!params.has("id") || !key) root.append(startSearch(text, params, signal));
   if (!key) return { sources: [], render() {} };
 
-  const feed = new Feed(() => load(encodeURIComponent(kind) + pathEnd(key), signal), signal);
+  const feed = new FallbackFeed((level) => load(encodeURIComponent(kind) + pathEnd(key), level, signal), signal);
   return { sources: [feed], render: () => patch(details, feed.value ? draw(feed.value) : loading(feed)) };
 }
 
 /**
  * Returns the identity's state, or the server's explanation of why there can be no such identity.
  * @param {string} path
+ * @param {string} level
  * @param {AbortSignal} signal
- * @returns {Promise<[Lookup, History] | string>}
+ * @returns {Promise<Data>}
  */
-async function load(path, signal) {
+async function load(path, level, signal) {
   try {
-    return await Promise.all([getJSON(`v1/placements/${path}?explain=true&level=leader`, signal), getJSON(`v1/history/${path}?limit=${historyMax}`, signal)]);
+    /** @type {[Lookup, History]} */
+    const [lookup, history] = await Promise.all([
+      getJSON(`v1/placements/${path}?explain=true&level=${level}`, signal),
+      getJSON(`v1/history/${path}?limit=${historyMax}&level=${level}`, signal),
+    ]);
+    return { lookup, history, read: lookup.read };
   } catch (error) {
-    if (error instanceof ApiError && error.reason === "INVALID_ARGUMENT") return error.message;
+    if (error instanceof ApiError && error.reason === "INVALID_ARGUMENT") return { problem: error.message };
     throw error;
   }
 }
 
-/** @param {[Lookup, History] | string} data */
+/** @param {Data} data */
 function draw(data) {
-  if (typeof data === "string") return h("p", { class: "problem" }, data);
-  const [{ placement: p, explanation: x }, history] = data;
+  if ("problem" in data) return h("p", { class: "problem" }, data.problem);
+  const { lookup, history } = data;
+  const { placement: p, explanation: x } = lookup;
   const summary = card([userText(`${p.kind}/${p.key}`), " ", badge(p.phase), p.draining && [" ", badge("stopping")]], ownerFacts(p, x));
   if (p.phase === "ABSENT" && !history.events && !x.kept) return summary;
   return [h("div", { class: "pair" }, summary, candidates(p, x)), historyCard(history)];
@@ -88,7 +96,7 @@ function draw(data) {
 function ownerFacts(p, x) {
   return facts([
     ["Owner", p.member ? [memberLink(p.member), " ", badge(x.ownerState)] : withoutOwner.get(p.phase)],
-    ["Address", p.address && userText(p.address)],
+    ["Address", p.address && address(p.address)],
     ["Epoch", p.epoch],
     ["Why", p.member && p.reason && [reasons.get(p.reason) ?? p.reason, p.attempt ? ` ${plural(p.attempt, "candidate")} failed before it.` : null]],
     ["Placed", p.member && placedTime(x)],

@@ -2,12 +2,12 @@
 
 import { getJSON, query } from "../api.js";
 import { h, patch, svg } from "../dom.js";
-import { Feed } from "../feed.js";
 import { byName, clock, compact, count, duration, plural, seconds } from "../format.js";
-import { badge, card, empty, form, href, loading, muted, note, table, userText } from "../widgets.js";
+import { FallbackFeed } from "../stale.js";
+import { address, badge, card, empty, form, href, loading, muted, note, table, userText } from "../widgets.js";
 
 /** @import {Context, Page} from "../main.js" */
-/** @import {Member} from "../types.js" */
+/** @import {Member, Read} from "../types.js" */
 
 const pagesMax = 10; // of 1,000 members
 const rowsMax = 500;
@@ -24,7 +24,7 @@ const tableOnlyMax = 12;
 
 /** @typedef {{kind: string, className: string, n: number}} Part */
 /** @typedef {Member & {parts: Part[], shown: number}} Row */
-/** @typedef {{rows: Row[], kinds: Part[], more: boolean}} Data */
+/** @typedef {{rows: Row[], kinds: Part[], more: boolean, read?: Read}} Data */
 
 /**
  * The start of each drain, by incarnation. The cluster does not record how many placements a member
@@ -60,7 +60,7 @@ export function openMembers({ root, params, signal }) {
   ];
   const body = h("div", { class: "data" });
   root.append(form("members", params, fields, "Filter"), body);
-  const feed = new Feed(() => load(params.get("kind") ?? "", signal), signal);
+  const feed = new FallbackFeed((level) => load(params.get("kind") ?? "", level, signal), signal);
   /** @type {Data | undefined} */
   let drawn;
   return {
@@ -72,28 +72,34 @@ export function openMembers({ root, params, signal }) {
   };
 }
 
-/** @param {AbortSignal} signal */
-async function listMembers(signal) {
+/**
+ * @param {string} level
+ * @param {AbortSignal} signal
+ */
+async function listMembers(level, signal) {
   const members = [];
+  let read;
   let pageToken = "";
   for (let i = 0; i === 0 || (pageToken && i < pagesMax); i++) {
-    /** @type {{members?: Member[], nextPageToken?: string}} */
-    const page = await getJSON(`v1/members${query({ pageSize: 1000, pageToken })}`, signal);
+    /** @type {{members?: Member[], nextPageToken?: string, read: Read}} */
+    const page = await getJSON(`v1/members${query({ pageSize: 1000, pageToken, level })}`, signal);
     members.push(...(page.members ?? []));
+    read ??= page.read; // the first page is the oldest
     pageToken = page.nextPageToken ?? "";
   }
-  return { members, more: pageToken !== "" };
+  return { members, more: pageToken !== "", read };
 }
 
 /**
  * @param {string} only a kind, or "" for all
+ * @param {string} level
  * @param {AbortSignal} signal
  * @returns {Promise<Data>}
  */
-async function load(only, signal) {
+async function load(only, level, signal) {
   /** @type {Promise<Loads>} */
   const loadsRequest = getJSON(`console/loads${query({ kind: only })}`, signal);
-  const [{ members, more }, loads] = await Promise.all([listMembers(signal), loadsRequest]);
+  const [{ members, more, read }, loads] = await Promise.all([listMembers(level, signal), loadsRequest]);
 
   // Colors follow the names, so that they stay when one kind overtakes another.
   const kinds = loads.kinds
@@ -113,7 +119,7 @@ async function load(only, signal) {
       return [m.incarnation, start && start.owned >= owned(m) ? start : { time: Date.now(), owned: owned(m) }];
     }),
   );
-  return { rows, kinds: other.n > 0 ? [...kinds, other] : kinds, more };
+  return { rows, kinds: other.n > 0 ? [...kinds, other] : kinds, more, read };
 }
 
 /**
@@ -165,7 +171,7 @@ const describe = (m) => `${m.name}: ${m.parts.map((p) => `${count(p.n)} ${p.kind
 function nameCell(m) {
   return [
     h("a", { href: href("identity", { member: m.name }), title: "List its placements" }, userText(m.name)),
-    h("small", {}, [m.address, ...labels(m)].map((s) => [userText(s), " "])),
+    h("small", {}, address(m.address), labels(m).map((s) => [" ", userText(s)])),
   ];
 }
 

@@ -5,7 +5,7 @@ import { h, patch } from "../dom.js";
 import { isStale } from "../feed.js";
 import { age, compact, count, duration, plural, seconds, sentence } from "../format.js";
 import { drawPlot } from "../plot.js";
-import { badge, card, consoleLink, href, muted, note, table, userText } from "../widgets.js";
+import { address, badge, card, consoleLink, href, muted, note, table, userText } from "../widgets.js";
 
 /** @import {Context, Page} from "../main.js" */
 /** @import {CallerRate, Server, Status} from "../types.js" */
@@ -113,7 +113,7 @@ function serverTable(list, from) {
     [from, (x) => badge(x.reachable ? "reachable" : "unreachable")],
     ["Log index", (x) => (x.reachable ? count(x.index) : "–"), "number"],
     ["Behind", (x) => (x.reachable ? count(x.behind) : "–"), "number"],
-    ["gRPC address", (x) => userText(x.grpcAddress), "nowrap"],
+    ["gRPC address", (x) => address(x.grpcAddress), "nowrap address"],
     ["Version", (x) => userText(x.version), "nowrap"],
   ];
   return table("Servers", columns, list);

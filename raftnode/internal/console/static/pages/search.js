@@ -3,9 +3,11 @@
 import { asApiError, getJSON, query } from "../api.js";
 import { h, patch } from "../dom.js";
 import { byName, clock, plural, sentence } from "../format.js";
+import { currentOrStale, describeFallback } from "../stale.js";
 import { badge, empty, href, identityLink, memberLink, note, table, userText } from "../widgets.js";
 
-/** @import {Placement} from "../types.js" */
+/** @import {Placement, Read} from "../types.js" */
+/** @import {Fallback} from "../stale.js" */
 
 const pageSize = 50;
 const rowsMax = 1000;
@@ -24,13 +26,11 @@ const columns = [
  * Decides what text means: a kind with the start of a key, a kind, or the start of a key of any
  * kind. similar is a kind that differs from the one in text only in letter case.
  * @param {string} text
- * @param {AbortSignal} signal
- * @returns {Promise<{kind?: string, prefix?: string, similar?: string}>}
+ * @param {{name: string}[]} kinds
+ * @returns {{kind?: string, prefix?: string, similar?: string}}
  */
-async function interpret(text, signal) {
+function interpret(text, kinds) {
   if (!text) return {};
-  /** @type {{kinds?: {name: string}[]}} */
-  const { kinds = [] } = await getJSON("v1/kinds", signal);
   const [, first, rest] = /^([^/]*)(?:\/(.*))?$/s.exec(text) ?? [];
   if (kinds.some((k) => k.name === first)) return { kind: first, prefix: rest };
   const similar = kinds.find((k) => k.name.toLowerCase() === first.toLowerCase())?.name;
@@ -49,19 +49,28 @@ export function startSearch(text, params, signal) {
   const started = clock(Date.now());
   /** @type {Placement[]} */
   const found = [];
-  /** @type {Awaited<ReturnType<typeof interpret>> | undefined} */
+  /** @type {ReturnType<typeof interpret> | undefined} */
   let meaning;
+  /** @type {Fallback | undefined} */
+  let fallback;
   let pageToken = "";
   let busy = false;
 
   async function scan() {
-    meaning ??= await interpret(text, signal);
+    if (!meaning) {
+      /** @type {{kinds?: {name: string}[], read?: Read, fallback?: Fallback}} */
+      const list = await currentOrStale((level) => getJSON(`v1/kinds${query({ level })}`, signal));
+      meaning = interpret(text, list.kinds ?? []);
+      fallback = list.fallback;
+    }
+    // A page token is valid only at the level that issued it, so a search keeps its first level.
+    const level = fallback ? "stale" : "leader";
     const kept = params.get("phase") === "kept"; // these have a list of their own, which includes those without an owner
     const filter = { kind: meaning.kind, prefix: meaning.prefix, member: params.get("member") ?? "", phase: kept ? "" : (params.get("phase") ?? "") };
     const wanted = found.length + pageSize;
     for (let i = 0; i === 0 || (pageToken && i < callsMax && found.length < wanted); i++) {
       /** @type {{placements?: Placement[], kept?: {placement: Placement}[], nextPageToken?: string}} */
-      const page = await getJSON(`v1/${kept ? "kept" : "placements"}${query({ ...filter, pageSize: wanted - found.length, pageToken })}`, signal);
+      const page = await getJSON(`v1/${kept ? "kept" : "placements"}${query({ ...filter, pageSize: wanted - found.length, pageToken, level })}`, signal);
       found.push(...(page.placements ?? page.kept?.map((k) => k.placement) ?? []));
       found.sort((a, b) => byName(a.kind, b.kind) || byName(a.key, b.key));
       pageToken = page.nextPageToken ?? "";
@@ -91,6 +100,7 @@ export function startSearch(text, params, signal) {
     patch(
       results,
       h("h2", {}, text ? ["Placements that match ", userText(text)] : "Placements"),
+      fallback && h("p", { class: "problem" }, describeFallback(fallback)),
       found.length > 0 ? table("Placements", columns, found) : !problem && empty(nothing),
       problem && h("p", { class: "problem", role: "alert" }, problem),
       similar && note("Letter case matters. Did you mean ", h("a", { href: href("identity", { q: similar }) }, userText(similar)), "?"),

@@ -1,0 +1,60 @@
+// Reads a server's own state if the cluster has no majority, as --consistency stale does.
+
+import { asApiError } from "./api.js";
+import { Feed } from "./feed.js";
+import { count } from "./format.js";
+
+/** @import {ApiError} from "./api.js" */
+/** @import {Read} from "./types.js" */
+
+/**
+ * Describes data that comes from the server's own state.
+ * @typedef {object} Fallback
+ * @property {ApiError} cause why the current state could not be read
+ * @property {Read} read
+ */
+
+/**
+ * Reports whether the server responds, but cannot reach a leader that has a majority.
+ * @param {ApiError} error
+ */
+export const lacksLeader = (error) => /^(NO_LEADER|NO_QUORUM|UNREACHABLE)$/.test(error.reason);
+
+/**
+ * Calls load for the current state. If there is no leader, calls it again for the server's own.
+ * @template {{read?: Read}} T
+ * @param {(level: "leader" | "stale") => Promise<T>} load
+ * @returns {Promise<T & {fallback?: Fallback}>}
+ */
+export async function currentOrStale(load) {
+  try {
+    return await load("leader");
+  } catch (error) {
+    const cause = asApiError(error);
+    if (!lacksLeader(cause)) throw cause;
+    const value = await load("stale");
+    return { ...value, fallback: { cause, read: value.read ?? {} } };
+  }
+}
+
+/**
+ * A feed that falls back to the server's own state.
+ * @template {{read?: Read}} T
+ * @extends {Feed<T & {fallback?: Fallback}>}
+ */
+export class FallbackFeed extends Feed {
+  /**
+   * @param {(level: "leader" | "stale") => Promise<T>} load
+   * @param {AbortSignal} signal stops the feed
+   */
+  constructor(load, signal) {
+    super(() => currentOrStale(load), signal);
+  }
+
+  get fallback() {
+    return this.value?.fallback;
+  }
+}
+
+/** @param {Fallback} fallback */
+export const describeFallback = ({ read }) => `Stale: this is the state of ${read.servedBy} at log index ${count(read.index)}.`;
