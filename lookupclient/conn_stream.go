@@ -18,11 +18,14 @@ import (
 // NewStream opens a stream to any healthy server. Streams are not retried. A stream ends with
 // [io.EOF] or an [*Error]. If the client leaves the server before a stream of responses has started, or
 // at any time during a watch, the stream fails with [ErrUnavailable]. The next goes to another server.
-func (c *Conn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *Conn) NewStream(
+	ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	c.cluster.Prober.ProbeUnhealthy()
 	r := &balancer.Route{Servers: c.cluster.Servers}
 	streamCtx, cancel := context.WithCancel(ctx)
-	s, err := c.cluster.Conn.NewStream(c.cluster.ID.Attach(r.Context(streamCtx)), d, method, append(opts, grpc.WaitForReady(false))...)
+	routedCtx := c.cluster.ID.Attach(r.Context(streamCtx))
+	s, err := c.cluster.Conn.NewStream(routedCtx, d, method, append(opts, grpc.WaitForReady(false))...)
 	if err != nil {
 		cancel()
 		return nil, c.streamError(ctx, r.WrapError(err))

@@ -57,15 +57,30 @@ type Agent struct {
 // New returns an agent. Its error lists the invalid settings, by the names of their flags. A write
 // to log must not block.
 func New(config Config, log *slog.Logger) (*Agent, error) {
-	table, err := routes.New(routes.Config{Routes: config.Routes, Pass: config.Pass, Create: config.Create, Release: config.Release, Poll: config.Poll, Hooks: config.Hooks})
+	table, err := routes.New(routes.Config{
+		Routes:  config.Routes,
+		Pass:    config.Pass,
+		Create:  config.Create,
+		Release: config.Release,
+		Poll:    config.Poll,
+		Hooks:   config.Hooks,
+	})
 	runDir, dirErr := openRunDir(&config, log)
 	if err = errors.Join(err, config.validate(), dirErr); err != nil {
 		return nil, err
 	}
-	a := &Agent{config: config, plan: config.StopPlan(), table: table, runDir: runDir, report: newReporter(log), linger: newLinger(config.Member.Linger)}
+	a := &Agent{
+		config: config,
+		plan:   config.StopPlan(),
+		table:  table,
+		runDir: runDir,
+		report: newReporter(log),
+		linger: newLinger(config.Member.Linger),
+	}
 	a.upstream, _ = service.ParseAddress(config.Upstream) // validate has checked it
 	if socket := a.upstream.Address; strings.HasPrefix(socket, "//") && !strings.HasPrefix(socket, "///") {
-		log.Warn("--upstream is an absolute path; for a socket in the working directory, remove the two slashes", "path", path.Clean(socket))
+		log.Warn("--upstream is an absolute path; for a socket in the working directory, remove the two slashes",
+			"path", path.Clean(socket))
 	}
 	a.host = service.NewHost(config.Command, a.upstream, a.plan.signalDelay())
 	return a, nil
@@ -149,9 +164,21 @@ func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(erro
 			if c.Advertise != "" { // Join replaces a wildcard
 				peerAddress = advertise.Address(c.Advertise, l.Addr())
 			}
-			l = &limitListener{Listener: l, limit: int64(c.MaxConnections), secure: port.trust != nil, report: a.report, emptied: make(chan struct{}, 1)}
+			l = &limitListener{
+				Listener: l,
+				limit:    int64(c.MaxConnections),
+				secure:   port.trust != nil,
+				report:   a.report,
+				emptied:  make(chan struct{}, 1),
+			}
 		}
-		server := &http.Server{Handler: httpproxy.CloseAfter(ctx, port.handler), ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: headerBytesMax, IdleTimeout: keepAliveTimeout, ErrorLog: a.report.httpLog}
+		server := &http.Server{
+			Handler:           httpproxy.CloseAfter(ctx, port.handler),
+			ReadHeaderTimeout: headerTimeout,
+			MaxHeaderBytes:    headerBytesMax,
+			IdleTimeout:       keepAliveTimeout,
+			ErrorLog:          a.report.httpLog,
+		}
 		a.servers[server] = l
 		go func() { fail(fmt.Errorf("--%s: %w", port.flag, server.Serve(port.trust.Listener(l)))) }()
 	}
@@ -198,8 +225,10 @@ func (a *Agent) closeServers(limit time.Duration) {
 
 // adminHandler serves the health checks and the metrics. The agent is not ready once ctx is done.
 func (a *Agent) adminHandler(ctx context.Context) http.Handler {
-	a.report.addGauge("berth_agent_keys", "Keys that this agent's service owns.", func() float64 { return float64(a.front.memberState().Held) })
-	a.report.addGauge("berth_agent_lease_remaining_seconds", "Time left on the member's lease.", func() float64 { return a.front.memberState().LeaseLeft.Seconds() })
+	held := func() float64 { return float64(a.front.memberState().Held) }
+	leaseLeft := func() float64 { return a.front.memberState().LeaseLeft.Seconds() }
+	a.report.addGauge("berth_agent_keys", "Keys that this agent's service owns.", held)
+	a.report.addGauge("berth_agent_lease_remaining_seconds", "Time left on the member's lease.", leaseLeft)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /busiest-keys", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

@@ -85,7 +85,15 @@ type run struct {
 func newRun(shutdown context.Context, s *supervisor, svc *service.Service) *run {
 	r := &run{supervisor: s, shutdown: shutdown, service: svc}
 	r.exited, r.setExited = context.WithCancel(context.Background())
-	r.hooks = &hooks{service: svc, config: &s.config, plan: s.plan, keys: s.keys, report: s.report, turns: newTurns(s.config.MaxHooks), exited: r.exited}
+	r.hooks = &hooks{
+		service: svc,
+		config:  &s.config,
+		plan:    s.plan,
+		keys:    s.keys,
+		report:  s.report,
+		turns:   newTurns(s.config.MaxHooks),
+		exited:  r.exited,
+	}
 	r.proxy = &serviceProxy{Service: svc, host: s.upstream.Host(), report: s.report, notify: s.keys.Notify}
 	r.tasksCtx, r.stopTasks = context.WithCancel(svc.Context)
 	return r
@@ -136,7 +144,8 @@ func (r *run) warnOfWorkers() {
 		return
 	}
 	if pids := r.host.Workers(r.tasksCtx); len(pids) > 1 {
-		r.report.log.Warn("several processes share --upstream, so a key can have several copies; run one worker for each agent", "pids", pids)
+		r.report.log.Warn("several processes share --upstream, so a key can have several copies; run one worker for each agent",
+			"pids", pids)
 	}
 }
 

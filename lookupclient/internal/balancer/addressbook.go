@@ -105,7 +105,9 @@ func (e *EndpointSet) lastTargets(address string) []string {
 
 // Dial calls dial with address. If that has a host name, and DNS fails or the dial is slow, Dial also
 // tries the name's last IP addresses. It returns the first connection, or else the first error.
-func (e *EndpointSet) Dial(ctx context.Context, address string, dial func(context.Context, string) (net.Conn, error)) (net.Conn, error) {
+func (e *EndpointSet) Dial(
+	ctx context.Context, address string, dial func(context.Context, string) (net.Conn, error),
+) (net.Conn, error) {
 	if !e.resolves(address) {
 		return dial(ctx, address)
 	}

@@ -67,7 +67,8 @@ func (b *fallbackBalancer) connect() error {
 	s := b.state
 	if b.useFallback && b.endpoints != nil {
 		s.ResolverState.Addresses = slices.Clone(s.ResolverState.Addresses)
-		left := slices.DeleteFunc(slices.Clone(b.endpoints.usableConfigured()), func(a string) bool { return !b.endpoints.servers.HasLeft(a) })
+		configured := slices.Clone(b.endpoints.usableConfigured())
+		left := slices.DeleteFunc(configured, func(a string) bool { return !b.endpoints.servers.HasLeft(a) })
 		for _, a := range slices.Concat(b.endpoints.Discovered(), b.endpoints.Spares(left...)) {
 			s.ResolverState.Addresses = append(s.ResolverState.Addresses, resolverAddress(a))
 		}

@@ -110,7 +110,10 @@ func (c *Cluster) ConnectTo(address string) (*grpc.ClientConn, *ConnTracker, err
 // explainDialFailures returns an interceptor that names why a stream to address cannot be opened.
 // gRPC's own message, such as "error reading server preface: EOF", hides the cause.
 func (c *Cluster) explainDialFailures(address string) grpc.StreamClientInterceptor {
-	return func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	return func(
+		ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string,
+		open grpc.Streamer, options ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
 		begin := time.Now()
 		stream, err := open(ctx, desc, cc, method, options...)
 		if status.Code(err) != codes.Unavailable {

@@ -16,7 +16,8 @@ func TestEndpointSet_Update(t *testing.T) {
 	f.config.OnChange = func() { changes++ }
 	f.Update(nil)
 	f.Update(&apiv1.Servers{Index: 9})
-	f.Update(&apiv1.Servers{Index: 7, Addresses: []string{"s1:7420", "s2:7420", "s2:7420", ":7420", "0.0.0.0:7420", "[::]:7420", "s3", "s3:", ""}})
+	reported := []string{"s1:7420", "s2:7420", "s2:7420", ":7420", "0.0.0.0:7420", "[::]:7420", "s3", "s3:", ""}
+	f.Update(&apiv1.Servers{Index: 7, Addresses: reported})
 	if got := f.Discovered(); !slices.Equal(got, []string{"s2:7420"}) || changes != 1 {
 		t.Errorf("discovered %v after %d changes, want only s2 after 1", got, changes)
 	}
@@ -76,8 +77,10 @@ func TestEndpointSet_SkipsReplacedServer(t *testing.T) {
 		if skipped {
 			own = 1
 		}
-		if skipped != step.skipped || changes-before != step.changes || len(f.usableConfigured()) != own || f.SkipForeign("outside:7420") {
-			t.Errorf("step %d: skipped: %t, %d changes, usable configured servers: %v; want %+v", i, skipped, changes-before, f.usableConfigured(), step)
+		matchesStep := skipped == step.skipped && changes-before == step.changes
+		if !matchesStep || len(f.usableConfigured()) != own || f.SkipForeign("outside:7420") {
+			t.Errorf("step %d: skipped: %t, %d changes, usable configured servers: %v; want %+v",
+				i, skipped, changes-before, f.usableConfigured(), step)
 		}
 	}
 }

@@ -12,7 +12,9 @@ import (
 
 // AwaitSuccessor waits until a server reports a leader whose term is later than term. It returns nil
 // if the stream fails, or if that server is the named leader, which cannot report its own failure.
-func (c *Cluster) AwaitSuccessor(ctx context.Context, cc grpc.ClientConnInterface, leader string, term uint64) *apiv1.WatchLeaderResponse {
+func (c *Cluster) AwaitSuccessor(
+	ctx context.Context, cc grpc.ClientConnInterface, leader string, term uint64,
+) *apiv1.WatchLeaderResponse {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := apiv1.NewClusterClient(cc).WatchLeader(c.ID.Attach(ctx), &apiv1.WatchLeaderRequest{})

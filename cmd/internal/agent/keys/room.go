@@ -143,7 +143,8 @@ func (t *Table) needsRoom(k *kindRoom) bool {
 	limit := t.config.newKeysMax()
 	wanted := t.counts.staying + t.counts.Creations + t.counts.waiters
 	isOverbooked := limit > 0 && wanted > limit
-	return isOverbooked || isNearlyFull(t.counts.staying, limit) || isNearlyFull(k.staying, k.capacity) || k.rejected.Len() > rejectedMax
+	isShortOfRoom := isNearlyFull(t.counts.staying, limit) || isNearlyFull(k.staying, k.capacity)
+	return isOverbooked || isShortOfRoom || k.rejected.Len() > rejectedMax
 }
 
 // isNearlyFull reports whether less than a tenth of a capacity is free, or nothing. That tenth is for
