@@ -7,6 +7,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/cache"
+	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
 
@@ -119,6 +120,7 @@ func (r *lookupCache) get(id placement.Identity) (Placement, bool) {
 func cachedPlacement(e cache.Entry) Placement {
 	return Placement{
 		Identity: e.Identity, Phase: placement.Settled, Member: e.Member, Address: e.Address, Epoch: e.Epoch, Draining: e.Draining, Index: e.Index,
+		routedOwner: routing.NewOwner(e.Incarnation),
 	}.asCached()
 }
 
@@ -128,7 +130,10 @@ func (r *lookupCache) put(p Placement) {
 	if p.Phase != placement.Settled || p.Level == Stale {
 		return
 	}
-	e := cache.Entry{Identity: p.Identity, Member: p.Member, Address: p.Address, Epoch: p.Epoch, Draining: p.Draining, Index: p.Index}
+	e := cache.Entry{
+		Identity: p.Identity, Epoch: p.Epoch, Index: p.Index,
+		Member: p.Member, Incarnation: routing.IncarnationOf(p), Address: p.Address, Draining: p.Draining,
+	}
 	if mayHaveEnded := r.entries.Put(e); mayHaveEnded {
 		r.unwatched.Put(e)
 	}

@@ -123,7 +123,7 @@ func (w *cacheWatcher) watch(ctx context.Context) error {
 	return end
 }
 
-// invalidate applies an event to the cache.
+// invalidate applies an event to the cache, and reports an expired member to the routers.
 func (w *cacheWatcher) invalidate(e *apiv1.Event) {
 	switch e.Type {
 	case apiv1.Event_UNSETTLED, apiv1.Event_STOPPING:
@@ -135,6 +135,9 @@ func (w *cacheWatcher) invalidate(e *apiv1.Event) {
 		w.cache.InvalidateMember(placement.MemberID(e.Member), e.Index)
 		w.unwatched.InvalidateMember(placement.MemberID(e.Member), e.Index)
 		w.ends.NotifyAll()
+	}
+	if e.Type == apiv1.Event_MEMBER_EXPIRED { // after the invalidation, so that a retry finds the next owner
+		w.client.owners.Waits.OnExpired(placement.Incarnation(e.Incarnation))
 	}
 }
 

@@ -186,7 +186,7 @@ func (e handlerError) Is(target error) bool {
 
 // ownerLookupTimeout limits the lookup for a request that finds no activation. The requester
 // retries after ErrGone, so it need not cover an election. It must be well below the second after
-// which a router may abort a request whose placement has ended.
+// which a router may abort a request whose placement was released.
 const ownerLookupTimeout = 750 * time.Millisecond
 
 // activationFor returns the confirmed activation that a request is for, and starts it if necessary.

@@ -46,8 +46,9 @@ func (r *Router) Close() error { return r.pool.close() }
 // A call places id if necessary, and retries what was certainly not handled within the limits of
 // [lookupclient.Client.Reach]. A unary call without a deadline gets the timeout of Reach. Opening a
 // stream waits until the owner has accepted it, so no message is ever sent twice. An accepted
-// stream stays with that owner. A call or stream stops waiting for an owner about a second after
-// its placement has ended, with [ErrOutcomeUnknown].
+// stream stays with that owner. A call or stream that waits for a frozen owner fails with
+// [ErrOutcomeUnknown] as soon as that member has expired. Without Config.Cache, or if the placement
+// has ended in another way, it waits about a second longer.
 func (r *Router) Conn(id placement.Identity) grpc.ClientConnInterface { return ownerConn{r, id} }
 
 type ownerConn struct {
@@ -68,7 +69,10 @@ func (c ownerConn) reach(ctx context.Context, try func(ctx context.Context, a *a
 			return err
 		}
 		a := &attempt{router: c.router, owners: route.OwnersOf(c.router.client), conn: conn}
-		a.target = route.Target{Identity: c.id, Epoch: p.Epoch, Member: p.Member, Address: p.Address, LastKnown: p.LastKnown}
+		a.target = route.Target{
+			Identity: c.id, Epoch: p.Epoch, LastKnown: p.LastKnown,
+			Member: p.Member, Incarnation: route.IncarnationOf(p), Address: p.Address,
+		}
 		a.header, a.id = a.buffer.Encode(ctx, c.id, p.Epoch, hops)
 		result = try(ctx, a)
 		switch code := status.Code(result); {

@@ -38,25 +38,30 @@ type attempt struct {
 
 	// stock indicates that the transport is net/http's, without a user's wrapper.
 	stock bool
-	// cancel cancels the request. It is nil if the request has a connection to itself and the
-	// transport is stock. Closing that connection then aborts it, which saves a context.
+	// exclusive indicates that the transport is stock, and the request has a connection to itself.
+	exclusive bool
+	// cancel cancels the request, even while it waits for a connection.
 	cancel context.CancelCauseFunc
 
-	mu      sync.Mutex // a wrapped transport may call the hooks on any goroutine
-	traced  bool       // the transport has asked for a connection
-	sends   int        // how often the request may have been written to one
-	conn    io.Closer  // the last of them
-	connID  route.Conn
-	trusted bool // conn is known to lead to a member
-	marked  bool // a 1xx response on conn had the owner's mark
-	aborted bool
+	mu        sync.Mutex // a wrapped transport may call the hooks on any goroutine
+	traced    bool       // the transport has asked for a connection
+	connected bool       // it has got one
+	sends     int        // how often the request may have been written to one
+	conn      route.Conn // the last of them
+	trusted   bool       // conn is known to lead to a member
+	marked    bool       // a 1xx response on conn had the owner's mark
+	aborted   bool
 }
 
 // newAttempt prepares a copy of req for p. Its routing header replaces any in req.
 func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops int) *attempt {
 	a := &attempt{owners: route.OwnersOf(r.Client), transport: r.Transport, url: *req.URL}
-	a.target = route.Target{Identity: p.Identity, Epoch: p.Epoch, Member: p.Member, Address: p.Address, LastKnown: p.LastKnown}
-	a.wait.Target, a.wait.Call, a.connID = &a.target, a, route.ConnOf(p.Address, nil)
+	a.target = route.Target{
+		Identity: p.Identity, Epoch: p.Epoch, LastKnown: p.LastKnown,
+		Member: p.Member, Incarnation: route.IncarnationOf(p), Address: p.Address,
+	}
+	a.wait.Target, a.wait.Call = &a.target, a
+	a.conn = route.ConnOf(p.Address, nil)
 	if a.transport == nil {
 		a.transport = defaultTransport
 	}
@@ -67,12 +72,12 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	t, plain := a.transport.(*http.Transport)
 	_, ofAgent := a.transport.(*httpproxy.Transport)
 	a.stock = plain || ofAgent
-	if !a.stock || a.url.Scheme != "http" || plain && t.Protocols != nil && t.Protocols.UnencryptedHTTP2() {
-		ctx, a.cancel = context.WithCancelCause(ctx)
-		if plain {
-			a.transport = transportFor(req, t)
-		}
+	usesHTTP2 := plain && t.Protocols != nil && t.Protocols.UnencryptedHTTP2()
+	a.exclusive = a.stock && a.url.Scheme == "http" && !usesHTTP2
+	if plain && !a.exclusive {
+		a.transport = transportFor(req, t)
 	}
+	ctx, a.cancel = context.WithCancelCause(ctx)
 	a.hooks.GetConn, a.hooks.GotConn = a.getConn, a.gotConn
 	a.hooks.Got1xxResponse = a.gotInformational // it runs before the caller's hook
 	a.req = *req.WithContext(httptrace.WithClientTrace(ctx, &a.hooks))
@@ -109,14 +114,11 @@ func (a *attempt) gotConn(info httptrace.GotConnInfo) {
 	defer a.mu.Unlock()
 	a.sends++
 	a.marked = false
-	first := a.conn == nil
-	a.conn, a.connID = info.Conn, route.ConnOf(a.target.Address, info.Conn.LocalAddr())
-	a.trusted = info.Reused && a.owners.Conns.Trusted(a.connID)
-	switch {
-	case a.cancel != nil:
-	case a.aborted:
-		_ = a.conn.Close()
-	case a.trusted && first && !a.target.LastKnown: // nothing is reading the header yet
+	headerIsUnread := a.exclusive && !a.connected
+	a.connected = true
+	a.conn = route.ConnOf(a.target.Address, info.Conn.LocalAddr())
+	a.trusted = info.Reused && a.owners.Conns.Trusted(a.conn)
+	if a.trusted && headerIsUnread && !a.target.LastKnown {
 		a.header[0] = route.WithoutMark(a.header[0])
 	}
 }
@@ -126,19 +128,11 @@ func (a *attempt) Abort() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.aborted = true
-	if a.cancel != nil {
-		a.cancel(route.ErrOwnerEnded)
-	} else if a.conn != nil {
-		_ = a.conn.Close()
-	}
+	a.cancel(route.ErrOwnerEnded)
 }
 
 // release frees the attempt's context.
-func (a *attempt) release() {
-	if a.cancel != nil {
-		a.cancel(nil)
-	}
-}
+func (a *attempt) release() { a.cancel(nil) }
 
 // send sends the request. Exactly one of the results is not nil, and retry wraps ErrGone.
 func (a *attempt) send() (resp *http.Response, retry, final error) {
@@ -146,7 +140,7 @@ func (a *attempt) send() (resp *http.Response, retry, final error) {
 	defer a.owners.Waits.End(&a.wait)
 	resp, err := a.transport.RoundTrip(&a.req)
 	a.mu.Lock()
-	traced, sends, conn, trusted, aborted := a.traced, a.sends, a.connID, a.trusted, a.aborted
+	traced, sends, conn, trusted, aborted := a.traced, a.sends, a.conn, a.trusted, a.aborted
 	marked := a.marked
 	a.mu.Unlock()
 	switch {

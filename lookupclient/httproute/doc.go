@@ -37,8 +37,12 @@
 //
 // # Forwarding
 //
-// A WebSocket that ends in the middle of a frame gets no close code. Callers stop waiting for a
-// frozen owner about a second after its placement has ended.
+// A WebSocket that ends in the middle of a frame gets no close code.
+//
+// Callers stop waiting for a frozen owner as soon as that member has expired, but give it at least
+// 100ms to respond. A request that was sent then fails with [ErrOutcomeUnknown], and one that still
+// waits for a connection goes to the next owner. Without Config.Cache, callers wait about a second
+// longer. So they do after an owner has released the placement, because its response may be in flight.
 //
 // Middleware also runs for attempts that are rejected or forwarded. A wrapped Transport must pass
 // on the request's context, which tells the router whether the request was sent. It should use

@@ -67,7 +67,7 @@ type tunnel struct {
 	owners  *route.Owners
 	target  route.Target
 	wait    route.Wait
-	cancel  context.CancelCauseFunc // of the attempt, or nil
+	cancel  context.CancelCauseFunc // of the attempt, unless that is released
 	aborted atomic.Bool
 }
 

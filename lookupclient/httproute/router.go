@@ -111,7 +111,7 @@ func NewTransport(config *tls.Config) *http.Transport {
 //
 // Do retries what was certainly not handled, within the limits of [lookupclient.Client.Reach]. An
 // error wraps its cause and either [ErrNotHandled] or [ErrOutcomeUnknown]. Do, and a read of
-// the response, stop waiting for an owner about a second after its placement has ended.
+// the response, stop waiting for a frozen owner as the package comment describes.
 func (r *Router) Do(id placement.Identity, req *http.Request) (*http.Response, error) {
 	body := newBodySource(req, r.ReplayBytes)
 	return r.do(id, req, &body)

@@ -31,6 +31,8 @@ type Entry struct {
 	Address  string
 	Epoch    placement.Epoch
 	Draining bool
+	// Incarnation is that of Member.
+	Incarnation placement.Incarnation
 	// Index is the log index at which the placement was read.
 	Index uint64
 }
@@ -81,9 +83,10 @@ type slot struct {
 
 // owner holds the fields that all placements of a member share.
 type owner struct {
-	member   placement.MemberID
-	address  string
-	draining bool
+	member      placement.MemberID
+	incarnation placement.Incarnation
+	address     string
+	draining    bool
 }
 
 const referencedBit = 1 << 63
@@ -159,7 +162,7 @@ func (s *shard) put(h uint64, p Entry) (old slot) {
 	}
 	old, s.slots[n] = s.slots[n], slot{
 		hash: h, kind: unique.Make(p.Identity.Kind), key: p.Identity.Key, epoch: p.Epoch, index: p.Index,
-		owner: unique.Make(owner{p.Member, p.Address, p.Draining}),
+		owner: unique.Make(owner{p.Member, p.Incarnation, p.Address, p.Draining}),
 	}
 	return old
 }
@@ -250,7 +253,10 @@ func (x *slot) occupied() bool { return x.owner != unique.Handle[owner]{} }
 
 func (x *slot) entry(id placement.Identity) Entry {
 	o := x.owner.Value()
-	return Entry{Identity: id, Member: o.member, Address: o.address, Epoch: x.epoch, Draining: o.draining, Index: x.index &^ referencedBit}
+	return Entry{
+		Identity: id, Epoch: x.epoch, Index: x.index &^ referencedBit,
+		Member: o.member, Incarnation: o.incarnation, Address: o.address, Draining: o.draining,
+	}
 }
 
 func (x *slot) is(id placement.Identity) bool {

@@ -7,10 +7,13 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/berth/berth/placement"
 )
 
 // sweepInterval is how often the placements of long waits are checked. A wait is aborted one
-// interval after its placement was found to have ended, so a response in flight still arrives.
+// interval after its placement was found to have ended, so the response of an owner that has released
+// it still arrives. An owner that has expired gets less time: see [Waits.OnExpired].
 const sweepInterval = 500 * time.Millisecond
 
 // sweepTimeout limits one check.
@@ -30,6 +33,7 @@ type Wait struct {
 
 	prev, next *Wait
 	stage      waitStage
+	inGrace    bool // it is aborted when the expired owners are checked next
 }
 
 type waitStage uint8
@@ -37,10 +41,17 @@ type waitStage uint8
 const (
 	stageUnlisted waitStage = iota
 	stageNew
-	stageLong  // a sweep has seen it
-	stageEnded // its placement has ended
+	stageLong    // a sweep has seen it
+	stageStalled // two sweeps have seen it, so it has lasted a whole interval
+	stageEnded   // its placement has ended
 	stageAborted
 )
+
+// abort makes the operation fail. The caller must hold the mutex of Waits.
+func (w *Wait) abort() {
+	w.stage = stageAborted
+	w.Call.Abort()
+}
 
 // Waits aborts the operations that wait for an owner whose placement has ended. A frozen or
 // partitioned owner closes no connection. Short operations cost no allocation, timer or lookup. It
@@ -51,6 +62,9 @@ type Waits struct {
 	mu       sync.Mutex
 	first    *Wait
 	sweeping bool // a sweep is scheduled or running
+	// expired has the incarnations that have expired recently, and when each was reported. It is empty
+	// unless a call of leaveExpired is scheduled.
+	expired map[placement.Incarnation]time.Time
 }
 
 // Begin records that an operation begins. Call End when it has returned.
@@ -60,7 +74,8 @@ func (s *Waits) Begin(w *Wait) {
 	if w.stage != stageUnlisted {
 		return
 	}
-	w.stage, w.next = stageNew, s.first
+	w.stage, w.inGrace = stageNew, false
+	w.next = s.first
 	if w.next != nil {
 		w.next.prev = w
 	}
@@ -101,7 +116,7 @@ func (s *Waits) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for w := s.first; w != nil && len(ended) > 0; w = w.next {
-		if w.stage == stageLong && ended[*w.Target] {
+		if w.stage == stageStalled && ended[*w.Target] {
 			w.stage = stageEnded
 		}
 	}
@@ -120,11 +135,11 @@ func (s *Waits) advance() []Target {
 		switch w.stage {
 		case stageNew:
 			w.stage = stageLong
-		case stageLong:
+		case stageLong, stageStalled:
+			w.stage = stageStalled
 			long[*w.Target] = true
 		case stageEnded:
-			w.stage = stageAborted
-			w.Call.Abort()
+			w.abort()
 		}
 	}
 	return slices.Collect(maps.Keys(long))
