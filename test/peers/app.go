@@ -36,7 +36,7 @@ type setup struct {
 	lease time.Duration
 }
 
-const defaultLease, longLease = 5 * time.Second, time.Minute
+const shortLease, defaultLease, longLease = 2 * time.Second, 5 * time.Second, time.Minute
 
 var setups = []setup{{false, defaultLease}, {true, defaultLease}, {false, longLease}, {true, longLease}}
 

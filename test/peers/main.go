@@ -2,8 +2,8 @@
 // etcd, ZooKeeper and Redis, one system after the other, and prints Markdown tables. Each system
 // has three servers on the loopback interface that write to the same disk, and one client process.
 //
-// With -growth or -overload it measures berth only. With -incidents it measures what an application's
-// callers notice of failures. docs/performance.md describes the method.
+// With -growth or -overload it measures berth only. With -incidents or -frozen it measures what an
+// application's callers notice of failures. docs/performance.md describes the method.
 package main
 
 import (
@@ -37,6 +37,7 @@ func main() {
 	members := flag.String("members", "3,100,1000", "with -growth, numbers of members, comma-separated")
 	overload := flag.Bool("overload", false, "measure berth under ten times the load that it can serve")
 	withIncidents := flag.Bool("incidents", false, "measure an application's requests during deployments, crashes and outages")
+	frozen := flag.Bool("frozen", false, "measure how long a frozen member's key is unserved with a lease of 2s")
 	role := flag.String("role", "", "run as one of the processes that the benchmark starts itself")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -47,6 +48,8 @@ func main() {
 		err = runRole(ctx, *role, flag.Args())
 	case *withIncidents:
 		err = measureIncidents(ctx, c.rounds)
+	case *frozen:
+		err = measureFreezes(ctx, c.rounds)
 	case *growth > 0:
 		var counts []int
 		if counts, err = parseCounts("-members", *members); err == nil {
