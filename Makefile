@@ -6,7 +6,7 @@ GO       ?= go
 FUZZTIME ?= 10s
 HOURS    ?= 1
 SEED     ?= 0
-SITES    ?= regions,region,zone
+SITES    ?= regions,region,zone,short-lease
 SIZES    ?= 5,3
 CACHE    := .ci/cache
 DRIVERS  := test/fence
@@ -285,9 +285,10 @@ peers: build ## Benchmarks: benchmark berth, its last release (or the commit EAR
 	$(GO) -C test/peers build -o $(CURDIR)/bin/peers .
 	bin/peers -built $(CURDIR)/bin -earlier $(CURDIR)/bin/earlier/berth $(ARGS)
 
-bench-incidents: build ## Benchmarks: measure an application's requests during deployments, crashes and outages: about five minutes, 6 GiB, Linux
+bench-incidents: build ## Benchmarks: measure an application's requests during deployments, crashes and outages: about six minutes, 6 GiB, Linux
 	$(GO) -C test/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	$(GO) -C test/peers run . -built $(CURDIR)/bin -incidents
+	$(GO) -C test/peers run . -built $(CURDIR)/bin -frozen -rounds 10
 
 growth: build ## Benchmarks: measure berth with up to 10 million identities and 1,000 members, and under overload: about seven minutes, 8 GiB
 	$(GO) -C test/peers run . -built $(CURDIR)/bin -growth 10000000
@@ -301,7 +302,7 @@ both = trap 'exit 130' INT; set -x; failed=0; $(1) || failed=1; $(2) || failed=1
 jepsen: build ## Faults: run all fault scenarios on simulated and real clusters, and check the histories: under 20 minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --seed $(SEED) --store .ci/faults)
 
-sites: build ## Faults: check that leases and locks last and calls resume, in every site and cluster size: 19 runs, root, Linux; SITES=region SIZES=3 runs fewer
+sites: build ## Faults: check that leases and locks last and calls resume, in every site and cluster size: 25 runs, root, Linux; SITES=region SIZES=3 runs fewer
 	./bin/berth fault run failovers glitches planned-steps --site $(SITES) --cluster-size $(SIZES) --duration 2s --seed $(SEED) --store .ci/faults
 	./bin/berth fault run slow-failover --duration 2s --seed $(SEED) --store .ci/faults
 

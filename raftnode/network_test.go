@@ -42,10 +42,14 @@ type site struct {
 }
 
 func withSite(t *testing.T, servers int, timing string, test func(s *site)) {
+	withConfiguredSite(t, servers, func(c *raftnode.Config) { c.Timing = timing }, test)
+}
+
+func withConfiguredSite(t *testing.T, servers int, configure func(*raftnode.Config), test func(s *site)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &site{t: t}
 		s.Cluster = raftnodetest.NewCluster(t, servers, func(c *raftnode.Config) {
-			c.Timing = timing
+			configure(c)
 			c.Seams.Network = siteNetwork{c.Seams.Network, s}
 		})
 		defer s.Close()

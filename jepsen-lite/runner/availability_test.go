@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/berth/berth/jepsen-lite/nemesis"
@@ -20,6 +21,33 @@ func TestPlan_Failovers(t *testing.T) {
 		}
 		if len(kinds) != len(s.Faults) {
 			t.Errorf("%s: got %v, want all of %v", s.Label(), kinds, s.Faults)
+		}
+	}
+}
+
+// Only the site with a short lease leaves out faults.
+func TestConfig_CoveredFaults(t *testing.T) {
+	for _, s := range Scenarios() {
+		for _, s.Site = range []Site{zone, region, regions} {
+			if got := s.Site.coveredFaults(s.Faults); !slices.Equal(got, s.Faults) {
+				t.Errorf("%s: got %v, want %v", s.Label(), got, s.Faults)
+			}
+		}
+	}
+	const all = -1
+	for name, want := range map[string]int{"failovers": 2, "slow-failover": 0, "glitches": all, "planned-steps": all} {
+		s, _ := Find(name)
+		if want == all {
+			want = len(s.Faults)
+		}
+		s.Site = shortLeaseZone
+		c := Config{Scenario: s, Root: "root", Binary: "berth"}
+		if err := c.Validate(); (err != nil) != (want == 0) {
+			t.Errorf("%s: Validate = %v, want an error only if no fault is left", name, err)
+		}
+		c.withDefaults()
+		if got := c.Scenario.Faults; len(got) != want {
+			t.Errorf("%s: got %v, want %d faults", name, got, want)
 		}
 	}
 }

@@ -223,6 +223,9 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 // timingArgs returns the servers' flags for timeouts and leases.
 func (s *Scenario) timingArgs() []string {
 	args := []string{"--timing", cmp.Or(s.Site.Timing, "lan")}
+	if s.Available && s.Site.shortLease > 0 {
+		return append(args, "--member-ttl", s.Site.shortLease.String())
+	}
 	if s.Available {
 		return args
 	}

@@ -89,6 +89,7 @@ func (c *Config) withDefaults() {
 		number(&c.Clients, 2)
 	}
 	if c.Scenario.Available {
+		c.Scenario.Faults = c.Scenario.Site.coveredFaults(c.Scenario.Faults)
 		number(&c.Clients, 2)
 		c.Rest = cmp.Or(c.Rest, 150*time.Millisecond)
 	} else {
@@ -128,6 +129,8 @@ func (c Config) Validate() error {
 	fault(c.Tier < c.Scenario.Tier(), "scenario %s needs tier %d because it has network faults or a site", c.Scenario.Name, c.Scenario.Tier())
 	fault(c.Network != "" && c.Network != switchnet.TAP && c.Network != switchnet.Veth, "invalid --network %q: must be %s or %s", c.Network, switchnet.TAP, switchnet.Veth)
 	fault(c.Scenario.Available && !c.Scenario.inSite(), "scenario %s needs a site", c.Scenario.Name)
+	hasNoFaults := c.Scenario.Available && len(c.Scenario.Faults) == 0
+	fault(hasNoFaults, "the availability rule covers no fault of %s in site %s", c.Scenario.Name, c.Scenario.Site.Name)
 	fault(c.Root == "", "the root directory for runs is required")
 	fault(c.Binary == "", "the binary is required")
 	fault(c.Members < 1 || c.Members > 9, "%d members: must be between 1 and 9", c.Members)

@@ -29,6 +29,8 @@ type hosts struct {
 	balanced   bool               // there is a load balancer
 	servers    []string           // the hosts to which it forwards
 
+	hasBalancedMember bool // one member reaches only the load balancer
+
 	mu         sync.Mutex
 	linkFaults []*linkFault  // active faults, oldest first
 	roundTrip  time.Duration // of a link without faults
@@ -49,6 +51,7 @@ const (
 // openHosts creates a host for each name. The first servers names are those of servers.
 func openHosts(c *Config, names []string, servers int) (*hosts, error) {
 	h := &hosts{named: c.Scenario.inSite(), balanced: c.Scenario.Available}
+	h.hasBalancedMember = h.balanced && c.Scenario.Site.coversBalancedMembers()
 	if h.balanced {
 		h.servers = names[:servers]
 		names = append(slices.Clone(names), balancerHost, balancedHost)

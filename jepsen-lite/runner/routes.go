@@ -31,10 +31,15 @@ func (h *hosts) balancerAddress() string {
 	return net.JoinHostPort(h.publicName(balancerHost), strconv.Itoa(grpcPort))
 }
 
+// isBalancedMember reports whether the named process is a member that reaches only the load balancer.
+func (h *hosts) isBalancedMember(name string) bool {
+	return h.hasBalancedMember && name == balancedMember
+}
+
 // applyBalancer changes a link of a host that is behind the load balancer. Such a host reaches no
 // server. It is next to the load balancer, so its round trip to a server is that of the site.
 func (h *hosts) applyBalancer(from, to string, l *switchnet.Link) {
-	behind := func(name string) bool { return name == balancedHost || name == balancedMember }
+	behind := func(name string) bool { return name == balancedHost || h.isBalancedMember(name) }
 	if h.balanced && (behind(from) || behind(to)) {
 		l.Delay = 0
 		l.Cut = slices.Contains(h.servers, from) || slices.Contains(h.servers, to)
@@ -70,7 +75,7 @@ func (k *cluster) serverAddresses(name string) (addresses []string) {
 	switch {
 	case k.config.Scenario.Available && name == oneAddressMember:
 		return addresses[:1]
-	case k.config.Scenario.Available && name == balancedMember:
+	case k.isBalancedMember(name):
 		return []string{k.balancerAddress()}
 	}
 	return addresses
@@ -105,5 +110,5 @@ type directWorld struct{ *cluster }
 
 // Members returns the members that reach the servers directly.
 func (w directWorld) Members() []string {
-	return slices.DeleteFunc(w.cluster.Members(), func(name string) bool { return name == balancedMember })
+	return slices.DeleteFunc(w.cluster.Members(), w.isBalancedMember)
 }

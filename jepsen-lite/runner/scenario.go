@@ -55,8 +55,9 @@ type Scenario struct {
 	Site Site
 	// Available declares that every fault leaves a majority of the servers working together, and every
 	// caller healthy and able to reach one of them. Leases and locks must then last, and calls must
-	// succeed again within [Site.Lease]. Such a scenario needs a site, uses the default leases, and injects
-	// all its faults, one at a time. Its callers have every address, one address, or only a load balancer.
+	// succeed again within [Site.Lease]. Such a scenario needs a site, and uses its leases. It injects
+	// all its faults that they must outlast, one at a time.
+	// Its callers have every address, one address, or only a load balancer.
 	// Its load is light, so that the machine stays responsive: it has no counters or activations on demand.
 	Available bool
 

@@ -41,7 +41,7 @@ also 1 if a run missed a time limit while the machine was too slow to judge it.`
 	cli.SetEnum(f, "tier", "2", "3")
 	f.StringVar((*string)(&run.config.Network), "network", "", "tier 3 network: tap supports all link faults, veth only partitions (default: tap if /dev/net/tun exists)")
 	cli.SetEnum(f, "network", "tap", "veth")
-	f.StringSliceVar(&run.where.sites, "site", nil, "run in each of these networks, with TLS and DNS names: zone (round trips of 1ms), region (20ms), regions (80ms)")
+	f.StringSliceVar(&run.where.sites, "site", nil, "run in each of these networks, with TLS and DNS names: zone (round trips of 1ms), region (20ms), regions (80ms), short-lease (1ms, with a member lease of 2s)")
 	cli.SetSyntax(f, cli.Words, "site")
 	cli.SetEnum(f, "site", siteNames()...)
 	f.StringSliceVar(&run.where.sizes, "cluster-size", nil, "with --site, run with each of these numbers of servers: 3, 5 (default: that of the scenario)")

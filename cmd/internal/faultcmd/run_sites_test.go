@@ -12,7 +12,7 @@ func TestSiteFlags_Combine(t *testing.T) {
 		{"crashes", "", "", "crashes"},
 		{"failovers", "", "", "failovers-regions-5"},
 		{"crashes", "zone regions", "3 5", "crashes-zone-3 crashes-zone-5 crashes-regions-3 crashes-regions-5"},
-		{"crashes", "moon", "", `invalid --site "moon": must be one of zone, region, regions`},
+		{"crashes", "moon", "", `invalid --site "moon": must be one of zone, region, regions, short-lease`},
 		{"crashes", "zone", "4", `invalid --cluster-size "4": must be 3 or 5`},
 		{"crashes", "", "5", "--cluster-size needs --site"},
 		{"storm", "zone", "3", "invalid --cluster-size 3: storm has two faults at a time, and needs 5 servers"},
