@@ -170,6 +170,12 @@ func (b *berth) LookupByQuorum(ctx context.Context, key string) error {
 // Retire leaves the release to the member's idle timeout.
 func (b *berth) Retire(context.Context, string) error { return nil }
 
+// ClientOf returns a client that calls only one server.
+func (b *berth) ClientOf(server int) (keyFinder, io.Closer, error) {
+	c, err := lookupclient.Open(lookupclient.Config{Servers: b.servers[server : server+1], ServersOnly: true})
+	return &berth{client: c}, c, err
+}
+
 func (b *berth) IsPlaced(ctx context.Context, key string) (bool, error) {
 	err := b.Lookup(ctx, key)
 	if errors.Is(err, lookupclient.ErrNotPlaced) {

@@ -13,7 +13,7 @@ import (
 
 var (
 	lowRateOperations = []string{"slow syncs", "idle", "steady"}
-	allOperations     = slices.Concat(rateOperations, lowRateOperations, []string{"failover"})
+	allOperations     = slices.Concat(rateOperations, lowRateOperations, []string{"unplaced", "failover"})
 )
 
 // comparison is one run of the benchmark.
@@ -94,6 +94,7 @@ func (c *comparison) steps() []step {
 		{"slow syncs", []string{"slow syncs"}, func(ctx context.Context, of contender) error {
 			return measureSlowSyncs(ctx, of, c.duration, c.figures.recorder(of.name))
 		}},
+		{"unplaced keys", []string{"unplaced"}, c.measureUnplaced},
 		{"ordinary load", []string{"idle", "steady"}, c.measureOrdinary},
 		{"failover", []string{"failover"}, func(ctx context.Context, of contender) error {
 			return measureFailovers(ctx, of, c.figures.recorder(of.name))

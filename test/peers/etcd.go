@@ -191,6 +191,13 @@ func (e *etcd) Retire(ctx context.Context, key string) error {
 	return err
 }
 
+// ClientOf returns a client that calls only one server.
+func (e *etcd) ClientOf(server int) (keyFinder, io.Closer, error) {
+	var other etcd
+	err := other.connect([]string{"http://" + e.address(server, 0)})
+	return &other, other.client, err
+}
+
 func (e *etcd) IsPlaced(ctx context.Context, key string) (bool, error) {
 	r, err := e.client.Get(ctx, "/cart/"+key)
 	return err == nil && len(r.Kvs) > 0, err

@@ -43,10 +43,9 @@ var (
 // ordinarySystem is a system with three more processes that hold leases: the owners of its keys.
 type ordinarySystem interface {
 	system
+	keyFinder
 	// Retire is called when a key has reached keyLifetime. It releases the key, unless the owner does.
 	Retire(ctx context.Context, key string) error
-	// IsPlaced reports whether a key has an owner.
-	IsPlaced(ctx context.Context, key string) (bool, error)
 	// LogIndex returns the index of a recent log entry, without writing one.
 	LogIndex(ctx context.Context) (uint64, error)
 }

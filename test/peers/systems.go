@@ -17,6 +17,12 @@ type client interface {
 	Lock(ctx context.Context, caller int) error
 }
 
+// keyFinder looks up keys that may have no owner.
+type keyFinder interface {
+	// IsPlaced reports whether a key has an owner. The result is linearizable.
+	IsPlaced(ctx context.Context, key string) (bool, error)
+}
+
 // system is a cluster of three servers and its client.
 type system interface {
 	client
@@ -38,6 +44,8 @@ type consensusSystem interface {
 	LookupByQuorum(ctx context.Context, key string) error
 	// NewClient returns another client, with its own connections and lock session.
 	NewClient(ctx context.Context) (client, io.Closer, error)
+	// ClientOf returns a client that calls only one server, counted from 0.
+	ClientOf(server int) (keyFinder, io.Closer, error)
 	// Leader returns the name of the leader's process.
 	Leader(ctx context.Context) (string, error)
 }
@@ -94,7 +102,7 @@ var systems = []contender{
 	},
 	{name: "berth-activate", start: berthWith(currentBerth, activatingMember(0)), operations: activateOperations},
 	{name: earlierName + "-activate", start: berthWith(earlierBerth, activatingMember(0)), operations: activateOperations},
-	{name: "etcd", start: startEtcd, operations: slices.Concat(rateOperations, []string{"failover"}), same: etcdSame},
+	{name: "etcd", start: startEtcd, operations: slices.Concat(rateOperations, []string{"unplaced", "failover"}), same: etcdSame},
 	{
 		name: "etcd-leader", start: startEtcdAtLeader, operations: slices.Concat(rateOperations, lowRateOperations), same: etcdSame,
 		startOrdinary: startEtcdWithSessions,
