@@ -42,6 +42,11 @@ func (b backend) ReadView(ctx context.Context) (*snapshot.View, error) {
 	return b.node.readIndex.View(ctx)
 }
 
+// LookupView implements [serving.Backend].
+func (b backend) LookupView(ctx context.Context) (*snapshot.View, error) {
+	return b.node.readIndex.LookupView(ctx)
+}
+
 // Leased returns the latest state, the read lease that covers it (or nil), and the current time.
 func (b backend) Leased() (*snapshot.View, *raftgroup.ReadLease, lease.Instant) {
 	g := b.node.group()

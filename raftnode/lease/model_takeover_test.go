@@ -54,7 +54,7 @@ func (m *actionModel[S]) verify(t *testing.T, disabled string, useful ...string)
 	t.Helper()
 	m.taken = map[string]bool{}
 	f, trace := searched[S](m, mostStates)
-	t.Log(line("takeover", disabled, &f))
+	t.Log(line(t.Name(), disabled, &f))
 	if disabled != "" && f.violated == "" {
 		t.Errorf("without %s: got no violation in %d states, want one", disabled, f.states)
 	}

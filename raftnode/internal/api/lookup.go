@@ -23,6 +23,7 @@ func (s *Server) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.L
 	if err != nil {
 		return nil, err
 	}
+	q.explain = req.Explain
 	var e placement.Entry
 	var owner *placement.Member
 	a, err := s.read(ctx, q, func(v *snapshot.View) bool {

@@ -26,6 +26,7 @@ type readOptions struct {
 	level        apiv1.Level_Name
 	maxStaleness time.Duration
 	minIndex     uint64
+	explain      bool // the response also shows the replicated clock and blocks
 }
 
 // readRequest is a request that has read options.
@@ -92,7 +93,7 @@ func (s *Server) read(ctx context.Context, q readOptions, f func(v *snapshot.Vie
 			return readResult{view: v, level: apiv1.Level_LEASED, lease: l, now: now}, nil
 		}
 	}
-	v, err := s.ReadView(ctx)
+	v, err := s.confirmedView(ctx, q)
 	if err != nil {
 		return readResult{}, s.ReadError(ctx, err)
 	}
@@ -102,6 +103,14 @@ func (s *Server) read(ctx context.Context, q readOptions, f func(v *snapshot.Vie
 	s.Backend.CountLookup(serving.ByLeader)
 	f(v)
 	return readResult{view: v, level: apiv1.Level_LEADER}, nil
+}
+
+// confirmedView returns a view that includes every write acknowledged before the call.
+func (s *Server) confirmedView(ctx context.Context, q readOptions) (*snapshot.View, error) {
+	if q.explain {
+		return s.ReadView(ctx)
+	}
+	return s.LookupView(ctx)
 }
 
 // minIndexTimeout is how long a lookup waits for its minimum index. It covers the lag of a
@@ -153,7 +162,7 @@ func (s *Server) readStale(ctx context.Context, q readOptions) (readResult, erro
 	if q.maxStaleness == 0 || freshEnough {
 		return a, err
 	}
-	fresh, err := s.ReadView(ctx)
+	fresh, err := s.confirmedView(ctx, q)
 	if err == nil {
 		if a.view, err = s.awaitMinIndex(ctx, fresh, q.minIndex); err != nil {
 			return readResult{}, err

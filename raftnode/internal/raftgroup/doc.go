@@ -13,8 +13,8 @@
 //   - A disk error or stall stops the server.
 //   - A tenure begins with a committed Start entry. Before the leader promises anything to a
 //     caller, a batch that was proposed after the request arrived has committed in the tenure's
-//     term. hashicorp/raft's VerifyLeader, State, LastContact and leader lease do not confirm
-//     leadership and are at most hints.
+//     term. Only for a lookup does a term probe suffice. hashicorp/raft's VerifyLeader, State,
+//     LastContact and leader lease do not confirm leadership and are at most hints.
 //   - At most two batches are in flight.
 //   - Raft transfers leadership only to a server that has the whole log. If a transfer stalls before
 //     it sends TimeoutNow, its target gets no other one in that term.
@@ -62,6 +62,7 @@
 //	proposalTrace      creates the spans of traced commands
 //	Failover           replaces a leader that has failed or is slow, with package failover
 //	termFeed           announces new leaders to members and clients
+//	probe.go           confirms the leader for lookups without a write, with package termprobe
 //	membership.go      adds, promotes and removes servers, and transfers leadership
 //
 // # Goroutines

@@ -50,16 +50,11 @@ func (f *Failover) beginTenure(t *Tenure) {
 
 // voters returns the voters' names. It returns none while this server abstains, so that it does not
 // become a candidate.
-func (f *Failover) voters() (names []string) {
+func (f *Failover) voters() []string {
 	if f.abstains() {
 		return nil
 	}
-	for _, s := range f.group.Servers() {
-		if s.Voter {
-			names = append(names, s.Name)
-		}
-	}
-	return names
+	return f.group.voters()
 }
 
 func (f *Failover) abstains() bool {

@@ -25,6 +25,16 @@ func (g *Group) Servers() []Server {
 	return out
 }
 
+// voters returns the names of the voters in the latest configuration.
+func (g *Group) voters() (names []string) {
+	for _, s := range g.Servers() {
+		if s.Voter {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
 // AddServer adds a nonvoter. Call [Group.Promote] once it has caught up, because a voter with an
 // empty log could stall the group.
 func (g *Group) AddServer(ctx context.Context, name string) error {

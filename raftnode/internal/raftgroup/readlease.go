@@ -48,6 +48,9 @@ func (g *Group) ReadLease() *ReadLease { return g.lease.Load() }
 // LeaseLeft returns the remaining time of this server's read lease, or zero if it has none.
 func (g *Group) LeaseLeft() time.Duration { return g.lease.Load().Left(g.config.Now()) }
 
+// LacksLease reports whether read leases are enabled, and this server has no valid one.
+func (g *Group) LacksLease() bool { return g.config.ReadLease > 0 && g.LeaseLeft() == 0 }
+
 // Awaited reports whether a removal may still wait for this server's read lease. The leader starts
 // counting a lease later than its holder, and extends it by a quarter for clock drift.
 func (g *Group) Awaited() bool {

@@ -28,6 +28,8 @@
 //   - A leader whose heartbeats arrive stays, even if its entries do not. See [Transport.Ignore].
 //   - An idle leader repeats its commit index every 10 ms. An identical empty append is held until
 //     there is a new entry, or a heartbeat is late or fails.
+//   - A follower learns of a commit only with the next entry, or after a commit timeout. See
+//     [Transport.LearnCommit].
 //
 // # Defects in elections
 //

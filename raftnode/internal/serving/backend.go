@@ -25,6 +25,8 @@ type Backend interface {
 	Driver() *leader.Driver
 	// ReadView returns a view that includes every write acknowledged before the call.
 	ReadView(ctx context.Context) (*snapshot.View, error)
+	// LookupView is like ReadView, but usually writes nothing, so the view's clock and blocks may be old.
+	LookupView(ctx context.Context) (*snapshot.View, error)
 	// Leased returns the newest published view, the read lease under which its settled placements
 	// may be served, and the time at which that lease was checked. The lease is nil if there is no
 	// valid one. Leased does not block.

@@ -72,8 +72,17 @@ func (s *Base) RequireGroup() (*raftgroup.Group, error) {
 
 // ReadView returns a view that includes every write acknowledged before the call.
 func (s *Base) ReadView(ctx context.Context) (*snapshot.View, error) {
+	return s.traceRead(ctx, s.Backend.ReadView)
+}
+
+// LookupView is like ReadView, for a call that reads only placements. It usually writes nothing.
+func (s *Base) LookupView(ctx context.Context) (*snapshot.View, error) {
+	return s.traceRead(ctx, s.Backend.LookupView)
+}
+
+func (s *Base) traceRead(ctx context.Context, read func(context.Context) (*snapshot.View, error)) (*snapshot.View, error) {
 	ctx, span := s.StartSpan(ctx, "read index")
-	v, err := s.Backend.ReadView(ctx)
+	v, err := read(ctx)
 	if err != nil {
 		EndSpan(span, err)
 		return nil, err

@@ -1,0 +1,117 @@
+package termprobe
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// pauseAfterFailure is for how long no voter is asked after a poll has failed. Otherwise each
+	// lookup would first wait for voters that are silent, or too old to respond.
+	pauseAfterFailure = 2 * time.Second
+	// rankInterval is how often a poll asks all voters at once, to find the quickest.
+	rankInterval = time.Second
+)
+
+// Poller asks other servers for their terms. It is safe for concurrent use. What it remembers of
+// earlier polls affects only the cost of the next.
+type Poller struct {
+	// Term returns the term that a server reports, or zero if the call fails or ctx ends.
+	Term func(ctx context.Context, server string) uint64
+	// Stagger is how long a poll waits for the quickest voters before it asks the others too.
+	Stagger time.Duration
+	// Timeout bounds a poll.
+	Timeout time.Duration
+
+	mu          sync.Mutex
+	quickest    []string // the voters that confirmed the last successful poll
+	rankedAt    time.Time
+	pausedUntil time.Time
+}
+
+// Confirm asks voters until t is confirmed, and reports whether it is. A failure shows nothing
+// about the leader.
+func (p *Poller) Confirm(ctx context.Context, t *Tally) bool {
+	if t.Confirmed() {
+		return true
+	}
+	first, rest, ok := p.plan(t)
+	if !ok {
+		return false
+	}
+	confirmers := p.poll(ctx, t, first, rest)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case t.Confirmed():
+		p.quickest = confirmers
+	case ctx.Err() == nil: // a caller that gave up says nothing about the voters
+		p.pausedUntil = time.Now().Add(pauseAfterFailure)
+	}
+	return t.Confirmed()
+}
+
+// plan divides the voters that t lacks into those to ask first and the rest. It returns false during a pause.
+func (p *Poller) plan(t *Tally) (first, rest []string, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	if now.Before(p.pausedUntil) {
+		return nil, nil, false
+	}
+	for _, name := range t.unconfirmed {
+		if len(first) < t.missing && slices.Contains(p.quickest, name) {
+			first = append(first, name)
+		} else {
+			rest = append(rest, name)
+		}
+	}
+	if len(first) < t.missing || now.Sub(p.rankedAt) > rankInterval {
+		p.rankedAt = now
+		return append(first, rest...), nil, true
+	}
+	return first, rest, true
+}
+
+// poll asks the servers in first, and those in rest once one of them has failed or is late.
+// It adds their reports to t, and returns the servers that counted.
+func (p *Poller) poll(ctx context.Context, t *Tally, first, rest []string) (confirmers []string) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
+	defer cancel()
+
+	reports := make(chan Report, len(first)+len(rest))
+	inFlight := 0
+	ask := func(servers []string) {
+		for _, name := range servers {
+			inFlight++
+			calls.Go(func() { reports <- Report{Server: name, Term: p.Term(ctx, name)} })
+		}
+	}
+	askRest := func() {
+		ask(rest)
+		rest = nil
+	}
+
+	ask(first)
+	late := time.NewTimer(p.Stagger)
+	defer late.Stop()
+	for !t.Confirmed() && inFlight >= t.missing {
+		select {
+		case r := <-reports:
+			inFlight--
+			if t.Add(r) {
+				confirmers = append(confirmers, r.Server)
+			} else {
+				askRest()
+			}
+		case <-late.C:
+			askRest()
+		}
+	}
+	return confirmers
+}
