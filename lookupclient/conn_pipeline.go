@@ -15,8 +15,8 @@ import (
 )
 
 // The first attempt of a lookup, a placement or a lock operation goes on a pipeline if one is open.
-// If it succeeds quickly, that is all. Otherwise the retry loop adopts it as its first attempt, with
-// hedging and health probes. Retries and hedges are unary calls.
+// If it succeeds quickly, or finds no placement, that is all. Otherwise the retry loop adopts it as its
+// first attempt, with hedging and health probes. Retries and hedges are unary calls.
 
 // quickWait is how long a pipelined call is awaited before the retry loop adopts it.
 const quickWait = 100 * time.Millisecond
@@ -55,6 +55,37 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc 
 	}
 	first.call = c.pipelines.Start(ctx, address, args, pipeline.Options{Timeout: timeout, SlowAt: now.Add(wait), Scratch: rpc.scratch})
 	return first
+}
+
+// awaitPipelined waits briefly for the first attempt, if it is on a pipeline. If that does not end the
+// call, the retry loop takes over.
+func (c *Conn) awaitPipelined(rpc *call) (ended bool, err error) {
+	if rpc.first.call == nil {
+		return false, nil
+	}
+	if c.succeedsQuickly(rpc) {
+		return true, nil
+	}
+	if result := rpc.first.call.NotPlaced(); result != nil {
+		return true, c.endNotPlaced(rpc, result)
+	}
+	return false, nil
+}
+
+// endNotPlaced ends a lookup with the error that the retry loop would return. That result is common,
+// and the loop would cost several times as much as the lookup.
+func (c *Conn) endNotPlaced(rpc *call, result *apiv1.Error) error {
+	if c.mayHedge(rpc.method, rpc.args) {
+		c.hedgeBudget.countLookup()
+	}
+	c.cluster.Servers.ObserveLookup(rpc.first.call.Server(), 0)
+	rpc.first.call.Release()
+
+	const reason = apiv1.ReasonNotPlaced
+	return &Error{
+		Reason: reason, Message: result.Message, Metadata: result.Metadata, Attempts: 1, LastReason: reason,
+		err: apiv1.Status(reason, result.Message, result.Metadata, 0).Err(),
+	}
 }
 
 // succeedsQuickly waits briefly for a pipelined call. If the call succeeds, it fills in reply.

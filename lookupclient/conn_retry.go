@@ -95,7 +95,7 @@ func (c *Conn) defaultTimeout(args any) time.Duration {
 	return c.config.Timeout
 }
 
-func (c *Conn) call(ctx context.Context, rpc *call) (err error) {
+func (c *Conn) call(ctx context.Context, rpc *call) error {
 	begin := time.Now()
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -118,7 +118,8 @@ func (c *Conn) call(ctx context.Context, rpc *call) (err error) {
 	if retry != nil && retry.RequestId == "" { // a pipeline derives it from that of the call's group
 		retry.RequestId = ulid.Make().String()
 	}
-	if rpc.first.call == nil || !c.succeedsQuickly(rpc) {
+	ended, err := c.awaitPipelined(rpc)
+	if !ended {
 		attempts, err = c.callWithRetries(ctx, deadline, rpc)
 	}
 	if err == nil { // the server that was called may itself be too old to check this

@@ -133,7 +133,18 @@ func (c *Call) Poll(response any) bool {
 	return c.finished && c.copyResponse(response)
 }
 
-// Release lets the pool reuse a call for which Poll has returned true.
+// NotPlaced returns the result of a lookup for which Poll has got NOT_PLACED, and otherwise nil.
+func (c *Call) NotPlaced() *apiv1.Error {
+	if _, isLookup := c.request.(*apiv1.LookupRequest); !isLookup || !c.finished {
+		return nil
+	}
+	if e := c.result().GetError(); e.GetReason() == string(apiv1.ReasonNotPlaced) {
+		return e
+	}
+	return nil
+}
+
+// Release lets the pool reuse a call for which Poll has returned true, or NotPlaced a result.
 func (c *Call) Release() {
 	c.request, c.scratch, c.ctx, c.finished, c.outcome = nil, nil, nil, false, outcome{}
 	c.pool.idle.Put(c)

@@ -49,6 +49,10 @@ func (h pipelineHandler) Handle(ctx context.Context, request any) (any, error) {
 }
 
 func (h pipelineHandler) HandleBatch(ctx context.Context, b *pipeline.Batch) {
+	if b.Method == apiv1.Placements_Lookup_FullMethodName {
+		h.server.lookUpBatch(ctx, b)
+		return
+	}
 	t, err := h.server.RequireLeader()
 	switch {
 	case err != nil:

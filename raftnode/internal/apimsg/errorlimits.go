@@ -71,7 +71,12 @@ func ItemError(err error) *apiv1.Error {
 	if retry > 0 {
 		e.RetryAfter = durationpb.New(retry)
 	}
-	shrink(status.Convert(err).Message(), metadata, func(message string, metadata map[string]string) bool {
+	return fitItem(e, status.Convert(err).Message(), metadata)
+}
+
+// fitItem gives e as much of a message and its metadata as fits, and returns e.
+func fitItem(e *apiv1.Error, message string, metadata map[string]string) *apiv1.Error {
+	shrink(message, metadata, func(message string, metadata map[string]string) bool {
 		e.Message, e.Metadata = message, metadata
 		return proto.Size(e) <= itemErrorBytesMax
 	})

@@ -100,8 +100,15 @@ func MemberUnknown(name string) error {
 
 // NotPlaced returns NOT_PLACED.
 func NotPlaced(id placement.Identity) error {
-	return Errorf(apiv1.ReasonNotPlaced, IdentityData(id), "%v is not placed", id)
+	return Errorf(apiv1.ReasonNotPlaced, IdentityData(id), "%s", notPlacedMessage(id))
 }
+
+// NotPlacedItem returns the [ItemError] of [NotPlaced], without the cost of a status in between.
+func NotPlacedItem(id placement.Identity) *apiv1.Error {
+	return fitItem(&apiv1.Error{Reason: string(apiv1.ReasonNotPlaced)}, notPlacedMessage(id), IdentityData(id))
+}
+
+func notPlacedMessage(id placement.Identity) string { return id.String() + " is not placed" }
 
 // EpochMismatch returns EPOCH_MISMATCH, with the placement in r.
 func EpochMismatch(id placement.Identity, r *fsm.Result) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -16,9 +17,9 @@ import (
 // first call. A batch is proposed within the shortest of them.
 const budgetSpread = 32
 
-// Batch is the first attempts of several writes of one method, which one goroutine serves. That
+// Batch is the first attempts of several calls of one method, which one goroutine serves. That
 // goroutine must end each call with exactly one of the methods that take a call, and must call Flush
-// after the last success.
+// after the last result.
 type Batch struct {
 	Method string
 	Calls  []*Call
@@ -31,6 +32,8 @@ type Batch struct {
 	results   *apiv1.ResultBatch
 	settled   apimsg.SettledResults
 	flushed   int
+
+	notPlaced []*Call // lookups whose errors are not sent yet
 }
 
 // addToBatch adds c to the batch with its method and about its budget, or to a new one.
@@ -79,12 +82,15 @@ func (b *Batch) succeed(c *Call) *apiv1.ResultBatch {
 	return b.results
 }
 
-// Settled ends a Place call with its settled placement.
+// Settled ends a Place or Lookup call with its settled placement.
 func (b *Batch) Settled(c *Call, e placement.Entry, owner *placement.Member, created bool) {
 	m := b.succeed(c)
 	b.settled.Add(c.Message.Id, e, owner, created)
 	m.Settled = b.settled.Message
 }
+
+// NotPlaced ends a Lookup call whose identity is absent.
+func (b *Batch) NotPlaced(c *Call) { b.notPlaced = append(b.notPlaced, c) }
 
 // Granted ends an AcquireLock call that holds its lock. ttl is that of its session.
 func (b *Batch) Granted(c *Call, token placement.Epoch, ttl time.Duration) {
@@ -111,8 +117,26 @@ func (b *Batch) Released(c *Call) {
 	}
 }
 
-// Flush sends the successes since the previous Flush, which hold as of v.
+// Flush sends the results since the previous Flush, which hold as of v.
 func (b *Batch) Flush(v *snapshot.View) {
+	b.flushSuccesses(v)
+	b.flushNotPlaced()
+}
+
+func (b *Batch) flushNotPlaced() {
+	if len(b.notPlaced) == 0 {
+		return
+	}
+	results := make([]*apiv1.CallResult, len(b.notPlaced))
+	for i, c := range b.notPlaced {
+		results[i] = &apiv1.CallResult{Id: c.Message.Id, Code: uint32(codes.NotFound), Error: apimsg.NotPlacedItem(c.Identity())}
+	}
+	example := apimsg.NotPlaced(b.notPlaced[0].Identity()) // the metrics need only its reason
+	b.stream.respond(&apiv1.ResultBatch{Results: results}, example, b.notPlaced...)
+	b.notPlaced = nil
+}
+
+func (b *Batch) flushSuccesses(v *snapshot.View) {
 	if b.results == nil {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/berth/berth/internal/callgroup"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/forward"
 	"github.com/berth/berth/raftnode/internal/serving"
@@ -47,15 +48,29 @@ func (c *Call) cancelLocked() {
 	}
 }
 
+// Identity returns the identity of a lookup.
+func (c *Call) Identity() placement.Identity {
+	return placement.Identity{Kind: c.Message.Lookup.Kind, Key: c.Message.Lookup.Key}
+}
+
 // budget returns how long the server works on a call that has a timeout.
 func (c *Call) budget() time.Duration { return serving.BudgetWithin(c.timeout, serving.BudgetMargin) }
 
-// batchable reports whether the call is a first attempt of a write that usually takes one command,
-// and needs nothing filled in by the server.
+// LookedUp reports whether the call's identity was not settled under the read lease.
+func (c *Call) LookedUp() bool { return c.lookedUp }
+
+// batchable reports whether the call is a lookup that needs only a read index, or a first attempt of
+// a write that usually takes one command and needs nothing filled in by the server.
 func (c *Call) batchable() bool {
+	if c.span != nil || c.timeout == 0 {
+		return false
+	}
 	var retry *apiv1.Retry
 	var plain bool
 	switch r := c.request.(type) {
+	case *apiv1.LookupRequest:
+		// A lookup that found no lease tries again on its own, which also counts that miss.
+		return isPlainLookup(r) && (c.lookedUp || r.Level == apiv1.Level_LEADER)
 	case *apiv1.PlaceRequest:
 		retry, plain = r.Retry, !r.Keep && r.CreatedEpoch == 0 && (c.lookedUp || !apimsg.LooksUpFirst(r))
 	case *apiv1.AcquireLockRequest:
@@ -63,7 +78,7 @@ func (c *Call) batchable() bool {
 	case *apiv1.ReleaseLockRequest:
 		retry, plain = r.Retry, !r.Close
 	}
-	return plain && c.span == nil && c.timeout != 0 && retry.GetRequestId() != "" && retry.KnownIndex != 0 && !retry.Again
+	return plain && retry.GetRequestId() != "" && retry.KnownIndex != 0 && !retry.Again
 }
 
 // resultOf returns the message for a call's response or error.

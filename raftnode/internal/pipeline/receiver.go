@@ -161,9 +161,15 @@ func (r *receiver) refuse(c *apiv1.Call) bool {
 // mayUseLease reports whether a read lease can serve a call if its identity is settled.
 func mayUseLease(c *apiv1.Call) bool {
 	if r := c.Lookup; r != nil {
-		return (r.Level == apiv1.Level_UNSPECIFIED || r.Level == apiv1.Level_LEASED) && !r.Explain && r.MinIndex == 0 && r.MaxStaleness == nil
+		leased := r.Level == apiv1.Level_UNSPECIFIED || r.Level == apiv1.Level_LEASED
+		return leased && isPlainLookup(r)
 	}
 	return apimsg.LooksUpFirst(c.Place)
+}
+
+// isPlainLookup reports whether a lookup has no option besides its level.
+func isPlainLookup(r *apiv1.LookupRequest) bool {
+	return !r.Explain && r.MinIndex == 0 && r.MaxStaleness == nil
 }
 
 // serveLeased responds to the reads that the read lease covers, and adds the others to rest.

@@ -4,8 +4,9 @@
 // A call takes one of three paths:
 //   - A lookup that the read lease covers is served by the goroutine that reads the stream.
 //   - Writes of one method that arrive together with similar deadlines form a [Batch]. One goroutine
-//     proposes them together, and responds to each as soon as it is complete.
-//   - Any other call, and any write that needs more than the common steps, gets its own goroutine and
+//     proposes them together, and responds to each as soon as it is complete. So do lookups that need
+//     the leader's confirmation, which they share.
+//   - Any other call, and any call that needs more than the common steps, gets its own goroutine and
 //     runs like a unary call.
 //
 // Calls need the same roles and pass the same admission control as unary calls, and count under their
