@@ -106,6 +106,7 @@ func (n *Node) listen() error {
 	reflection.Register(s.public)
 	s.peer = grpc.NewServer(append(n.tracing.serverOptions(relayed.Unary, n.guard.UnaryForwarded, n.api.UnaryPeer), grpc.ChainStreamInterceptor(relayed.Stream),
 		grpc.ForceServerCodecV2(requestlimit.Codec()), grpc.MaxRecvMsgSize(requestlimit.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
+		grpc.StaticStreamWindowSize(peer.StreamWindow), grpc.StaticConnWindowSize(peer.RequestWindow),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: peer.KeepaliveTime / 2}),
 	)...)
 	n.api.Register(s.peer)
