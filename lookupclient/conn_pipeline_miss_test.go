@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 )
@@ -121,5 +122,39 @@ func TestLookup_FollowerSeesANewPlacementAtOnce(t *testing.T) {
 				t.Errorf("%v: the lookup took %v, want at most 5ms", cart(n), took)
 			}
 		}
+	})
+}
+
+// If a batch gets no read index, each of its lookups continues like a unary call.
+func TestPipeline_MissOutlastsAPartition(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, w *world, _ *lookupclient.Client, _ *traffic) {
+		follower := w.c.Others(w.c.Leader(nil))[0]
+		c := w.clientWith("reader", func(c *lookupclient.Config) {
+			c.Servers, c.ServersOnly, c.Attempts = []string{follower.Node.GRPCAddr()}, true, 1
+		})
+		for range 20 { // until it has a pipeline
+			lookup(t, c, cart(1))
+			time.Sleep(10 * time.Millisecond)
+		}
+		miss := func(timeout time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			_, err := c.Lookup(ctx, cart(500))
+			return err
+		}
+
+		follower.Isolate(true)
+		var long sync.WaitGroup
+		long.Go(func() {
+			if err := miss(20 * time.Second); !errors.Is(err, lookupclient.ErrNotPlaced) {
+				t.Errorf("a lookup that outlasts the partition: got %v, want NOT_PLACED", err)
+			}
+		})
+		if e, _ := errors.AsType[*lookupclient.Error](miss(time.Second)); e == nil || e.Reason != apiv1.ReasonNoQuorum {
+			t.Errorf("a lookup that does not: got %v, want NO_QUORUM", e)
+		}
+		time.Sleep(3 * time.Second)
+		follower.Isolate(false)
+		long.Wait()
 	})
 }

@@ -15,7 +15,7 @@ import (
 // There is one lookup and one probe, whose reports go to the real [termprobe.Tally].
 
 const (
-	probeServersMax = 4
+	probeServersMax = 5
 	probeLogMax     = 4
 )
 
@@ -25,7 +25,7 @@ type serverSet uint8
 func only(i int) serverSet           { return 1 << i }
 func (s serverSet) has(i int) bool   { return s&only(i) != 0 }
 func (s serverSet) size() int        { return bits.OnesCount8(uint8(s)) }
-func serverName(i int) (name string) { return "0123"[i : i+1] }
+func serverName(i int) (name string) { return "01234"[i : i+1] }
 
 func (s serverSet) isMajorityOf(voters serverSet) bool { return 2*(s&voters).size() > voters.size() }
 
@@ -71,8 +71,8 @@ type probeState struct {
 	lostDisk  bool
 
 	arrived  bool
-	required uint8     // committed, when the lookup arrived
-	reported serverSet // the servers that have reported the term of the probe
+	required uint8                  // committed, when the lookup arrived
+	reports  [probeServersMax]uint8 // the terms that servers have reported
 	began    bool
 	index    uint8
 	voters   serverSet
@@ -211,8 +211,8 @@ func (m *probeModel) commit(s *probeState, leader int) bool {
 	for index := l.commit + 1; index <= l.length; index++ {
 		var acks serverSet
 		for j := range m.servers {
-			f := &s.servers[j]
-			if f.term == l.term && !f.abstains && f.log[index-1].term == l.term {
+			f := &s.servers[j] // it may have left the term since it acknowledged the entry
+			if !f.abstains && f.log[index-1].term == l.term {
 				acks |= only(j)
 			}
 		}
@@ -262,7 +262,7 @@ func (m *probeModel) addProbe() {
 		if m.disabled == "P2 voters" {
 			s.voters = m.voters
 		}
-		s.reported |= only(m.prober)
+		s.reports[m.prober] = term
 		return true
 	}, "the probe begins")
 
@@ -271,9 +271,14 @@ func (m *probeModel) addProbe() {
 			v := &s.servers[i]
 			tooEarly := !s.arrived && m.disabled != "P1 report"
 			silent := v.abstains && m.disabled != "P4 abstains"
-			counts := v.term == term || m.disabled == "P3 term"
-			s.reported |= only(i)
-			return i != m.prober && counts && !tooEarly && !silent
+			if i == m.prober || s.reports[i] != 0 || tooEarly || silent {
+				return false
+			}
+			s.reports[i] = v.term
+			if m.disabled == "P3 term" {
+				s.reports[i] = term
+			}
+			return true
 		}, "%d reports", i)
 	}
 
@@ -297,9 +302,9 @@ func (m *probeModel) confirmed(s *probeState, term uint8) bool {
 		if !s.voters.has(i) && m.disabled == "P3 voter" {
 			name = voters[1] // the report counts as if a voter had made it
 		}
-		if s.reported.has(i) {
-			tally.Add(termprobe.Report{Server: name, Term: uint64(term)})
-		}
+		report := termprobe.Report{Server: name, Term: uint64(s.reports[i])}
+		tally.Add(report)
+		tally.Add(report) // it must count once
 	}
 	return tally.Confirmed()
 }
@@ -336,6 +341,7 @@ var (
 		{servers: 3, voters: 0b111, terms: 2, log: 2, losesDisk: true},
 		{servers: 3, voters: 0b111, terms: 3, log: 2, prober: 1},
 		{servers: 4, voters: 0b111, terms: 2, log: 2, changes: 1},
+		{servers: 5, voters: 0b11111, terms: 2, log: 1},
 	}
 )
 

@@ -2,17 +2,18 @@ package api
 
 import (
 	"context"
-	"time"
 
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/pipeline"
+	"github.com/berth/berth/raftnode/internal/read"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
 // sharedReadTimeout is how long a batch of lookups waits for its view. A batch cannot end one
-// canceled call, so the calls then wait on their own.
-const sharedReadTimeout = 500 * time.Millisecond
+// canceled call, so the calls then wait on their own. They start again, so the timeout must cover a
+// slow confirmation.
+const sharedReadTimeout = read.RoundTimeout
 
 // lookUpBatch serves pipelined lookups from one view that the leader has confirmed. It handles only
 // the common results, settled and not placed. Any other lookup runs again like a unary call.

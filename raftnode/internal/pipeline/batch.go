@@ -123,6 +123,9 @@ func (b *Batch) Flush(v *snapshot.View) {
 	b.flushNotPlaced()
 }
 
+// errNotPlaced stands for the errors of a batch in the metrics, which need only the reason.
+var errNotPlaced = apimsg.Errorf(apiv1.ReasonNotPlaced, nil, "not placed")
+
 func (b *Batch) flushNotPlaced() {
 	if len(b.notPlaced) == 0 {
 		return
@@ -131,8 +134,7 @@ func (b *Batch) flushNotPlaced() {
 	for i, c := range b.notPlaced {
 		results[i] = &apiv1.CallResult{Id: c.Message.Id, Code: uint32(codes.NotFound), Error: apimsg.NotPlacedItem(c.Identity())}
 	}
-	example := apimsg.NotPlaced(b.notPlaced[0].Identity()) // the metrics need only its reason
-	b.stream.respond(&apiv1.ResultBatch{Results: results}, example, b.notPlaced...)
+	b.stream.respond(&apiv1.ResultBatch{Results: results}, errNotPlaced, b.notPlaced...)
 	b.notPlaced = nil
 }
 

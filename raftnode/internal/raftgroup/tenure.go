@@ -18,6 +18,7 @@ import (
 
 // Tenure is one uninterrupted period of this server's leadership, from its committed Start entry.
 // It may have ended without the server knowing, so every promise made in it must follow a [LeadershipCheck].
+// Only the result of a lookup may follow a term probe instead.
 type Tenure struct {
 	// Term is the tenure's Raft term, and Start is the log index of its Start entry.
 	Term, Start uint64

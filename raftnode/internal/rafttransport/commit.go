@@ -27,10 +27,11 @@ func (t *Transport) LearnCommit(ctx context.Context, c Commit) {
 	}
 }
 
-// deliverCommit runs on the goroutine that delivers requests, so the append passes the same filters as the leader's.
+// deliverCommit runs on the goroutine that delivers requests. The append does not count as a contact
+// with the leader, because it shows nothing about Raft's own connections.
 func (t *Transport) deliverCommit(c Commit) {
 	contact, current := t.Contact()
-	follows := current && contact.Term == c.Term
+	follows := current && contact.Term == c.Term && !t.contacts.ignores(c.Term)
 	receivesSnapshot := t.inbound.Load() != nil // Raft takes no request meanwhile
 	if !follows || receivesSnapshot {
 		return

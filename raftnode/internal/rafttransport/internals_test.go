@@ -80,6 +80,9 @@ func (o *observedRaft) record(key string, value any) error {
 		if !strings.Contains(string(debug.Stack()), "raft.(*Raft).run(") {
 			o.t.Errorf("%s: not written by Raft's main goroutine", write)
 		}
+		if key == "LastVoteTerm" && value != r.CurrentTerm() {
+			o.t.Errorf("%s: CurrentTerm still returns %d", write, r.CurrentTerm())
+		}
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -41,25 +41,27 @@ func (p *Poller) Confirm(ctx context.Context, t *Tally) bool {
 	if !ok {
 		return false
 	}
-	confirmers := p.poll(ctx, t, first, rest)
+	x := &poll{poller: p, tally: t, rest: rest}
+	x.run(ctx, first)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case t.Confirmed():
-		p.quickest = confirmers
+		p.quickest = x.confirmers
 	case ctx.Err() == nil: // a caller that gave up says nothing about the voters
 		p.pausedUntil = time.Now().Add(pauseAfterFailure)
 	}
 	return t.Confirmed()
 }
 
-// plan divides the voters that t lacks into those to ask first and the rest. It returns false during a pause.
+// plan divides the voters that t lacks into those to ask first and the rest. It returns false
+// during a pause, and if they are too few.
 func (p *Poller) plan(t *Tally) (first, rest []string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if now.Before(p.pausedUntil) {
+	if now.Before(p.pausedUntil) || len(t.unconfirmed) < t.missing {
 		return nil, nil, false
 	}
 	for _, name := range t.unconfirmed {
@@ -74,44 +76,4 @@ func (p *Poller) plan(t *Tally) (first, rest []string, ok bool) {
 		return append(first, rest...), nil, true
 	}
 	return first, rest, true
-}
-
-// poll asks the servers in first, and those in rest once one of them has failed or is late.
-// It adds their reports to t, and returns the servers that counted.
-func (p *Poller) poll(ctx context.Context, t *Tally, first, rest []string) (confirmers []string) {
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
-	defer cancel()
-
-	reports := make(chan Report, len(first)+len(rest))
-	inFlight := 0
-	ask := func(servers []string) {
-		for _, name := range servers {
-			inFlight++
-			calls.Go(func() { reports <- Report{Server: name, Term: p.Term(ctx, name)} })
-		}
-	}
-	askRest := func() {
-		ask(rest)
-		rest = nil
-	}
-
-	ask(first)
-	late := time.NewTimer(p.Stagger)
-	defer late.Stop()
-	for !t.Confirmed() && inFlight >= t.missing {
-		select {
-		case r := <-reports:
-			inFlight--
-			if t.Add(r) {
-				confirmers = append(confirmers, r.Server)
-			} else {
-				askRest()
-			}
-		case <-late.C:
-			askRest()
-		}
-	}
-	return confirmers
 }
