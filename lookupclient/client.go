@@ -112,8 +112,8 @@ type Placement struct {
 	Cached bool
 	// LastKnown indicates that [Client.Reach] tries this placement because the cluster did not respond.
 	LastKnown bool
-
-	routedOwner
+	// Incarnation tells Member from earlier and later members of the same name.
+	Incarnation placement.Incarnation
 }
 
 func placementOf(p *apiv1.Placement, r *apiv1.Read) Placement {
@@ -121,7 +121,7 @@ func placementOf(p *apiv1.Placement, r *apiv1.Read) Placement {
 		Identity: placement.Identity{Kind: p.GetKind(), Key: p.GetKey()}, Phase: placement.Phase(p.GetPhase() - apiv1.Placement_ABSENT),
 		Member: placement.MemberID(p.GetMember()), Address: p.GetAddress(), Epoch: placement.Epoch(p.GetEpoch()), Draining: p.GetDraining(),
 		Index: r.GetIndex(), ServedBy: r.GetServedBy(), Level: levelOf(r), Age: ageOf(r),
-		routedOwner: routing.NewOwner(placement.Incarnation(p.GetIncarnation())),
+		Incarnation: placement.Incarnation(p.GetIncarnation()),
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/cache"
-	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
 
@@ -120,7 +119,7 @@ func (r *lookupCache) get(id placement.Identity) (Placement, bool) {
 func cachedPlacement(e cache.Entry) Placement {
 	return Placement{
 		Identity: e.Identity, Phase: placement.Settled, Member: e.Member, Address: e.Address, Epoch: e.Epoch, Draining: e.Draining, Index: e.Index,
-		routedOwner: routing.NewOwner(e.Incarnation),
+		Incarnation: e.Incarnation,
 	}.asCached()
 }
 
@@ -132,7 +131,7 @@ func (r *lookupCache) put(p Placement) {
 	}
 	e := cache.Entry{
 		Identity: p.Identity, Epoch: p.Epoch, Index: p.Index,
-		Member: p.Member, Incarnation: routing.IncarnationOf(p), Address: p.Address, Draining: p.Draining,
+		Member: p.Member, Incarnation: p.Incarnation, Address: p.Address, Draining: p.Draining,
 	}
 	if mayHaveEnded := r.entries.Put(e); mayHaveEnded {
 		r.unwatched.Put(e)

@@ -14,9 +14,6 @@ func init() {
 	routing.OwnersOf = func(client any) *routing.Owners { return client.(*Client).owners }
 }
 
-// routedOwner is embedded in Placement. The alias keeps that field unexported.
-type routedOwner = routing.Owner
-
 // ownerChecker implements [routing.Cluster] for the routers that use a client.
 type ownerChecker struct{ client *Client }
 

@@ -71,7 +71,7 @@ func (c ownerConn) reach(ctx context.Context, try func(ctx context.Context, a *a
 		a := &attempt{router: c.router, owners: route.OwnersOf(c.router.client), conn: conn}
 		a.target = route.Target{
 			Identity: c.id, Epoch: p.Epoch, LastKnown: p.LastKnown,
-			Member: p.Member, Incarnation: route.IncarnationOf(p), Address: p.Address,
+			Member: p.Member, Incarnation: p.Incarnation, Address: p.Address,
 		}
 		a.header, a.id = a.buffer.Encode(ctx, c.id, p.Epoch, hops)
 		result = try(ctx, a)

@@ -58,7 +58,7 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	a := &attempt{owners: route.OwnersOf(r.Client), transport: r.Transport, url: *req.URL}
 	a.target = route.Target{
 		Identity: p.Identity, Epoch: p.Epoch, LastKnown: p.LastKnown,
-		Member: p.Member, Incarnation: route.IncarnationOf(p), Address: p.Address,
+		Member: p.Member, Incarnation: p.Incarnation, Address: p.Address,
 	}
 	a.wait.Target, a.wait.Call = &a.target, a
 	a.conn = route.ConnOf(p.Address, nil)

@@ -18,19 +18,6 @@ type Target struct {
 	LastKnown bool
 }
 
-// Owner is the part of a lookupclient.Placement that only the routers can read.
-type Owner struct{ incarnation placement.Incarnation }
-
-// NewOwner returns the Owner of a placement on inc.
-func NewOwner(inc placement.Incarnation) Owner { return Owner{inc} }
-
-func (o Owner) owner() Owner { return o }
-
-// IncarnationOf returns the incarnation that owns p, which is a lookupclient.Placement.
-func IncarnationOf[P interface{ owner() Owner }](p P) placement.Incarnation {
-	return p.owner().incarnation
-}
-
 // Cluster is what the routers need to know about owners, beyond resolving them.
 type Cluster interface {
 	// Ended returns those of the targets whose placement has certainly ended.
