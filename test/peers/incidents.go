@@ -39,7 +39,7 @@ func (s setup) lanes() int {
 }
 
 var incidents = []incident{
-	{"A deployment of all copies", 0, (*app).deploy},
+	{"A deployment of all instances", 0, (*app).deploy},
 	{"A lost machine", 1, (*app).loseMachine},
 	{"A dead leader", 0, (*app).killLeader},
 	{"A move just after a follower's death", 0, (*app).moveWithoutFollower},

@@ -59,7 +59,7 @@ applies again after all its members were down at the same time.`
   berth kind set cart --require none --member-capacity 0 --confirm-within 0s`
 	set.Flags().StringVar(&req.Strategy, "strategy", "", "strategy for choosing the owner: "+strings.Join(placement.StrategyNames(), ", "))
 	cli.SetEnum(set.Flags(), "strategy", placement.StrategyNames()...)
-	set.Flags().Uint32Var(&req.Attempts, "attempts", 0, "number of candidates to try before a placement fails, 1 to 16")
+	set.Flags().Uint32Var(&req.Attempts, "attempts", 0, "number of candidate members to try before a placement fails, 1 to 16")
 	flags.addTo(set)
 	state.AddTo(list)
 	a.AddClientFlags(list, set)

@@ -14,7 +14,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-var errNotPlaced = errors.New("the service handled the request, but its new key could not be placed on that copy")
+var errNotPlaced = errors.New("the service handled the request, but its new key could not be placed on that instance")
 
 // creator places the keys that the service generates on this agent, and keeps them there.
 type creator struct {
@@ -132,11 +132,11 @@ func (c *creator) place(ctx context.Context, member *lookupclient.Member, id pla
 		c.prepared.Delete(id.Kind) // an operator may have changed the strategy
 		return fmt.Errorf("the cluster chose %s; this agent may be full, slow or excluded by the kind's settings", p.Member)
 	}
-	return fmt.Errorf("%s already owns the key; the service must generate keys that are unique among all copies", p.Member)
+	return fmt.Errorf("%s already owns the key; the service must generate keys that are unique among all instances", p.Member)
 }
 
 // pin subscribes to the activation of p, which exempts it from --idle-timeout until the agent stops.
-// After an idle release, the next request could go to a copy that does not know the key.
+// After an idle release, the next request could go to an instance that does not know the key.
 func (c *creator) pin(member *lookupclient.Member, p lookupclient.Placement, from *routes.Creation, resp *http.Response) error {
 	result := make(chan error, 2)
 	go func() {

@@ -30,7 +30,7 @@ const (
 	copiesMax = 8
 )
 
-var errNoCopy = errors.New("no copy of the service can take the request")
+var errNoInstance = errors.New("no instance of the service can take the request")
 
 func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to routes.Target) {
 	attempt, forwarded := strings.CutPrefix(req.Header.Get(headerRoute), anyCopyPrefix)
@@ -103,7 +103,7 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 			break
 		}
 	}
-	return nil, errNoCopy
+	return nil, errNoInstance
 }
 
 // forward sends req to a member. The extra time for a long body lasts only while that member is live.

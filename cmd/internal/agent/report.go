@@ -136,8 +136,8 @@ func (r *reporter) routingError(w http.ResponseWriter, req *http.Request, err er
 	text := "the request was not handled"
 	if errors.Is(err, httproute.ErrOutcomeUnknown) {
 		text = "the owner did not respond, and may have handled the request"
-	} else if errors.Is(err, errNoCopy) {
-		text = errNoCopy.Error()
+	} else if errors.Is(err, errNoInstance) {
+		text = errNoInstance.Error()
 	} else if e, ok := errors.AsType[*lookupclient.Error](err); ok {
 		text += ": " + string(e.Reason)
 		if e.RetryAfter > 0 {

@@ -46,8 +46,8 @@ func Agent(a *cli.App) *cobra.Command {
 		}
 		return cli.LocateInConfigFile(c.Flags(), err)
 	})
-	c.Long = `Run a service in any language, and send all requests for one key to one copy of it. Every agent
-accepts every request, and forwards it to the key's owner. Without a command, it is only a gateway.
+	c.Long = `Run a service in any language, and send all requests for one key to one instance of it. Every
+agent accepts every request, and forwards it to the key's owner. Without a command, it is only a gateway.
 
 A route matches a path and everything below it, and says where the key is:
 
@@ -105,7 +105,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	cli.AddConfigFlag(f)
 	f.StringVar((*string)(&c.Member.Name), "name", "", "member name, unique among the agents (required with a command)")
 	f.StringSliceVar(&c.Routes, "route", nil, "KIND=PATTERN: which requests have a key, and where it is; repeatable (required)")
-	f.StringSliceVar(&c.Pass, "pass", nil, "path prefix whose requests need no key, and go to this agent's service or else to any ready copy; repeatable")
+	f.StringSliceVar(&c.Pass, "pass", nil, "path prefix whose requests need no key, and go to this agent's service or else to any ready instance; repeatable")
 	f.StringSliceVar(&c.Create, "create", nil, "'KIND=[METHOD] PATH SOURCE': a request whose response has a key that the service generated; repeatable")
 	f.StringSliceVar(&c.Release, "release", nil, "'METHOD PATH': a request that releases its key if the response has status 2xx; repeatable")
 	f.DurationVar(&c.CreatedIdleTimeout, "created-idle-timeout", 0, "replaces --idle-timeout for the keys of --create (0: never)")
@@ -131,7 +131,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.HookTimeout, "hook-timeout", 10*time.Second, "timeout of the activate, start and alarm hooks")
 	f.DurationVar(&c.ResponseTimeout, "response-timeout", 30*time.Second, "time for the service to send a response's headers")
 	f.DurationVar(&c.IdleTimeout, "idle-timeout", 10*time.Minute, "release a key that has had no request or open connection for this long (0: never)")
-	f.DurationVar(&c.StopTimeout, "stop-timeout", agent.StopTimeoutDefault, "time for each step of a stop: running requests, the deactivate hook, and the service's exit; from 10s up, requests and the exit may use more of --leave-timeout")
+	f.DurationVar(&c.StopTimeout, "stop-timeout", agent.StopTimeoutDefault, "time for each step of a shutdown: running requests, the deactivate hook, and the service's exit; from 10s up, requests and the exit may use more of --leave-timeout")
 	f.DurationVar(&c.Member.Linger, "linger", 0, "after SIGTERM, take no new keys, and wait this long for keys to become idle and connections to close; a second SIGTERM ends the wait")
 	f.DurationVar(&c.LeaveTimeout, "leave-timeout", agent.LeaveTimeoutDefault, "time to release all keys after SIGTERM and --linger, within which the save begins; unless it is set, it grows with --stop-timeout and --shutdown-delay")
 	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second, "keep forwarding requests for this long after a shutdown has released the keys, until load balancers and other agents have noticed")
@@ -139,7 +139,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", 0, "send a GET to the next owner if it has no response this long after its key began to stop, and other requests wait (0: let it run)")
 	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations, "maximum concurrent activate hooks of a kind, and deactivate hooks")
 	f.StringVar(&c.RunDir, "run-dir", "", "directory of this container alone that outlasts its restart, so that the next agent frees the keys of a killed one; needs PID 1 (default: none)")
-	f.BoolVar(&g.check, "check", false, "validate the settings, the TLS files and the command, print the time limits of a stop, and exit without starting")
+	f.BoolVar(&g.check, "check", false, "validate the settings, the TLS files and the command, print the time limits of a shutdown, and exit without starting")
 	cli.IgnoreEnvironment(f, "check")
 	addOTLPFlag(f, &g.otlp)
 	f.StringVar(&g.level, "log-level", "info", "trace, debug, info, warn or error")
