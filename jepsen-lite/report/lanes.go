@@ -158,7 +158,7 @@ const holderColors = 10
 // holdGroup returns one row of holds for each name that of returns. Rows with overlaps come first.
 // If there are too many rows, it keeps those with the most overlaps and owner changes.
 func holdGroup(h *history.History, title string, of func(*history.Hold) string) group {
-	g := group{Title: title, Legend: "each bar is a time in which its holder verified its hold"}
+	g := group{Title: title, Legend: "each bar is a time in which its holder verified its hold; some verify only around requests"}
 	by := map[string][]*history.Hold{}
 	members := map[string]bool{}
 	for i := range h.Holds {

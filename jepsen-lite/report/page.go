@@ -169,7 +169,7 @@ func (p *view) setVerdict(h *history.History, r *check.Results) {
 		p.Sentence = fmt.Sprintf("%s found a violation.", plural(broken, "checker"))
 	}
 	if r.Valid == check.True && r.Faults.Injected > 0 {
-		p.Sentence = fmt.Sprintf("%s operations on %s, with %s.", humanize.Comma(int64(r.Ops)), plural(len(h.Run.Servers), "server"), r.Faults)
+		p.Sentence = fmt.Sprintf("%s operations on %s, with %s. An operation may fail or time out during a fault; that is no violation.", humanize.Comma(int64(r.Ops)), plural(len(h.Run.Servers), "server"), r.Faults)
 	}
 }
 
@@ -218,7 +218,7 @@ func (p *view) addFacts(h *history.History, r *check.Results) {
 		}
 	}
 	tile("terms", fmt.Sprint(len(terms)), "")
-	tile("longest gap", axisLabel(longestGap(h)), "")
+	tile("longest gap between ok results", axisLabel(longestGap(h)), "")
 	if all, byFollowers := countLookups(h); all > 0 {
 		tile("follower reads", fmt.Sprintf("%.0f %%", float64(byFollowers)/float64(all)*100), "")
 	}
