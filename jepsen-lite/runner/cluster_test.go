@@ -77,7 +77,7 @@ func TestCluster_MemberGetsCurrentServers(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
-	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
+	k := &cluster{config: &Config{Note: t.Logf}, rec: rec, hosts: &hosts{}}
 	log := filepath.Join(t.TempDir(), "stdout.log")
 	w := &worker{kind: "member", Process: &procs.Process{Config: procs.Config{Name: "m1", Args: []string{"echo", "--servers", "first:1", "--kinds", "room"}, Log: log, Site: site}}}
 	w.expectExit()
