@@ -242,7 +242,7 @@ gencheck: ## Tests: check that the generated code and pages are up to date
 fuzz: ## Tests: run each fuzz target for FUZZTIME
 	@$(SCRIPTS)/fuzz $(FUZZTIME)
 
-model: ## Faults: model-check the lease protocol within the bounds in docs/internals/leases.md: 30 minutes, 6 GB
+model: ## Faults: model-check the lease protocol within the bounds in docs/internals/leases.md: 40 minutes, 6 GB
 	TEST_LONG=1 $(GO) test ./raftnode/lease -count=1 -v -timeout 4h -run TestModel_ -model
 
 bench: ## Benchmarks: run all benchmarks

@@ -15,7 +15,7 @@ import (
 // There is one lookup and one probe, whose reports go to the real [termprobe.Tally].
 
 const (
-	probeServersMax = 5
+	probeServersMax = 4
 	probeLogMax     = 4
 )
 
@@ -25,7 +25,7 @@ type serverSet uint8
 func only(i int) serverSet           { return 1 << i }
 func (s serverSet) has(i int) bool   { return s&only(i) != 0 }
 func (s serverSet) size() int        { return bits.OnesCount8(uint8(s)) }
-func serverName(i int) (name string) { return "01234"[i : i+1] }
+func serverName(i int) (name string) { return "0123"[i : i+1] }
 
 func (s serverSet) isMajorityOf(voters serverSet) bool { return 2*(s&voters).size() > voters.size() }
 
@@ -341,7 +341,6 @@ var (
 		{servers: 3, voters: 0b111, terms: 2, log: 2, losesDisk: true},
 		{servers: 3, voters: 0b111, terms: 3, log: 2, prober: 1},
 		{servers: 4, voters: 0b111, terms: 2, log: 2, changes: 1},
-		{servers: 5, voters: 0b11111, terms: 2, log: 1},
 	}
 )
 

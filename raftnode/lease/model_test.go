@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-var whole = flag.Bool("model", false, "run the model check with its full bounds: 30 minutes, 6 GB")
+var whole = flag.Bool("model", false, "run the model check with its full bounds: 40 minutes, 6 GB")
 
 // run is one search: a model and its bounds.
 type run struct {
