@@ -74,6 +74,7 @@ func (t *Transport) filterAndDeliver(rpc raft.RPC) {
 			t.deliverHeartbeat(rpc, req)
 			return
 		}
+		t.commits.pass(req)
 		if t.config.OnAppend != nil {
 			t.config.OnAppend(req)
 		}

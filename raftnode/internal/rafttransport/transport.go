@@ -78,6 +78,7 @@ type Transport struct {
 	consumer     chan raft.RPC
 	exclusive    chan func() // run between two incoming requests
 	contacts     contactTracker
+	commits      commitNews
 	heartbeats   *raft.NetworkTransport // sends only heartbeats
 	raft         *atomic.Pointer[raft.Raft]
 	logs         raft.LogStore // as Raft sees it
