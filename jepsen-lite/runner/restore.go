@@ -157,6 +157,9 @@ func differences(old, v *snapshot.View) (settled int, differs []string) {
 		}
 	}
 	for m := range old.Members() {
+		if !m.State.Alive() {
+			continue // it disappears when the barrier passes its end
+		}
 		if now := v.Incarnation(m.Incarnation); now == nil || now.ID != m.ID {
 			record("member %s (incarnation %d) is missing", m.ID, m.Incarnation)
 		}

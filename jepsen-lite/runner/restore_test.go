@@ -32,3 +32,18 @@ func TestDifferences_KindsAndBlocks(t *testing.T) {
 		}
 	}
 }
+
+// A snapshot lists an incarnation that has ended until the barrier passes its end. The new cluster
+// may do that before it is compared.
+func TestDifferences_OnlyLiveMembersMustSurvive(t *testing.T) {
+	old := snapshot.NewEditor(snapshot.Empty())
+	old.SetCluster(snapshot.Cluster{ID: "old"})
+	old.Join(&placement.Member{ID: "alive", Incarnation: 1, State: placement.MemberLive})
+	old.Join(&placement.Member{ID: "ended", Incarnation: 2, State: placement.MemberLive})
+	old.End(2, placement.MemberExpired)
+
+	_, differs := differences(old.Publish(), snapshot.Empty())
+	if len(differs) != 1 || !strings.Contains(differs[0], "alive") {
+		t.Errorf("differences = %q, want only the member alive", differs)
+	}
+}
