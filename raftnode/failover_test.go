@@ -204,6 +204,11 @@ func TestFailover_EquallySlowDisksKeepLeader(t *testing.T) {
 func TestFailover_SilentLeader(t *testing.T) {
 	for _, servers := range []int{3, 5} {
 		withFailoverCluster(t, servers, func(c *failoverCluster) {
+			// The successor becomes ready on the same commit that makes a follower report it. Without
+			// latency, the member could arrive first, and would then retry only after 300 ms.
+			for _, s := range c.Servers {
+				c.Network.Delay("member", s.Host, time.Millisecond)
+			}
 			c.place()
 			c.silenceLeader()
 			if took, limit := c.place(), 800*time.Millisecond; took > limit {
