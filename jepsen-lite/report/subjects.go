@@ -24,7 +24,9 @@ func addSubjectLanes(h *history.History, r *check.Result, from, to int64, add fu
 	}
 	for i := range h.Restored {
 		if x := &h.Restored[i]; r.Checker == "restore" && x.At >= from && x.At <= to {
-			add("new cluster", bar{Class: "event", Title: fmt.Sprintf("cluster restored from index %d at %s", x.V.Index, formatTime(x.At)), Text: "restored", Named: x.At == r.To}, x.At, x.At)
+			title := fmt.Sprintf("cluster restored from index %d at %s", x.V.Index, formatTime(x.At))
+			b := bar{Class: "event", Title: title, Text: "restored", Named: x.At == r.To}
+			add("new cluster", b, x.At, x.At)
 		}
 	}
 }
@@ -48,9 +50,13 @@ func addProcess(h *history.History, r *check.Result, name string, from, to int64
 		add(name, bar{Class: s.Class, Title: s.Title, Text: s.text, Named: r.Checker == "terms" && s.Class == "leader"}, begin, end)
 	}
 	for i := range h.Processes {
-		if p := &h.Processes[i]; p.V.Name == name && p.V.What == history.ProcessCrash && p.At >= from && p.At <= to {
-			add(name+"\x00crashes", bar{Class: "crash", Title: fmt.Sprintf("%s crashed at %s: %s", name, formatTime(p.At), p.V.Status), Text: "crashed", Named: p.At == r.To}, p.At, p.At)
+		p := &h.Processes[i]
+		if p.V.Name != name || p.V.What != history.ProcessCrash || p.At < from || p.At > to {
+			continue
 		}
+		title := fmt.Sprintf("%s crashed at %s: %s", name, formatTime(p.At), p.V.Status)
+		b := bar{Class: "crash", Title: title, Text: "crashed", Named: p.At == r.To}
+		add(name+"\x00crashes", b, p.At, p.At)
 	}
 }
 
@@ -64,7 +70,8 @@ func addDigests(h *history.History, r *check.Result, name string, from, to int64
 		if d.V.Server != name || d.At < from || d.At > to {
 			continue
 		}
-		b := bar{Class: "event", Title: fmt.Sprintf("%s reported digest %s for index %d at %s", name, d.V.Digest, d.V.Index, formatTime(d.At)), Named: d.At == r.From || d.At == r.To}
+		title := fmt.Sprintf("%s reported digest %s for index %d at %s", name, d.V.Digest, d.V.Index, formatTime(d.At))
+		b := bar{Class: "event", Title: title, Named: d.At == r.From || d.At == r.To}
 		if b.Named {
 			b.Text = fmt.Sprintf("%.8s at index %d", d.V.Digest, d.V.Index)
 		}
@@ -83,7 +90,8 @@ func addStream(h *history.History, r *check.Result, name string, from, to int64,
 	}
 	for i, w := range records {
 		what := fmt.Sprintf("%s %s, epoch %d, at index %d", cmp.Or(w.V.Type, w.V.What), cmp.Or(w.V.Identity, w.V.Lock, w.V.Member), w.V.Epoch, w.V.Index)
-		b := bar{Class: "event", Title: fmt.Sprintf("%s: %s, from %s at %s", name, what, w.V.Server, formatTime(w.At)), Named: strings.Contains(r.Why, what)}
+		title := fmt.Sprintf("%s: %s, from %s at %s", name, what, w.V.Server, formatTime(w.At))
+		b := bar{Class: "event", Title: title, Named: strings.Contains(r.Why, what)}
 		if b.Named {
 			b.Text = what
 		}
