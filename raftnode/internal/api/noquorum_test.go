@@ -79,13 +79,19 @@ func TestReads_ReportRestoreWait(t *testing.T) {
 	})
 }
 
-// A partitioned follower serves reads within a second after the partition heals. It does not wait
+// A partitioned follower serves reads about a second after the partition heals. It does not wait
 // for TCP's retransmission on its connection to the leader, which comes later the longer the
 // partition lasted.
 func TestReads_ResumeSoonAfterPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	// In the worst case the follower dials just before the partition heals.
+	const (
+		resendSYN  = time.Second            // until TCP tries that connection again
+		retryDelay = 150 * time.Millisecond // the longest backoff of a forwarded call, with jitter
+		limit      = resendSYN + retryDelay
+	)
 	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		if _, _, err := client.Place(context.Background(), nodetest.File("a")); err != nil {
 			t.Fatal(err)
@@ -118,8 +124,8 @@ func TestReads_ResumeSoonAfterPartition(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Logf("outage %v: answered after %v", outage, time.Since(begin))
-			if took := time.Since(begin); took > time.Second {
-				t.Errorf("outage %v: answered %v after healing, want at most 1s", outage, took)
+			if took := time.Since(begin); took > limit {
+				t.Errorf("outage %v: answered %v after healing, want at most %v", outage, took, limit)
 			}
 		}
 	})
