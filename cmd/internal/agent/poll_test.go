@@ -24,16 +24,30 @@ func (l *lab) newFeedAgent(name string, declared bool) *labAgent {
 		if !strings.HasSuffix(req.URL.Path, "/changes") {
 			return
 		}
-		if req.URL.RawQuery == "begin" {
+		switch req.URL.RawQuery {
+		case "begin":
 			_ = http.NewResponseController(w).Flush()
-		}
-		for err := error(nil); req.URL.RawQuery == "flood" && err == nil; {
-			_, err = w.Write(make([]byte, 64<<10))
+		case "flood":
+			flood(w)
 		}
 		ctxtime.Wait(req.Context(), 15*time.Second)
 		_, _ = io.WriteString(w, name)
 	}
 	return a
+}
+
+// flood writes a response until a write fails.
+func flood(w http.ResponseWriter) {
+	// httputil.ReverseProxy flushes the headers in a timer, under the mutex of its writes. Let that
+	// finish first: if it waited behind a blocked write, virtual time would stop.
+	_ = http.NewResponseController(w).Flush()
+	time.Sleep(time.Millisecond)
+
+	for {
+		if _, err := w.Write(make([]byte, 64<<10)); err != nil {
+			return
+		}
+	}
 }
 
 func TestPoll_EndsWithItsKey(t *testing.T) {
