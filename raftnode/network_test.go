@@ -295,6 +295,9 @@ func largeEntry(t *testing.T) (commands [][]byte) {
 	return commands
 }
 
+// Members keep their leases if the leader and a follower are lost together, and the return of both
+// starts no election. The loss may take more than one: the poll waits for the lost follower, and
+// meanwhile Raft's timers can split the vote.
 func TestNetwork_LostRegion(t *testing.T) {
 	const oneWay = 70 * time.Millisecond
 	withSite(t, 5, "wan", func(s *site) {
@@ -309,15 +312,15 @@ func TestNetwork_LostRegion(t *testing.T) {
 		for range longtest.Rounds(20, 3) {
 			l := s.Leader(nil)
 			region := []*raftnodetest.Server{l, s.Others(l)[0]}
-			s.wantElections(1, func() {
-				for _, cut := range []bool{true, false} {
-					for _, server := range region {
-						server.Isolate(cut)
-						s.Network.Isolate(server.Host, cut, "member")
-					}
-					time.Sleep(12 * time.Second)
+			isolate := func(cut bool) {
+				for _, server := range region {
+					server.Isolate(cut)
+					s.Network.Isolate(server.Host, cut, "member")
 				}
-			})
+				time.Sleep(12 * time.Second)
+			}
+			isolate(true)
+			s.wantElections(0, func() { isolate(false) })
 		}
 	})
 }
