@@ -45,9 +45,28 @@ func bubbleWith(t *testing.T, n int, change func(*raftnode.Config), f func(*test
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, c: raftnodetest.NewCluster(t, n, change), owner: map[placement.Identity]string{}}
 		defer w.close()
-		w.c.Leader(nil)
+		w.awaitReady()
 		f(t, w)
 	})
+}
+
+// awaitReady waits until all servers are ready. A new cluster has a leader before that, and a client
+// that probes a server meanwhile avoids it for hundreds of lookups.
+func (w *world) awaitReady() {
+	w.t.Helper()
+	deadline := time.Now().Add(time.Minute)
+	for _, s := range w.c.Servers {
+		for {
+			err := s.Node.Ready(w.t.Context())
+			if err == nil {
+				break
+			}
+			if time.Now().After(deadline) {
+				w.t.Fatalf("%s is not ready after one minute: %v", s.Name, err)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
 }
 
 func (w *world) close() {
