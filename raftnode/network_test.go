@@ -296,8 +296,7 @@ func largeEntry(t *testing.T) (commands [][]byte) {
 }
 
 // Members keep their leases if the leader and a follower are lost together, and the return of both
-// starts no election. The loss may take more than one: the poll waits for the lost follower, and
-// meanwhile Raft's timers can split the vote.
+// starts no election. The poll waits for the lost follower, so Raft's timers compete with it.
 func TestNetwork_LostRegion(t *testing.T) {
 	const oneWay = 70 * time.Millisecond
 	withSite(t, 5, "wan", func(s *site) {

@@ -20,7 +20,7 @@ type Timing struct {
 }
 
 // MemberTTL returns the shortest member lease that covers a failover. A member may have only three
-// quarters of its lease left. Detection and a split vote take up to three election timeouts, and the
+// quarters of its lease left. Detection and the election take up to three election timeouts, and the
 // member must then reconnect. Retransmissions do not get faster with a short timeout, hence the minimum.
 func (t Timing) MemberTTL() time.Duration { return max(5*t.Election, 5*time.Second) }
 

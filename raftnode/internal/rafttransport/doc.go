@@ -37,6 +37,8 @@
 //     a voter. Each server writes both at once, and all servers write at the same time.
 //   - A candidate's timeout is fixed, so no election ends if votes take longer. It follows the time
 //     that votes have taken, until there is a leader.
+//   - Two servers whose pre-vote requests cross grant each other's, and split the vote. The one with
+//     the worse log, or else the higher name, ignores the pre-votes that it gets.
 //   - TimeoutNow has no effect on a server that is in a pre-vote. A copy of the last heartbeat first
 //     makes it a follower.
 //   - A vote or TimeoutNow request on a pooled connection to a restarted peer is lost. An immediate

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,36 +19,6 @@ func (t *Transport) retryPooled(f func() error) error {
 		err = f()
 	}
 	return err
-}
-
-// RequestPreVote implements [raft.WithPreVote].
-func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return t.call(id, PreVote, func() error {
-		return t.retryPooled(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
-	})
-}
-
-// candidacyGuard keeps a server from both calling [Transport.Campaign] and granting a pre-vote at
-// about the same time. Two servers would become candidates in one term, and split the vote.
-type candidacyGuard struct {
-	campaigned, granted atomic.Pointer[time.Time] // the last time of each, or nil
-}
-
-// isRecent reports whether the vote requests that follow an event may still be in flight.
-func (t *Transport) isRecent(at *time.Time) bool {
-	return at != nil && time.Since(*at) < t.config.ElectionTimeout/5
-}
-
-// watchPreVote records when Raft grants a pre-vote request.
-func (t *Transport) watchPreVote(rpc raft.RPC) raft.RPC {
-	if _, ok := rpc.Command.(*raft.RequestPreVoteRequest); !ok {
-		return rpc
-	}
-	return t.interceptResponse(rpc, func(a *raft.RPCResponse) {
-		if resp, ok := a.Response.(*raft.RequestPreVoteResponse); ok && resp.Granted {
-			t.candidacy.granted.Store(new(time.Now()))
-		}
-	})
 }
 
 // Connect opens or tests the connections on which this server would send another one its vote request

@@ -42,50 +42,6 @@ func TestVote_RetriedAfterPeerRestart(t *testing.T) {
 	})
 }
 
-// A server does not both campaign and grant a pre-vote at about the same time, in either order.
-func TestCampaign_ExcludesPreVote(t *testing.T) {
-	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
-		l := c.Leader(nil)
-		follower := c.Others(l)[0]
-		c.Agree()
-		// The follower hears no more from its leader, and cannot win an election.
-		c.Rules.Add(&grouptest.Rule{To: follower.Name, Kinds: []raftgroup.Message{rafttransport.Heartbeat, rafttransport.Append}, Drop: true})
-		c.Rules.Add(&grouptest.Rule{From: follower.Name, Kinds: []raftgroup.Message{rafttransport.Vote}, Drop: true})
-		defer c.Rules.Clear()
-		time.Sleep(time.Millisecond) // for the requests in flight
-		contact, _ := follower.Group.Transport().Contact()
-
-		campaigns := func() bool { return follower.Group.Transport().Campaign(t.Context(), contact) }
-		grantsPreVote := func() bool {
-			// Raft grants it although it has a leader, because that leader asks.
-			req := &raft.RequestPreVoteRequest{RPCHeader: l.Header(), Term: contact.Term + 2, LastLogTerm: contact.Term + 1}
-			var resp raft.RequestPreVoteResponse
-			if err := l.Group.Transport().RequestPreVote(raft.ServerID(follower.Name), raft.ServerAddress(follower.Name), req, &resp); err != nil {
-				t.Fatal(err)
-			}
-			return resp.Granted
-		}
-
-		if !grantsPreVote() {
-			t.Fatal("setup: the follower denies the pre-vote")
-		}
-		if campaigns() {
-			t.Fatal("the follower campaigns just after it has granted a pre-vote")
-		}
-		time.Sleep(c.Timing.Election / 5)
-		if !campaigns() {
-			t.Fatal("the follower does not campaign long after it has granted a pre-vote")
-		}
-		if grantsPreVote() {
-			t.Fatal("the follower grants a pre-vote just after it has campaigned")
-		}
-		time.Sleep(c.Timing.Election / 5)
-		if !grantsPreVote() {
-			t.Fatal("the follower denies a pre-vote long after it has campaigned")
-		}
-	})
-}
-
 // An upgrade restarts a server and then makes it the leader. The connections that the restart broke
 // must not fail the transfer.
 func TestTimeoutNow_RetriedAfterPeerRestart(t *testing.T) {
