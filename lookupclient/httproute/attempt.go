@@ -54,7 +54,7 @@ type attempt struct {
 }
 
 // newAttempt prepares a copy of req for p. Its routing header replaces any in req.
-func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops int) *attempt {
+func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops int, client string) *attempt {
 	a := &attempt{owners: route.OwnersOf(r.Client), transport: r.Transport, url: *req.URL}
 	a.target = route.Target{
 		Identity: p.Identity, Epoch: p.Epoch, LastKnown: p.LastKnown,
@@ -67,7 +67,7 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	}
 	a.url.Scheme, a.url.Host = cmp.Or(r.Scheme, req.URL.Scheme, "http"), p.Address
 	ctx := req.Context()
-	a.header[0], a.id = a.buffer.Encode(ctx, p.Identity, p.Epoch, hops)
+	a.header[0], a.id = a.buffer.Encode(ctx, p.Identity, p.Epoch, hops, client)
 
 	t, plain := a.transport.(*http.Transport)
 	_, ofAgent := a.transport.(*httpproxy.Transport)

@@ -98,7 +98,7 @@ func (f *forwarding) RoundTrip(out *http.Request) (*http.Response, error) {
 		copied.Transport = unencryptedHTTP2
 		router = &copied
 	}
-	return router.do(f.id, out, &body)
+	return router.do(f.id, out, &body, route.ClientOf(f.in))
 }
 
 // needsUnencryptedHTTP2 reports whether the request is an RPC stream that came over HTTP/2 without

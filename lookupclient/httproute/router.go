@@ -112,12 +112,20 @@ func NewTransport(config *tls.Config) *http.Transport {
 // Do retries what was certainly not handled, within the limits of [lookupclient.Client.Reach]. An
 // error wraps its cause and either [ErrNotHandled] or [ErrOutcomeUnknown]. Do, and a read of
 // the response, stop waiting for a frozen owner as the package comment describes.
+//
+// If a gateway passes on a request that its server has received, or a clone of it, the owner treats
+// it as a user's request, and not as a call.
 func (r *Router) Do(id placement.Identity, req *http.Request) (*http.Response, error) {
 	body := newBodySource(req, r.ReplayBytes)
-	return r.do(id, req, &body)
+	var client string
+	if route.IsPassedOn(req) {
+		client = route.ClientOf(req)
+	}
+	return r.do(id, req, &body, client)
 }
 
-func (r *Router) do(id placement.Identity, req *http.Request, body *bodySource) (*http.Response, error) {
+// do implements Do. client is empty unless req is a user's request.
+func (r *Router) do(id placement.Identity, req *http.Request, body *bodySource, client string) (*http.Response, error) {
 	defer body.finish()
 	hops, err := route.Begin(req.Context(), id)
 	if err != nil {
@@ -133,7 +141,7 @@ func (r *Router) do(id placement.Identity, req *http.Request, body *bodySource) 
 	var final error // kept from Reach, which would retry if it happened to wrap ErrGone
 	// Attempts use the request's context: that of Reach ends before the response has been read.
 	err = r.Client.ReachFrom(ctx, r.Member, id, func(_ context.Context, p lookupclient.Placement) (retry error) {
-		a := r.newAttempt(req, p, hops)
+		a := r.newAttempt(req, p, hops, client)
 		if err := body.attach(&a.req); err != nil {
 			final = route.NotHandled(err)
 		} else if resp, retry, final = a.send(); resp != nil {

@@ -35,14 +35,20 @@ func (s *Service) application(trust *peertls.Trust) http.Handler {
 
 // splitHandlers are the handlers of a service that has PeerListen.
 type splitHandlers struct {
-	application http.Handler
-	peerRoutes  *http.ServeMux
-	trust       *peertls.Trust
+	application    http.Handler
+	peerRoutes     *http.ServeMux
+	trust          *peertls.Trust
+	userRemoteAddr bool
 }
 
 func (s *Service) newSplitHandlers(trust *peertls.Trust) *splitHandlers {
 	// The application also serves users, who have no certificate. servePeer checks the peers that call it.
-	return &splitHandlers{application: s.application(nil), peerRoutes: s.newMux(s.peerRoutes, trust), trust: trust}
+	return &splitHandlers{
+		application:    s.application(nil),
+		peerRoutes:     s.newMux(s.peerRoutes, trust),
+		trust:          trust,
+		userRemoteAddr: s.UserRemoteAddr,
+	}
 }
 
 func (h *splitHandlers) isPeerRoute(req *http.Request) bool {
@@ -50,36 +56,60 @@ func (h *splitHandlers) isPeerRoute(req *http.Request) bool {
 	return pattern != ""
 }
 
+// public returns the handler for Listen. onArrival may be nil.
+func (h *splitHandlers) public(onArrival func(http.Handler) http.Handler) http.Handler {
+	var next http.Handler = http.HandlerFunc(h.servePublic)
+	if onArrival != nil {
+		next = onArrival(next)
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		delete(req.Header, headerRoute) // no peer uses this port, so it can only be forged
+		next.ServeHTTP(w, req)
+	})
+}
+
 // servePublic serves a request at Listen.
 func (h *splitHandlers) servePublic(w http.ResponseWriter, req *http.Request) {
 	// A public pattern may cover a peer's too. The router would then forward the request to the
-	// owner's peer port, which would take it for the call of a peer.
+	// owner's peer port, where a process of 0.6.0 would take it for the call of a peer.
 	if h.isPeerRoute(req) {
 		http.NotFound(w, req)
 		return
 	}
-	delete(req.Header, headerRoute) // no peer uses this port, so it can only be forged
 	h.application.ServeHTTP(w, req)
 }
 
 // servePeer serves a request at PeerListen.
 func (h *splitHandlers) servePeer(w http.ResponseWriter, req *http.Request) {
+	to, err := routing.Parse(req.Header[headerRoute])
 	if h.isPeerRoute(req) {
-		h.peerRoutes.ServeHTTP(w, req)
+		h.serveCall(w, req, to)
 		return
 	}
 	// The router rejects a request whose header and path name different identities. Without a valid
 	// header the kind is empty, which needs a certificate for all kinds.
 	var kind string
-	if header := req.Header[headerRoute]; len(header) > 0 {
-		if to, err := routing.Parse(header); err == nil {
-			kind = to.Identity.Kind
-		}
+	if err == nil {
+		kind = to.Identity.Kind
 	}
 	if !h.trust.Admit(w, req, kind) {
 		return
 	}
+	if h.userRemoteAddr && to.Client != "" && to.Client != routing.ClientUnknown {
+		req = req.WithContext(req.Context()) // a copy: the server owns the original
+		req.RemoteAddr = to.Client
+	}
 	// A forwarded request still has its user's credentials, and the handler may need what the
 	// middleware makes of them.
 	h.application.ServeHTTP(w, req)
+}
+
+// serveCall serves a request at PeerListen that matches a route of HandlePeer.
+func (h *splitHandlers) serveCall(w http.ResponseWriter, req *http.Request, to routing.Route) {
+	// A gateway, or a process that lacks this route, has forwarded a user's request.
+	if to.Client != "" {
+		http.NotFound(w, req)
+		return
+	}
+	h.peerRoutes.ServeHTTP(w, req.WithContext(routing.WithPeerCall(req.Context())))
 }

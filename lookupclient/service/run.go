@@ -132,7 +132,7 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 		return
 	}
 	handlers := s.newSplitHandlers(trust)
-	serve(p.public, http.HandlerFunc(handlers.servePublic))
+	serve(p.public, handlers.public(s.OnArrival))
 	serve(p.peer, http.HandlerFunc(handlers.servePeer))
 }
 

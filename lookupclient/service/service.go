@@ -58,6 +58,12 @@ type Service struct {
 	// of Handle. It may add to them, put middleware around them, or return any other handler. A
 	// forwarded request passes through it twice: where it arrives, and on the owner.
 	Handler func(routes *http.ServeMux) http.Handler
+	// OnArrival is middleware that runs once for each request at Listen, before Handler, as a rate
+	// limiter needs. What it puts into the context does not reach another process. It needs PeerListen.
+	OnArrival func(next http.Handler) http.Handler
+	// UserRemoteAddr gives a forwarded request the RemoteAddr that it had where it arrived, instead of
+	// the forwarder's address. It needs PeerListen, so that only a peer can assert an address.
+	UserRemoteAddr bool
 	// Server has the HTTP server's settings, except for Addr and Handler. By default, a request's headers
 	// may take 10s, and a connection may be idle for 2 minutes. With a TLSConfig, the process serves
 	// HTTPS, and verifies the other processes with that configuration's RootCAs and ServerName.
@@ -67,7 +73,7 @@ type Service struct {
 	//
 	// With PeerListen, it applies only to that address, where the service checks the role and the kinds
 	// of each caller. If the client uses TLS, it defaults to the client's files, with the rules in
-	// $BERTH_REQUIRE_ROLES and $BERTH_GRANT.
+	// $BERTH_REQUIRE_ROLES and $BERTH_GRANT, and with $BERTH_TLS_CRL unless the client has a CRLFile.
 	//
 	// Without PeerListen, it applies to all callers. The routes of Handle then call
 	// [peertls.Trust.Admit], and other routes must do so themselves.
@@ -113,7 +119,8 @@ func (s *Service) Handle(pattern, kind string, serve httproute.HandlerFunc) {
 
 // HandlePeer is like Handle, for a route that only other identities may call, through
 // [httproute.Router.Do]. It needs PeerListen. The request does not pass through Handler, so it needs no
-// user's credentials. At Listen, a request that matches the pattern gets status 404.
+// user's credentials. A user's request that matches the pattern gets status 404, at Listen and through
+// a gateway.
 func (s *Service) HandlePeer(pattern, kind string, serve httproute.HandlerFunc) {
 	s.peerRoutes = append(s.peerRoutes, route{pattern, kind, serve})
 }

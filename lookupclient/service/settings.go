@@ -41,6 +41,12 @@ func (s *Service) validate() error {
 	if len(s.peerRoutes) > 0 && s.PeerListen == "" {
 		invalid("HandlePeer needs PeerListen")
 	}
+	if s.OnArrival != nil && s.PeerListen == "" {
+		invalid("OnArrival needs PeerListen")
+	}
+	if s.UserRemoteAddr && s.PeerListen == "" {
+		invalid("UserRemoteAddr needs PeerListen")
+	}
 	if s.ShutdownDelay < 0 || s.ShutdownDelay > shutdownDelayMax {
 		invalid("invalid ShutdownDelay %v: must be between 0 and %v", s.ShutdownDelay, shutdownDelayMax)
 	}
@@ -111,6 +117,7 @@ func applyEnvironment(c *lookupclient.Config) (used []string) {
 // openTrust returns [Service.Trust] or its default, which is nil without TLS.
 func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) {
 	if s.Trust != nil || s.PeerListen == "" {
+		warnOfIgnoredCRL(s.Trust, client)
 		return s.Trust, nil
 	}
 	config := peertls.Config{TLS: client.TLS, CRLFile: client.CRLFile, Logger: client.Logger}
@@ -134,7 +141,31 @@ func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) 
 	if err != nil { // the client has loaded the same files
 		return nil, fmt.Errorf("BERTH_GRANT: %w", err)
 	}
-	return trust, nil
+	return cmp.Or(trustWithEnvironmentCRL(config), trust), nil
+}
+
+// trustWithEnvironmentCRL adds $BERTH_TLS_CRL to TLS files that the program has set without a list.
+// It returns nil if there is nothing to add. The variable may be meant for a client of another cluster,
+// so a list that does not fit must not keep the service from starting.
+func trustWithEnvironmentCRL(config peertls.Config) *peertls.Trust {
+	file := os.Getenv("BERTH_TLS_CRL")
+	if file == "" || config.CRLFile != "" || config.TLS == (lookupclient.TLSFiles{}) {
+		return nil
+	}
+	config.CRLFile = file
+	trust, err := peertls.Open(config)
+	if err != nil {
+		config.Logger.Error("cannot use BERTH_TLS_CRL, so PeerListen admits revoked certificates", "error", err)
+	}
+	return trust
+}
+
+// warnOfIgnoredCRL logs if a revocation list is set, and the program's own Trust has none.
+func warnOfIgnoredCRL(trust *peertls.Trust, client lookupclient.Config) {
+	file := cmp.Or(client.CRLFile, os.Getenv("BERTH_TLS_CRL"))
+	if file != "" && trust.Status().Revoked == "none" {
+		client.Logger.Warn("Service.Trust admits revoked certificates; set its CRLFile", "crl", file)
+	}
 }
 
 func usesTLS(c lookupclient.Config) bool { return c.TLS != lookupclient.TLSFiles{} }

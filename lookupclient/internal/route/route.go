@@ -27,8 +27,8 @@ const HopsMax = 16
 const attemptBytesMax = 64
 
 // Route is the routing header of a request. Its text is
-// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;attempt=ID;mark". It is one header because each one adds
-// measurably to a call over loopback.
+// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;attempt=ID;mark". It is one header
+// because each one adds measurably to a call over loopback.
 type Route struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
@@ -36,17 +36,18 @@ type Route struct {
 	Hops     int    // before this one
 	Chain    string // the epochs of the activations that wait for the request; see ChainKey
 	Turns    string // the turns that they hold; see TurnsKey
+	Client   string // the address of the user whose request is forwarded; empty for a call
 	Mark     bool   // the sender wants the response marked as the owner's
 }
 
 const markParameter = ";mark"
 
 // Buffer is the memory of one header, which an attempt embeds to save an allocation.
-type Buffer [96]byte
+type Buffer [128]byte
 
 // Encode returns the header for a new attempt, and the attempt's ID. It asks for a mark. The results
 // share memory with buf, so Encode may be called only once for each Buffer.
-func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch placement.Epoch, hops int) (header, attempt string) {
+func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch placement.Epoch, hops int, client string) (header, attempt string) {
 	b := buf[:0]
 	b = append(append(append(b, id.Kind...), '/'), EscapeKey(id.Key)...)
 	b = strconv.AppendUint(append(b, ";epoch="...), uint64(epoch), 10)
@@ -55,6 +56,7 @@ func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch plac
 	}
 	b = appendList(b, ";chain=", Chain(ctx))
 	b = appendList(b, ";turns=", Turns(ctx))
+	b = appendClient(b, client)
 	b = append(b, ";attempt="...)
 	start := len(b)
 	b = append(strconv.AppendUint(b, rand.Uint64(), 32), markParameter...)
@@ -83,6 +85,8 @@ func Parse(values []string) (r Route, err error) {
 			r.Chain = value
 		case name == "turns":
 			r.Turns = value
+		case name == "client":
+			r.Client = parseClient(value)
 		case name == "mark":
 			r.Mark = true
 		case name == "attempt" && len(value) <= attemptBytesMax:
