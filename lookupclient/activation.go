@@ -53,7 +53,7 @@ type Activation struct {
 	// [State]. Set Value in [Kind.Activate]. After that, handlers and callbacks may read it.
 	Value any
 
-	cell    any // the *stateCell of the kind's State, if any
+	cell    anyStateCell // of the kind's State, if any
 	scope   leaseclock.Scope
 	mu      sync.Mutex // guards confirmed and gate
 	kind    *hostedKind

@@ -3,6 +3,7 @@ package lookupclient
 import (
 	"context"
 	"errors"
+	"reflect"
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
@@ -19,8 +20,11 @@ const alarmRecoveryBackoff = 5 * time.Second
 // reserveAlarmRecovery gives the first turn of an activation to [Activation.recoverAlarm], so that
 // even an immediate stop waits for it. It returns nil if the activation needs no recovery.
 func (t *activationTable) reserveAlarmRecovery(a *Activation) *request {
-	if !a.mayHaveDeadline || a.kind.Alarm == nil {
+	if !a.mayHaveDeadline || a.kind.Alarm == nil || a.kind.NoAlarmOnLoad {
 		return nil
+	}
+	if a.kind.stoppedOnLoad.take(a.Identity.Key) {
+		return nil // another call would stop this activation too, before a request gets a turn
 	}
 	isDue := a.alarmBound.Covers(time.Now().UnixMilli())
 	if isDue || t.host.alarms.hasCall(a) {
@@ -52,6 +56,17 @@ func (a *Activation) recoverAlarmInTurn(r *request) (at time.Time, err error) {
 	defer r.Close()
 	defer a.finish(r)
 	defer a.crashOnPanic()
+	loaded := a.cell.current()
+	at, err = a.callAndSetAlarm(r)
+	a.warnIfChanged(loaded)
+	if err == nil && errors.Is(a.stopCause(), ErrStopped) {
+		// The stop waits for r, so the loop has this before the next activation.
+		a.host().post(func() { a.kind.stoppedOnLoad.add(a.Identity.Key) })
+	}
+	return at, err
+}
+
+func (a *Activation) callAndSetAlarm(r *request) (at time.Time, _ error) {
 	switch nextMs, err := a.callAlarm(r); {
 	case err != nil:
 		a.host().warnings.callbackFailed("alarm failed", a.Identity, err)
@@ -62,4 +77,41 @@ func (a *Activation) recoverAlarmInTurn(r *request) (at time.Time, err error) {
 		at = time.UnixMilli(nextMs)
 	}
 	return at, a.WakeBy(r, at)
+}
+
+// warnIfChanged logs, once for each kind, that the call on load has changed the value. That is expected
+// after a restore. Otherwise the callback probably takes each call for a deadline.
+func (a *Activation) warnIfChanged(loaded any) {
+	current := a.cell.current()
+	writeFailed := reflect.ValueOf(current).IsNil()
+	if writeFailed || reflect.DeepEqual(loaded, current) || a.kind.warnedOfAlarmOnLoad.Swap(true) {
+		return
+	}
+	const message = "Alarm has changed a value on load, although no alarm was due; " +
+		"unless this follows a restore, check the stored deadline in Alarm, or set Kind.NoAlarmOnLoad"
+	a.host().logger().Warn(message, "kind", a.Identity.Kind, "identity", a.Identity.String())
+}
+
+const (
+	// recentStopsMax limits the memory of a recentStops. A key that it evicts costs one more activation.
+	recentStopsMax = 10_000
+	// recentStopTimeout covers the retries of the request that has caused a load.
+	recentStopTimeout = 30 * time.Second
+)
+
+// recentStops has the keys whose alarm was just recovered by a call that stopped the activation.
+type recentStops struct{ at map[string]time.Time }
+
+func (s *recentStops) add(key string) {
+	if s.at == nil || len(s.at) >= recentStopsMax {
+		s.at = map[string]time.Time{}
+	}
+	s.at[key] = time.Now()
+}
+
+// take removes a key, and reports whether it was added recently.
+func (s *recentStops) take(key string) bool {
+	at, ok := s.at[key]
+	delete(s.at, key)
+	return ok && time.Since(at) < recentStopTimeout
 }

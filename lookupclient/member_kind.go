@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -49,6 +50,9 @@ type Kind struct {
 	Alarm func(ctx context.Context, a *Activation) (next time.Time, err error)
 	// AlarmTimeout is when the context of a call of Alarm is canceled. Default: 1 minute.
 	AlarmTimeout time.Duration
+	// NoAlarmOnLoad keeps a [State] from calling Alarm when an activation has loaded a value. After a
+	// restore, the application must then set the alarms for its stored deadlines, for example in Run.
+	NoAlarmOnLoad bool
 
 	// MaxActivating is how many calls of Activate run concurrently, started in the order of
 	// placement, and also how many calls of Deactivate. Each kind has its own queue, so a slow kind
@@ -138,6 +142,10 @@ type hostedKind struct {
 	recent recencyList    // activations that may become idle or be evicted
 	unused unusedQueue    // placements without an activation
 	stops  stopQueue      // limits the calls of Deactivate
+
+	stoppedOnLoad recentStops // only the member's loop uses it
+	// These warnings are logged once for each kind.
+	warnedOfDroppedData, warnedOfAlarmOnLoad atomic.Bool
 
 	metrics *kindMetrics // nil without Config.MeterProvider
 }

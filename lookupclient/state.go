@@ -14,6 +14,7 @@ import (
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
 	"github.com/berth/berth/lookupclient/internal/detach"
 	"github.com/berth/berth/lookupclient/internal/outcome"
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/placement"
 )
 
@@ -45,6 +46,12 @@ type State[T any] struct {
 	// to 100ms earlier, so that Write can still return [ErrNotWritten]. A success after the
 	// cancellation counts as [ErrOutcomeUnknown]. Default: 10s.
 	WriteTimeout time.Duration
+	// KeepWritten keeps and returns a value as the change has left it, with what package sqlstate does
+	// not store, such as unexported fields. The next owner still loads it without those. By default,
+	// each write resets them, and the member logs that once for each kind.
+	KeepWritten bool
+
+	storage *roundtrip.Storage[T] // nil unless package sqlstate has made the State
 }
 
 // stateCell holds the value of one activation.
@@ -53,6 +60,14 @@ type stateCell[T any] struct {
 	value   atomic.Pointer[T] // nil after a failed write
 	writing atomic.Bool
 }
+
+// anyStateCell is a stateCell of any type.
+type anyStateCell interface {
+	// current returns a pointer to the value. Each write replaces that pointer.
+	current() any
+}
+
+func (c *stateCell[T]) current() any { return c.value.Load() }
 
 // errStateUnknown is the error of Get and Set after a failed write.
 var errStateUnknown = errors.New("a write has failed, so the state in memory may be out of date")
@@ -63,6 +78,7 @@ var errStateUnknown = errors.New("a write has failed, so the state in memory may
 //
 // If k has an Alarm and the loaded value is not zero, the activation's first turn calls Alarm, and
 // sets the alarm for the result. That recovers a stored deadline whose alarm a restore has lost.
+// [Kind.NoAlarmOnLoad] turns it off.
 func (s *State[T]) Kind(k Kind) Kind {
 	next := k.Activate
 	k.Serial = true
@@ -141,7 +157,8 @@ func (s *State[T]) Get(a *Activation) (T, error) {
 // it. Call it in a handler of [Member.Do] or [Activation.Do], or in [Kind.Deactivate] with
 // [Deactivation.Context]. change runs at most once, and may call [Activation.WakeBy]. The copy is deep
 // and includes unexported fields, so the value must be data, without connections or the like.
-// With package sqlstate, Update keeps and returns the value as the next owner will load it.
+// With package sqlstate, Update keeps and returns the value as the next owner will load it, unless
+// KeepWritten is set.
 //
 // Write gets the values of ctx, but a client that disconnects does not cancel it. Only WriteTimeout
 // and the end of the activation do.
@@ -206,8 +223,12 @@ func (s *State[T]) replace(ctx context.Context, a *Activation, intact bool, next
 			a.Stop()
 		}
 	}()
-	switch v, err = s.write(ctx, a, v); {
+	loaded, err := s.write(ctx, a, v)
+	switch {
 	case err == nil:
+		if loaded != nil {
+			v = s.valueToKeep(a, *current, v, *loaded)
+		}
 		stored = &v
 		return v, nil
 	case !errors.Is(err, ErrNotWritten):
@@ -219,8 +240,8 @@ func (s *State[T]) replace(ctx context.Context, a *Activation, intact bool, next
 }
 
 // write calls Write with a context that only the timeout and the end of a can cancel. It returns
-// the value that the next owner will load.
-func (s *State[T]) write(ctx context.Context, a *Activation, v T) (stored T, err error) {
+// the value that the next owner will load, if the storage reports it.
+func (s *State[T]) write(ctx context.Context, a *Activation, v T) (loaded *T, err error) {
 	lifetime := a.Context()
 	if a.state() == stateDeactivating {
 		lifetime = ctx // the activation's context is already canceled
@@ -234,7 +255,7 @@ func (s *State[T]) write(ctx context.Context, a *Activation, v T) (stored T, err
 
 	var writes outcome.Log
 	ctx = withLogger(outcome.WithLog(ctx, &writes), a)
-	return detach.Call(ctx, grace, func() (T, error) {
+	return detach.Call(ctx, grace, func() (*T, error) {
 		err := s.Write(ctx, a.Identity, a.Epoch, v)
 		if writes.Explains(err) {
 			err = fmt.Errorf("%w: %w", ErrNotWritten, err)

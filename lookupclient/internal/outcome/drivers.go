@@ -23,7 +23,7 @@ var rejections = []string{
 	"25", "28", "3D", "3F", "42", // read-only, not permitted, no such object
 	"45", "P0", // raised by a trigger
 	"53300", "55P03", "57014", // too many connections, lock timeout, statement timeout
-	"HY000 1114", "HY000 1205", "HY000 1290", "HY000 3819", // MySQL: full, lock timeout, read-only, check
+	"HY000 1114", "HY000 1205", "HY000 1290", "HY000 1836", "HY000 3819", // MySQL: full, lock timeout, read-only, check
 	"sqlite constraint failed", "sqlite attempt to write a readonly", "sqlite database or disk is full", "sqlite SQL logic error",
 }
 
@@ -32,6 +32,12 @@ var disconnects = []string{
 	"08", "57P01", "57P02", "57P05", // connection failure, shutdown, crash, idle timeout
 	"70100 1927", "HY000 4031", // MariaDB: connection killed; MySQL: idle timeout
 }
+
+// readOnly has the codes of a server that accepts no writes.
+var readOnly = []string{"25006", "HY000 1290", "HY000 1836"}
+
+// IsReadOnly reports whether a connection leads to a server that accepts no writes, as after a switchover.
+func IsReadOnly(err error) bool { return hasCode(err, readOnly) }
 
 // IsDisconnect reports whether a statement may have failed only because its connection is broken.
 // Drivers share no error for that, so every error counts that is not a database's response.

@@ -64,16 +64,16 @@ func RecordStored[T any](ctx context.Context, written, loaded T) {
 	}
 }
 
-// Stored returns what the next owner will load after a write of v. That is v, unless the storage has
-// recorded otherwise.
-func Stored[T any](l *Log, v T) T {
+// Stored returns what the next owner will load after a write of v, or nil if the storage has not
+// recorded that. The result is also nil if v holds a function, because no such value equals itself.
+func Stored[T any](l *Log, v T) *T {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	loaded, ok := l.loaded.(*T)
 	// An application may wrap the storage's functions, and pass on another value, such as an
 	// encrypted one. Then the record does not apply to v.
 	if ok && reflect.DeepEqual(l.written, &v) {
-		return *loaded
+		return loaded
 	}
-	return v
+	return nil
 }

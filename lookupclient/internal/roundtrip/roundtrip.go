@@ -1,0 +1,81 @@
+// Package roundtrip compares a value that a State has written with what JSON has made of it.
+package roundtrip
+
+import (
+	"encoding"
+	"encoding/json"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+)
+
+var timeType = reflect.TypeFor[time.Time]()
+
+// isStored reports whether JSON encodes a field.
+func isStored(f reflect.StructField) bool {
+	t := f.Type
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	promotesFields := f.Anonymous && t.Kind() == reflect.Struct
+	return (f.IsExported() || promotesFields) && f.Tag.Get("json") != "-"
+}
+
+// isOpaque reports whether the fields of t say nothing about its data, because it encodes itself or
+// is generated.
+func isOpaque(t reflect.Type) bool {
+	return implementsAny(t, reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[proto.Message]())
+}
+
+func implementsAny(t reflect.Type, interfaces ...reflect.Type) bool {
+	return slices.ContainsFunc(interfaces, reflect.PointerTo(t).Implements)
+}
+
+// plainTypes caches the results of isPlain.
+var plainTypes sync.Map
+
+// isPlain reports whether JSON stores all of a type, and runs none of the application's code for it.
+func isPlain(t reflect.Type) bool {
+	plain, known := plainTypes.Load(t)
+	if !known {
+		plain = hasOnlyData(t, map[reflect.Type]bool{})
+		plainTypes.Store(t, plain)
+	}
+	return plain.(bool)
+}
+
+// hasOnlyData implements isPlain. It does not examine the types in skip.
+func hasOnlyData(t reflect.Type, skip map[reflect.Type]bool) bool {
+	if skip[t] {
+		return true
+	}
+	skip[t] = true // it may contain itself
+	if isOpaque(t) || implementsAny(t, reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[encoding.TextUnmarshaler]()) {
+		return false
+	}
+	switch t.Kind() {
+	case reflect.Interface:
+		return false
+	case reflect.Map:
+		return hasOnlyData(t.Key(), skip) && hasOnlyData(t.Elem(), skip)
+	case reflect.Array, reflect.Pointer, reflect.Slice:
+		return hasOnlyData(t.Elem(), skip)
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if !isStored(f) || !hasOnlyData(f.Type, skip) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// depthMax ends the walk of a value with a cycle, which JSON accepts behind a field that another hides.
+const depthMax = 16
+
+func isContainer(v reflect.Value) bool { return v.Kind() == reflect.Map || v.Kind() == reflect.Slice }
+
+func isEmpty(v reflect.Value) bool { return v.IsZero() || (isContainer(v) && v.Len() == 0) }
