@@ -5,7 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,31 +15,14 @@ import (
 	"github.com/berth/berth/lookupclient/internal/outcome"
 )
 
-const (
-	// retryTimeout is how long a statement is retried after conflicts and broken connections.
-	retryTimeout = 5 * time.Second
-	// retryBackoffMax is short, because SQLite keeps no queue for its lock.
-	retryBackoffMax = 10 * time.Millisecond
-	// resendsMax is how many broken connections one statement may meet. After a restart of the
-	// database, all idle connections of a pool are broken.
-	resendsMax = 64
-)
-
-// The parts of pgx that OpenPgx uses.
-type (
-	commandTag            interface{ RowsAffected() int64 }
-	row                   interface{ Scan(dest ...any) error }
-	pgxPool[Tag, Row any] interface {
-		Exec(ctx context.Context, sql string, args ...any) (Tag, error)
-		QueryRow(ctx context.Context, sql string, args ...any) Row
-	}
-)
+// cancelGrace is how long a server has to end a canceled statement, before its connection is given up.
+const cancelGrace = 100 * time.Millisecond
 
 // connection sends each statement at most once, so that its error tells whether it had an effect.
 type connection struct {
 	exec     func(ctx context.Context, query string, args ...any) (rowsAffected int64, err error)
 	queryRow func(ctx context.Context, query string, args ...any) row
-	close    func() error
+	release  func(reusable bool)
 }
 
 // database runs statements through database/sql or pgx.
@@ -47,41 +30,12 @@ type database struct {
 	connect func(ctx context.Context) (connection, error)
 	std     *sql.DB // nil for pgx
 	pool    *pool   // nil for pgx, and until the dialect is known
-}
+	// closeIdle closes the idle connections. It is nil if they must stay, or the pool cannot do that.
+	closeIdle func()
 
-func standardDatabase(db *sql.DB) *database {
-	connect := func(ctx context.Context) (connection, error) {
-		conn, err := db.Conn(ctx) // the methods of db would resend after a broken connection
-		if err != nil {
-			return connection{}, err
-		}
-		return connection{
-			exec: func(ctx context.Context, query string, args ...any) (int64, error) {
-				result, err := conn.ExecContext(ctx, query, args...)
-				if err != nil {
-					return 0, err
-				}
-				return result.RowsAffected()
-			},
-			queryRow: func(ctx context.Context, query string, args ...any) row {
-				return conn.QueryRowContext(ctx, query, args...)
-			},
-			close: conn.Close,
-		}, nil
-	}
-	return &database{connect: connect, std: db}
-}
-
-func pgxDatabase[Tag commandTag, Row row](pool pgxPool[Tag, Row]) *database {
-	c := connection{
-		exec: func(ctx context.Context, query string, args ...any) (int64, error) {
-			tag, err := pool.Exec(ctx, query, args...)
-			return tag.RowsAffected(), err
-		},
-		queryRow: func(ctx context.Context, query string, args ...any) row { return pool.QueryRow(ctx, query, args...) },
-		close:    func() error { return nil },
-	}
-	return &database{connect: func(context.Context) (connection, error) { return c, nil }}
+	readOnlyAt  atomic.Pointer[time.Time] // when a new connection was last read-only
+	mu          sync.Mutex
+	discardedAt time.Time // of the last call of closeIdle
 }
 
 // exec runs a statement that is safe to repeat.
@@ -98,30 +52,27 @@ func queryValue[T any](ctx context.Context, db *database, query string) (T, erro
 	})
 }
 
-// run calls statement, and repeats it after a conflict or a broken connection. The error wraps
+// run calls statement, and repeats it as long as a retrier allows. The error wraps
 // ErrNotWritten only if no call has had an effect. A call may outlive run, so it must pass its
 // results only by returning them.
 func run[T any](ctx context.Context, db *database, statement func(connection) (T, error)) (T, error) {
 	var disconnect error // of the last call that may have had an effect
-	resends := 0
-	for begin := time.Now(); ; {
+	retrier := retrier{db: db, begin: time.Now()}
+	for {
+		begin := time.Now()
 		v, err := runOnce(ctx, db, statement)
-		isFinal := errors.Is(err, lookupclient.ErrNotWritten) || errors.Is(err, sql.ErrNoRows)
-		isBroken := !isFinal && outcome.IsDisconnect(err)
-		if isBroken {
+		if isBroken(err) {
 			disconnect = err
-			resends++
 		}
-		mayRetry := (isBroken || outcome.IsConflict(err)) && resends <= resendsMax && time.Since(begin) < retryTimeout
-		if mayRetry && ctxtime.Wait(ctx, rand.N(retryBackoffMax)) {
+		if wait, retry := retrier.backoff(err, begin); retry && ctxtime.Wait(ctx, wait) {
 			continue
 		}
 		switch {
-		case err == nil || isBroken:
+		case err == nil || isBroken(err):
 		case disconnect != nil:
 			// err is not wrapped: it may be a rejection, which does not cover the earlier call.
 			err = fmt.Errorf("%w; after a retry: %v", disconnect, err)
-		case outcome.IsRejection(err) && !isFinal:
+		case outcome.IsRejection(err) && !errors.Is(err, lookupclient.ErrNotWritten):
 			err = notWritten(err)
 		}
 		return v, err
@@ -135,14 +86,15 @@ func runOnce[T any](ctx context.Context, db *database, statement func(connection
 	if err != nil {
 		return zero, notWritten(err)
 	}
+	begin := time.Now()
 	var connected atomic.Bool
-	v, err := detach.Call(ctx, 0, func() (T, error) {
+	v, err := detach.Call(ctx, 0, func() (_ T, err error) {
 		defer slot.release()
 		c, err := db.connect(ctx)
 		if err != nil {
 			return zero, err
 		}
-		defer c.close()
+		defer func() { c.release(!db.suspectsSwitchover(err)) }()
 		// In this order, no statement is sent after the caller has seen connected as false.
 		connected.Store(true)
 		if err := ctx.Err(); err != nil {
@@ -153,14 +105,16 @@ func runOnce[T any](ctx context.Context, db *database, statement func(connection
 	if err == nil {
 		return v, nil
 	}
+	// After a silent failover, each idle connection would cost another timeout. connect can be what
+	// hangs, because pgx pings a connection before it hands it out.
+	if hasStalled(ctx, begin) {
+		db.discardIdle(begin)
+	}
 	if ctx.Err() != nil {
 		slot.abandon()
 	}
 	if !connected.Load() {
 		return zero, notWritten(err)
-	}
-	if ctx.Err() != nil {
-		db.pool.discardIdle(db.std)
 	}
 	return zero, err
 }

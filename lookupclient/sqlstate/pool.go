@@ -3,13 +3,7 @@ package sqlstate
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
-	"reflect"
-	"runtime"
 	"sync"
-	"sync/atomic"
-	"time"
-	"weak"
 )
 
 const (
@@ -18,10 +12,6 @@ const (
 	serverConnections = 16
 	// abandonedMax is how many more may still run in the driver after their contexts have ended.
 	abandonedMax = 256
-	// idleTimeout returns the connections of a burst to the server, which other processes share.
-	idleTimeout = time.Minute
-	// discardTimeout limits the check that a driver may make before it hands out an idle connection.
-	discardTimeout = time.Second
 )
 
 // pool is what all States of one *sql.DB share. A nil pool limits nothing.
@@ -29,38 +19,24 @@ const (
 // It limits the statements itself, and does not call SetMaxOpenConns. That would also limit the
 // application's own transactions, and connections that hang in the driver would use the limit up.
 type pool struct {
-	slots      chan struct{} // has an element for each statement in flight; nil means no limit
-	abandoned  chan struct{} // has an element for each statement that has given up its slot
-	isEmbedded bool          // the database has no server
-	discarding atomic.Bool
+	slots     chan struct{} // has an element for each statement in flight; nil means no limit
+	abandoned chan struct{} // has an element for each statement that has given up its slot
+	closing   sync.Mutex    // held while closeIdle has changed a setting
 }
 
-// pools does not keep a *sql.DB from being collected.
-var pools = struct {
-	sync.Mutex
-	byDB map[weak.Pointer[sql.DB]]*pool
-}{byDB: map[weak.Pointer[sql.DB]]*pool{}}
+var pools weakMap[sql.DB, *pool]
 
-// poolOf returns the pool of db.
-func poolOf(db *sql.DB, isEmbedded bool) *pool {
-	pools.Lock()
-	defer pools.Unlock()
-	key := weak.Make(db)
-	if pools.byDB[key] == nil {
-		pools.byDB[key] = newPool(db, isEmbedded)
-		runtime.AddCleanup(db, deletePool, key)
+// managePool limits the statements on db.std, and takes care of its idle connections. An embedded
+// database has no server.
+func (db *database) managePool(isEmbedded bool) {
+	db.pool = pools.get(db.std, func() *pool { return newPool(db.std, isEmbedded) })
+	if !isEmbedded {
+		db.closeIdle = func() { db.pool.closeIdle(db.std) }
 	}
-	return pools.byDB[key]
-}
-
-func deletePool(key weak.Pointer[sql.DB]) {
-	pools.Lock()
-	defer pools.Unlock()
-	delete(pools.byDB, key)
 }
 
 func newPool(db *sql.DB, isEmbedded bool) *pool {
-	p := &pool{isEmbedded: isEmbedded}
+	p := &pool{}
 	switch limit := db.Stats().MaxOpenConnections; {
 	case isEmbedded && limit == 0:
 		// SQLite has one writer. Its connections stay as they are: one may hold a database in memory.
@@ -74,46 +50,6 @@ func newPool(db *sql.DB, isEmbedded bool) *pool {
 		keepIdle(db, limit)
 	}
 	return p
-}
-
-// keepIdle makes db reuse n connections instead of two, unless the application has chosen a number.
-func keepIdle(db *sql.DB, n int) {
-	if !isUnset(db, "maxIdleCount") {
-		return
-	}
-	db.SetMaxIdleConns(n)
-	if isUnset(db, "maxIdleTime") {
-		db.SetConnMaxIdleTime(idleTimeout)
-	}
-}
-
-// isUnset reports whether a setting of db has its default. database/sql has no getters for these. If
-// a version of Go lacks the field, the setting counts as made, and stays.
-func isUnset(db *sql.DB, field string) bool {
-	v := reflect.ValueOf(db).Elem().FieldByName(field)
-	return v.IsValid() && v.IsZero()
-}
-
-// discardIdle closes the idle connections of db in the background, after a statement has timed out.
-// If a failover has left them all unresponsive, each would otherwise cost another timeout.
-func (p *pool) discardIdle(db *sql.DB) {
-	if p == nil || p.isEmbedded || !p.discarding.CompareAndSwap(false, true) {
-		return
-	}
-	go func() {
-		defer p.discarding.Store(false)
-		ctx, cancel := context.WithTimeout(context.Background(), discardTimeout)
-		defer cancel()
-		var discards sync.WaitGroup
-		for range db.Stats().Idle {
-			discards.Go(func() {
-				if conn, err := db.Conn(ctx); err == nil {
-					_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // which closes it
-				}
-			})
-		}
-		discards.Wait()
-	}()
 }
 
 // slot is the permission to run one statement. A nil slot needs no release.

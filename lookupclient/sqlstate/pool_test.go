@@ -13,9 +13,10 @@ func TestPool_LimitsAbandonedStatements(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		std := sql.OpenDB(nil) // the test makes its own connections
 		defer std.Close()
-		db := &database{std: std, pool: poolOf(std, false)}
+		db := &database{std: std}
+		db.managePool(false)
 		db.connect = func(context.Context) (connection, error) {
-			return connection{close: func() error { return nil }}, nil
+			return connection{release: func(bool) {}}, nil
 		}
 		const limit = serverConnections + abandonedMax
 		sent, recovered := make(chan struct{}, 2*limit), make(chan struct{})

@@ -14,7 +14,8 @@
 // [lookupclient.State.Delete]. That keeps the row, without which an earlier owner could claim again.
 //
 // After a write, the owner has the value that the next owner would load: what JSON does not store,
-// such as an unexported field, is zero again. A cache in such a field must be rebuilt on demand.
+// such as an unexported field, is zero again. Build a cache in UnmarshalJSON, or set
+// [lookupclient.State.KeepWritten].
 package sqlstate
 
 import (
@@ -29,6 +30,7 @@ import (
 	"github.com/berth/berth/lookupclient/fence"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
 	"github.com/berth/berth/lookupclient/internal/outcome"
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/placement"
 )
 
@@ -98,14 +100,16 @@ func open[T any](ctx context.Context, db *database, options Options) (*lookupcli
 		return nil, fmt.Errorf("open the state's database: %w", err)
 	}
 	if db.std != nil {
-		db.pool = poolOf(db.std, d.isEmbedded)
+		db.managePool(d.isEmbedded)
 	}
 	table := d.table(cmp.Or(options.Table, defaultTable))
 	if err := table.ensure(ctx, db); err != nil {
 		return nil, fmt.Errorf("create the table %s: %w", table.name, err)
 	}
 	s := &store[T]{db: db, table: table, schema: options.Schema}
-	return &lookupclient.State[T]{Claim: s.claim, Write: s.write}, nil
+	state := &lookupclient.State[T]{Claim: s.claim, Write: s.write}
+	roundtrip.Attach(state, &roundtrip.Storage[T]{Claim: state.Claim})
+	return state, nil
 }
 
 type store[T any] struct {

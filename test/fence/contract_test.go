@@ -32,9 +32,9 @@ func concurrently[T any](t *testing.T, cases map[string]T, test func(t *testing.
 
 // impossible lists the cases that cannot occur with a driver.
 var impossible = map[string][]string{
-	"redis":  {"rejected write", "standby is down"},                                                                                              // it has no constraints, and does not wait for replicas
-	"mysql":  {"standby is down"},                                                                                                                // by default, it commits without the standby after a timeout
-	"sqlite": {"lost machine", "order", "standby is down", "failover", "idle timeout", "retry after a takeover", "connections", "pool settings"}, // it has no server
+	"redis":  {"rejected write", "standby is down"},                                                                                                             // it has no constraints, and does not wait for replicas
+	"mysql":  {"standby is down"},                                                                                                                               // by default, it commits without the standby after a timeout
+	"sqlite": {"lost machine", "order", "standby is down", "failover", "one timeout", "idle timeout", "retry after a takeover", "connections", "pool settings"}, // it has no server
 }
 
 func runCases(t *testing.T, subjects []subject, cases map[string]func(*testing.T, *site)) {

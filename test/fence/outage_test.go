@@ -70,7 +70,10 @@ func testFailover(t *testing.T, site *site) {
 	s := site.open(t, m)
 	claim(t, s, 1, 7, "")
 	check(t, write(t, s, 1, 7, "a"))
-	const rounds = 20 // more than a pool has connections
+	rounds := 20 // more than a pool has connections
+	if site.name == "OpenPgx" {
+		rounds = 2 // a ping that hangs keeps its place in the pool for 15 s
+	}
 	for round := range rounds {
 		proctest.Await(t, "a working connection", func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
@@ -87,27 +90,7 @@ func testFailover(t *testing.T, site *site) {
 			return err
 		})
 		cancel()
-		if site.name == "OpenPgx" {
-			return // its pool keeps the place of an unresponsive connection for 15 s
-		}
 	}
-}
-
-// One timeout is enough to replace all the connections that a failover has left unresponsive.
-func TestStore_FailoverDiscardsIdleConnections(t *testing.T) {
-	t.Parallel()
-	site := newSite(t, subject{driver: "postgres"})
-	m := site.machine(t)
-	s := openStore(t, m)
-	const idle = 8
-	fillPool(t, site, m, s, idle)
-	m.failOver()
-	ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
-	defer cancel()
-	if err := mustEnd(t, func() error { return s.Write(ctx, cart("locked"), 1, nil) }); err == nil {
-		t.Fatal("a write has succeeded on an unresponsive connection")
-	}
-	proctest.Await(t, "the end of the idle connections", func() bool { return m.closed.Load() >= idle-1 })
 }
 
 // The server has closed all connections of the pool, and is up.

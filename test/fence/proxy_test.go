@@ -11,6 +11,7 @@ import (
 // that connection is broken. To the server, it stays open and silent, as if the machine had vanished.
 type proxy struct {
 	address string
+	socket  atomic.Pointer[string] // where new connections go
 	// cutAt reports whether to cut at a packet of the client. Nil cuts nothing.
 	cutAt atomic.Pointer[func(packet []byte) bool]
 	// held gets a function that sends that packet, and waits until the server has responded or closed.
@@ -30,13 +31,14 @@ func newProxy(t testing.TB, socket string) *proxy {
 	check(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
 	p := &proxy{address: listener.Addr().String(), held: make(chan func(), 1)}
+	p.socket.Store(&socket)
 	go func() {
 		for {
 			client, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			go p.relay(t.Context(), client, socket)
+			go p.relay(t.Context(), client, *p.socket.Load())
 		}
 	}()
 	return p

@@ -137,8 +137,11 @@ func testMigrateAndList(t *testing.T, site *site) {
 	site.wantRows(t, manualBlock(t, "-- Values before"))
 
 	site.exec(t, `INSERT INTO berth_state VALUES ('show/2', 1, 1, '{"Buyers":["v1:"]}'), ('show/3', 1, 1, NULL), ('cart/1', 1, 1, '1')`)
+	withNUL := placement.Identity{Kind: "show", Key: "4"}
+	_, err = shows.Claim(t.Context(), withNUL, 7)
+	check(t, errors.Join(err, shows.Write(t.Context(), withNUL, 7, Show{[]string{`\u0000`, "a\x00\x00", "\\\x00"}})))
 	titles := map[string]string{"pgx": "-- PostgreSQL", "postgres": "-- PostgreSQL", "mysql": "-- MySQL", "sqlite": "-- SQLite"}
-	site.wantRows(t, manualBlock(t, titles[site.driver]), "show/1 Zoë", "show/2 v1:")
+	site.wantRows(t, manualBlock(t, titles[site.driver]), "show/1 Zoë", "show/2 v1:", `show/4 \u0000`)
 }
 
 func testPurge(t *testing.T, site *site) {

@@ -25,6 +25,7 @@ func TestStore(t *testing.T) {
 		"serializable": testSerializable,
 
 		"failover":               testFailover,
+		"one timeout":            testResumesAfterOneTimeout,
 		"idle timeout":           testIdleTimeout,
 		"retry after a takeover": testRetryAfterTakeover,
 		"connections":            testConnections,
