@@ -45,7 +45,11 @@ func checkBehavior(t *testing.T, releases []*version, tree *version) {
 			t.Logf("%+v", s)
 			var runs sync.WaitGroup
 			var results sync.Map
-			for name := range versions {
+			for name, v := range versions {
+				inTheMiddle := name != "0.3.0" && v != tree.previous && v != tree
+				if inTheMiddle && !isLong() {
+					continue
+				}
 				runs.Go(func() {
 					t.Run(name, func(t *testing.T) {
 						f := &fleet{newCluster(t), s, name, versions, help, fmt.Sprint("doc", kinds.Add(1))}

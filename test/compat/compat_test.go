@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 )
@@ -33,7 +34,14 @@ var checks = []struct {
 	{"records", "0.4.0", checkRecords},
 	{"revocation", "0.4.0", checkRevocation},
 	{"service", firstServiceRelease, checkService},
+	{"state", firstServiceRelease, checkState},
+	{"peers", "0.6.0", checkPeers},
 }
+
+// slowChecks run clusters of two versions. Only TEST_LONG runs them for the releases in the middle.
+var slowChecks = []string{"output", "upgrade", "roles", "cordon", "pipeline", "agent", "revocation"}
+
+func isLong() bool { return os.Getenv("TEST_LONG") != "" }
 
 func TestCompat(t *testing.T) {
 	releases, tree := loadVersions(t)
@@ -55,7 +63,9 @@ func TestCompat(t *testing.T) {
 	})
 	for _, release := range releases {
 		for _, check := range checks {
-			if release.atLeast(check.since) {
+			inTheMiddle := release.name != check.since && release != tree.previous
+			leftOut := inTheMiddle && slices.Contains(slowChecks, check.name) && !isLong()
+			if release.atLeast(check.since) && !leftOut {
 				t.Run(check.name+"@"+release.name, func(t *testing.T) {
 					t.Parallel()
 					check.run(t, release, tree)

@@ -6,9 +6,12 @@
 //
 // The tests import nothing from berth. They build both versions and observe them from outside.
 // Most checks turn a version into a set of facts, such as "berth lookup takes -o", and fail if the
-// release has a fact that the tree lacks. The releases' sources are kept in berth-compat in the
-// user's cache directory, and the builds in .ci/cache/compat. All versions build with the tree's
-// hashicorp/raft.
+// release has a fact that the tree lacks. The releases' sources and programs are kept in berth-compat
+// in the user's cache directory, and the tree's programs in .ci/cache/compat. All versions build with
+// the tree's hashicorp/raft.
+//
+// The checks in slowChecks, and behavior, use only the first and the last release that they cover.
+// With TEST_LONG=1, as in `make verify-full`, they use all.
 //
 // # Checks
 //
@@ -41,6 +44,10 @@
 //   - revocation: servers of both versions share their CRLs.
 //   - service: the README's counter of 0.5.0, built with each version, forwards requests to the other
 //     and continues its rows in table berth_state.
+//   - state: the release's programs in testdata/state give the same results, with the settings that
+//     the upgrade notes name.
+//   - peers: services of both versions call each other's peer routes, and continue each other's
+//     values with a schema number.
 //   - strict: berth status --strict accepts a short lease.
 //   - routers: the last release's own external tests of httproute and grpcroute pass.
 //   - behavior: in each situation of situations_test.go, the agent gets right whatever the agent of

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -38,9 +39,7 @@ type counter struct {
 // checkService runs the counter of both versions on one database. Each forwards requests to the
 // other, and continues the rows that the other has created or written.
 func checkService(t *testing.T, release, tree *version) {
-	c := newCluster(t)
-	c.servers = c.servers[:1]
-	c.serveAll(release, "--member-ttl=10m", "--activation-timeout=1m")
+	c := startOneServer(t, release)
 	counts := map[string]int{}
 	expectNext := func(entrance *counter, key string) {
 		t.Helper()
@@ -75,9 +74,15 @@ func checkService(t *testing.T, release, tree *version) {
 func (c *cluster) startCounter(v *version) *counter {
 	address := freeAddress(c.t)
 	cmd := c.command(v.counter())
-	cmd.Env = append(cmd.Env, "LISTEN="+address, "BERTH_SERVER="+c.addresses())
-	p := &counter{process: start(c.t, cmd), name: strings.Replace(address, ":", "-", 1), address: address}
-	eventually(c.t, "start the counter of "+v.name, func() error {
+	cmd.Env = append(cmd.Env, "LISTEN="+address)
+	return c.startService(cmd, address, address)
+}
+
+// startService starts a program of package service, and waits until it has joined.
+func (c *cluster) startService(cmd *exec.Cmd, address, peerAddress string) *counter {
+	cmd.Env = append(cmd.Env, "BERTH_SERVER="+c.addresses())
+	p := &counter{process: start(c.t, cmd), name: strings.Replace(peerAddress, ":", "-", 1), address: address}
+	eventually(c.t, "start "+cmd.Path, func() error {
 		if log := p.logTail(); !strings.Contains(log, "serving") {
 			return fmt.Errorf("its log has only %q", log)
 		}

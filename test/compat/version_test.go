@@ -3,11 +3,13 @@ package compat
 import (
 	"archive/zip"
 	"bytes"
+	"crypto/sha256"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -30,7 +32,8 @@ func loadVersions(t *testing.T) (releases []*version, tree *version) {
 			t.Fatalf("releases.txt: got %q, want a version and a commit", line)
 		}
 		name, commit := fields[0], fields[1]
-		previous = &version{name: name, commit: commit, src: sourceOf(t, commit), bin: abs(t, filepath.Join(binDir, name)), previous: previous}
+		src := sourceOf(t, commit)
+		previous = &version{name: name, commit: commit, src: src, bin: src + ".bin", previous: previous}
 		releases = append(releases, previous)
 	}
 	if len(releases) == 0 {
@@ -72,15 +75,14 @@ func (v *version) berth() string  { return filepath.Join(v.bin, "berth") }
 func (v *version) client() string { return filepath.Join(v.bin, "client") }
 func (v *version) probe() string  { return filepath.Join(v.bin, "probe") }
 
-// build makes berth, testdata/client and the counter with this version's library, the flag probe,
-// and the export data of all packages that users can import.
+// build makes the programs, and the export data of all packages that users can import.
 func (v *version) build(t *testing.T) {
-	must(t, os.MkdirAll(v.bin, 0o755))
-	v.goBuild(t, v.berth(), "./cmd/berth")
-	v.goBuild(t, v.client(), v.files(t, "testdata/client/*.go")...)
-	v.goBuild(t, v.probe(), "-modfile", probeModFile(t, v), "./cmd/berth")
-	if v.atLeast(firstServiceRelease) {
-		v.buildCounter(t)
+	// A release's programs are built once, and again only if their inputs change.
+	stamp, inputs := filepath.Join(v.bin, "inputs"), v.digestOfInputs(t)
+	if built, _ := os.ReadFile(stamp); v.name == treeName || !bytes.Equal(built, inputs) {
+		must(t, os.RemoveAll(stamp))
+		v.buildPrograms(t)
+		must(t, os.WriteFile(stamp, inputs, 0o644))
 	}
 	const format = `{{if and .Export (ne .Name "main")}}{{.ImportPath}} {{.Export}}{{end}}`
 	for _, dir := range append([]string{"."}, nestedModules(t)...) {
@@ -88,6 +90,31 @@ func (v *version) build(t *testing.T) {
 			v.exports += string(goTool(t, filepath.Join(v.src, dir), "list", "-export", "-f", format, "./..."))
 		}
 	}
+}
+
+// buildPrograms makes berth, the flag probe, and the programs that use this version's library.
+func (v *version) buildPrograms(t *testing.T) {
+	must(t, os.MkdirAll(v.bin, 0o755))
+	v.goBuild(t, v.berth(), "./cmd/berth")
+	v.goBuild(t, v.client(), v.files(t, "testdata/client/*.go")...)
+	v.goBuild(t, v.probe(), "-modfile", probeModFile(t, v), "./cmd/berth")
+	if v.atLeast(firstServiceRelease) {
+		v.buildCounter(t)
+		v.buildStatePrograms(t)
+	}
+}
+
+// digestOfInputs covers all that buildPrograms depends on, besides a release's own source.
+func (v *version) digestOfInputs(t *testing.T) []byte {
+	digest := sha256.New()
+	digest.Write([]byte(runtime.Version()))
+	recipes := []string{"version_test.go", "flags_test.go", "service_test.go", "state_test.go"}
+	for _, pattern := range append(recipes, "testdata/*.go", "testdata/*/*.go", filepath.Join(v.src, "go.mod")) {
+		for _, file := range v.files(t, pattern) {
+			digest.Write(read(t, file))
+		}
+	}
+	return digest.Sum(nil)
 }
 
 func (v *version) goBuild(t *testing.T, out string, args ...string) {

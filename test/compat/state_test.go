@@ -1,0 +1,60 @@
+package compat
+
+import (
+	"path/filepath"
+	"testing"
+)
+
+func (v *version) statePrograms() string { return filepath.Join(v.bin, "state") }
+
+// buildStatePrograms builds testdata/state in the counter's module, which has a database driver.
+func (v *version) buildStatePrograms(t *testing.T) {
+	args := []string{"build", "-buildvcs=false", "-ldflags=-w", "-o", v.statePrograms()}
+	goTool(t, filepath.Join(v.src, counterModule), append(args, v.files(t, "testdata/state/*.go")...)...)
+}
+
+func startOneServer(t *testing.T, v *version) *cluster {
+	c := newCluster(t)
+	c.servers = c.servers[:1]
+	c.serveAll(v, "--member-ttl=10m", "--activation-timeout=1m")
+	return c
+}
+
+// checkState runs the programs of a release with its own library, and with the tree's.
+func checkState(t *testing.T, release, tree *version) {
+	resultsOf := func(v *version) string {
+		c := startOneServer(t, release)
+		cmd := c.command(v.statePrograms(), release.name)
+		cmd.Env = append(cmd.Env, "BERTH_SERVER="+c.addresses())
+		return string(output(t, cmd))
+	}
+	if got, want := resultsOf(tree), resultsOf(release); got != want || want == "" {
+		t.Errorf("got:\n%swant:\n%s", got, want)
+	}
+}
+
+// checkPeers lets each version call the other's peer route, and continue its values with a schema number.
+func checkPeers(t *testing.T, release, tree *version) {
+	c := startOneServer(t, release)
+	startWallet := func(v *version) *counter {
+		address, peerAddress := freeAddress(t), freeAddress(t)
+		return c.startService(c.command(v.statePrograms(), "wallet", address, peerAddress), address, peerAddress)
+	}
+	want := 0
+	expectNext := func(entrance *counter) {
+		t.Helper()
+		want++
+		if got, err := c.increment(entrance, "1"); got != want || err != nil {
+			t.Fatalf("at %s: got %d, %v; want %d\n%s", entrance.name, got, err, want, entrance.logTail())
+		}
+	}
+	before := startWallet(release)
+	expectNext(before)
+	after := startWallet(tree)
+
+	c.call(release, "move", "wallet/1", "--to", after.name)
+	expectNext(after)
+	c.call(release, "move", "counter/1", "--to", after.name)
+	c.call(release, "move", "wallet/1", "--to", before.name)
+	expectNext(before)
+}
