@@ -168,6 +168,7 @@ func (a *Activation) finish(r *request) {
 		return
 	}
 	a.gate.remove(r)
+	r.wake() // a goroutine of the handler may still be in yieldTurn
 	if next := a.gate.calls.first; next != nil {
 		next.wake()
 	}
@@ -217,10 +218,12 @@ func (a *Activation) closeGateLocked(cause error) {
 	if a.gate.stopping != nil {
 		close(a.gate.stopping)
 	}
-	for calls := &a.gate.calls; calls.first != nil && calls.first.prev.turn != nil; { // waiting requests are the newest
-		r := calls.first.prev
-		a.gate.remove(r)
-		r.wake()
+	for _, r := range slices.Collect(a.gate.calls.all) {
+		// A handler that has yielded its turn has started, so it must not be rejected and retried.
+		if r.turn != nil && !r.hasYielded {
+			a.gate.remove(r)
+			r.wake()
+		}
 	}
 	for r := range a.gate.subscribers.all {
 		r.Cancel(cause)
@@ -271,6 +274,7 @@ type request struct {
 	lazyctx.Context
 	activation *Activation
 	mode       requestMode
+	hasYielded bool          // see Activation.yieldTurn; the activation's mutex guards it
 	turnID     atomic.Uint64 // zero until the handler makes a call
 
 	prev, next *request      // nil outside a list

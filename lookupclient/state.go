@@ -59,6 +59,7 @@ type stateCell[T any] struct {
 	state   *State[T]
 	value   atomic.Pointer[T] // nil after a failed write
 	writing atomic.Bool
+	pending changeQueue[T] // of State.Batch
 }
 
 // anyStateCell is a stateCell of any type.
@@ -202,7 +203,7 @@ func (s *State[T]) replace(ctx context.Context, a *Activation, intact bool, next
 		return zero, err
 	}
 	if !cell.writing.CompareAndSwap(false, true) {
-		return zero, fmt.Errorf("%w: write %v: the call is outside a turn, or inside Update", ErrInvalid, a.Identity)
+		return zero, outsideTurnError(a)
 	}
 	defer cell.writing.Store(false)
 	current := cell.value.Load()
@@ -213,21 +214,33 @@ func (s *State[T]) replace(ctx context.Context, a *Activation, intact bool, next
 	if err != nil {
 		return zero, err
 	}
+	return cell.commit(ctx, a, v, intact)
+}
+
+func outsideTurnError(a *Activation) error {
+	return fmt.Errorf("%w: write %v: the call is outside a turn, or inside Update", ErrInvalid, a.Identity)
+}
+
+// commit writes v, and keeps and returns what was stored. The caller must have set c.writing, and the
+// current value must be known.
+func (c *stateCell[T]) commit(ctx context.Context, a *Activation, v T, intact bool) (T, error) {
+	var zero T
+	current := c.value.Load()
 	if err := a.Check(); err != nil {
 		return zero, fmt.Errorf("write %v: %w", a.Identity, err)
 	}
 	var stored *T  // nil if it is unknown
 	defer func() { // also after a panic, which the application's middleware may recover
-		cell.value.Store(stored)
+		c.value.Store(stored)
 		if stored == nil {
 			a.Stop()
 		}
 	}()
-	loaded, err := s.write(ctx, a, v)
+	loaded, err := c.state.write(ctx, a, v)
 	switch {
 	case err == nil:
 		if loaded != nil {
-			v = s.valueToKeep(a, *current, v, *loaded)
+			v = c.state.valueToKeep(a, *current, v, *loaded)
 		}
 		stored = &v
 		return v, nil

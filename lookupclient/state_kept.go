@@ -22,6 +22,24 @@ func (s *State[T]) valueToKeep(a *Activation, before, written, loaded T) T {
 	return loaded
 }
 
+// preview returns the value that a write would keep, and its encoded size if that is known. So each
+// change of a batch gets the value that it would get from Update. ok is false if only a write can tell.
+func (s *State[T]) preview(a *Activation, before, written T) (kept T, size int, ok bool) {
+	if s.storage == nil {
+		return written, 0, true
+	}
+	isPlain := roundtrip.IsPlainData[T]()
+	if !isPlain && !s.storage.HasWrite(s.Write) {
+		return kept, 0, false // the wrapper may pass on another value, such as an encrypted one
+	}
+	defer func() { _ = recover() }() // the write repeats a panic of MarshalJSON
+	loaded, size, ok := s.storage.Preview(written, !isPlain)
+	if loaded == nil {
+		return written, size, ok
+	}
+	return s.valueToKeep(a, before, written, *loaded), size, ok
+}
+
 // warnOfDroppedData logs what written has and kept lacks, once for each kind.
 func warnOfDroppedData[T any](a *Activation, written, kept T) {
 	warned := &a.kind.warnedOfDroppedData

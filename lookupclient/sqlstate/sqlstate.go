@@ -23,6 +23,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"reflect"
 	"regexp"
 	"sync"
 
@@ -108,7 +109,7 @@ func open[T any](ctx context.Context, db *database, options Options) (*lookupcli
 	}
 	s := &store[T]{db: db, table: table, schema: options.Schema}
 	state := &lookupclient.State[T]{Claim: s.claim, Write: s.write}
-	roundtrip.Attach(state, &roundtrip.Storage[T]{Claim: state.Claim})
+	roundtrip.Attach(state, &roundtrip.Storage[T]{Claim: state.Claim, Write: state.Write, Preview: s.preview})
 	return state, nil
 }
 
@@ -211,6 +212,23 @@ func (s *store[T]) write(ctx context.Context, id placement.Identity, epoch place
 		outcome.RecordStored(ctx, v, loaded)
 	}
 	return err
+}
+
+// preview implements [roundtrip.Storage.Preview].
+func (s *store[T]) preview(v T, decodes bool) (loaded *T, size int, ok bool) {
+	column, err := encode(v, s.schema)
+	size = len(column.String)
+	if err != nil || size > ValueBytesMax {
+		return nil, size, false
+	}
+	if !decodes {
+		return nil, size, true
+	}
+	decoded, err := decode[T](column, s.schema)
+	if holdsFunction := !reflect.DeepEqual(&v, new(v)); holdsFunction { // see outcome.Stored
+		return nil, size, err == nil
+	}
+	return &decoded, size, err == nil
 }
 
 // checkOwner returns an error unless id and epoch fit their columns.

@@ -18,6 +18,31 @@ func Of[T any](v T) T {
 	return v
 }
 
+// WithSize is like Of, and also estimates the memory of the copy. Strings are shared, and do not count.
+func WithSize[T any](v T) (_ T, bytes int) {
+	copies := copier{}
+	copies.detach(reflect.ValueOf(&v).Elem())
+	bytes = int(reflect.TypeFor[T]().Size())
+	for _, copied := range copies {
+		bytes += sizeOf(copied)
+	}
+	return v, bytes
+}
+
+// sizeOf returns the size of what a pointer, map or slice refers to directly.
+func sizeOf(v reflect.Value) int {
+	element := int(v.Type().Elem().Size())
+	switch {
+	case v.Kind() == reflect.Map:
+		return v.Len() * (int(v.Type().Key().Size()) + element)
+	case v.Kind() == reflect.Slice:
+		return v.Len() * element
+	case isMessage(v):
+		return element + proto.Size(v.Interface().(proto.Message))
+	}
+	return element
+}
+
 // reference identifies a pointer, map or slice.
 type reference struct {
 	typ     reflect.Type
@@ -53,7 +78,7 @@ func (c copier) detach(v reflect.Value) {
 }
 
 func (c copier) detachElements(v reflect.Value) {
-	if isShared(v.Type().Elem()) {
+	if v.Len() == 0 || isFlat(v.Type().Elem()) {
 		return
 	}
 	for i := range v.Len() {
@@ -105,6 +130,20 @@ func (c copier) follow(v reflect.Value) reflect.Value {
 func isMessage(v reflect.Value) bool {
 	m, ok := v.Interface().(proto.Message)
 	return ok && reflect.TypeOf(m.ProtoReflect().Interface()) == v.Type()
+}
+
+// isFlat is like isShared, and also true for a struct of such types. It is slower, but spares a visit
+// to each element of a slice.
+func isFlat(t reflect.Type) bool {
+	if shared := isShared(t); shared || t.Kind() != reflect.Struct {
+		return shared
+	}
+	for f := range t.Fields() {
+		if !isFlat(f.Type) {
+			return false
+		}
+	}
+	return true
 }
 
 // isShared reports whether assigning a value of type t is copy enough.

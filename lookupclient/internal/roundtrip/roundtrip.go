@@ -34,18 +34,28 @@ func implementsAny(t reflect.Type, interfaces ...reflect.Type) bool {
 	return slices.ContainsFunc(interfaces, reflect.PointerTo(t).Implements)
 }
 
-// plainTypes caches the results of isPlain.
-var plainTypes sync.Map
+// plainness is how much of a type JSON stores.
+type plainness struct{ isPlain, isPlainExceptZones bool }
+
+var plainnessOfType sync.Map
+
+func plainnessOf(t reflect.Type) plainness {
+	p, known := plainnessOfType.Load(t)
+	if !known {
+		p = plainness{
+			isPlain:            hasOnlyData(t, map[reflect.Type]bool{}),
+			isPlainExceptZones: hasOnlyData(t, map[reflect.Type]bool{timeType: true}),
+		}
+		plainnessOfType.Store(t, p)
+	}
+	return p.(plainness)
+}
 
 // isPlain reports whether JSON stores all of a type, and runs none of the application's code for it.
-func isPlain(t reflect.Type) bool {
-	plain, known := plainTypes.Load(t)
-	if !known {
-		plain = hasOnlyData(t, map[reflect.Type]bool{})
-		plainTypes.Store(t, plain)
-	}
-	return plain.(bool)
-}
+func isPlain(t reflect.Type) bool { return plainnessOf(t).isPlain }
+
+// IsPlainData reports whether a T has no place for a cache, so that decoding it again would refresh nothing.
+func IsPlainData[T any]() bool { return plainnessOf(reflect.TypeFor[T]()).isPlainExceptZones }
 
 // hasOnlyData implements isPlain. It does not examine the types in skip.
 func hasOnlyData(t reflect.Type, skip map[reflect.Type]bool) bool {

@@ -4,8 +4,11 @@ import "reflect"
 
 // Storage describes what package sqlstate has put into a State, which the application may replace.
 type Storage[T any] struct {
-	// Claim is the original function.
-	Claim any
+	// Claim and Write are the original functions.
+	Claim, Write any
+	// Preview reports whether v can be stored, and its size. With decodes, it also returns the value
+	// that replaces v after a write, if any does.
+	Preview func(v T, decodes bool) (loaded *T, size int, ok bool)
 }
 
 // Attach gives a *lookupclient.State[T] its *Storage[T]. Package lookupclient sets it.
@@ -13,5 +16,8 @@ var Attach func(state, storage any)
 
 // HasClaim reports whether f is the storage's own function, and no wrapper. s may be nil.
 func (s *Storage[T]) HasClaim(f any) bool { return s != nil && haveSameCode(s.Claim, f) }
+
+// HasWrite is like HasClaim.
+func (s *Storage[T]) HasWrite(f any) bool { return s != nil && haveSameCode(s.Write, f) }
 
 func haveSameCode(f, g any) bool { return reflect.ValueOf(f).Pointer() == reflect.ValueOf(g).Pointer() }

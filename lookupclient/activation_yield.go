@@ -1,0 +1,47 @@
+package lookupclient
+
+import (
+	"context"
+
+	routing "github.com/berth/berth/lookupclient/internal/route"
+)
+
+// This file lets a running handler of a serial kind give up its turn, and take another.
+
+// turnOf reports whether a call with ctx can be in a turn. It returns the request that holds the turn,
+// or nil if ctx does not come from that request.
+func (a *Activation) turnOf(ctx context.Context) (_ *request, inTurn bool) {
+	r, _ := ctx.Value(requestKey{a}).(*request)
+	isSubscriber := r == nil && ctx.Value(subscriberKey{a}) != nil
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if r != nil {
+		return r, a.gate.calls.first == r
+	}
+	mayBeHandler := a.gate.calls.first != nil && !isSubscriber
+	return nil, mayBeHandler || a.state() == stateDeactivating
+}
+
+// yieldTurn moves r behind the waiting requests, and waits until r has the turn again. Nothing else
+// ends that wait, because the handler must not continue beside another. It reports false if the
+// handler has returned meanwhile, having left the call to another goroutine.
+func (a *Activation) yieldTurn(r *request) (hasTurn bool) {
+	// If the caller of r holds a turn, a waiting request may call it. That would be a cycle which no
+	// member reports, so r keeps its turn.
+	if len(routing.Turns(r.Parent)) > 0 {
+		return true
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.gate.calls.first == r && r.next != r {
+		turn := make(chan struct{})
+		r.turn = turn
+		r.hasYielded = true
+		a.gate.calls.first = r.next // the list is circular
+		r.next.wake()
+		a.mu.Unlock()
+		<-turn
+		a.mu.Lock()
+	}
+	return a.gate.calls.first == r
+}

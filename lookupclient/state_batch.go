@@ -1,0 +1,136 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+)
+
+// Batch is like [State.Update], but shares one write with the other requests that call it. Use it for
+// an identity that gets more changes than the storage can write one by one.
+//
+// Batch lets the waiting requests take their turns, and returns in a turn of its own. So what the
+// handler has read before the call may have changed: decide inside change, and hold no lock. Pass the
+// handler's context. With another context, or in [Kind.Deactivate], Batch acts as Update. Outside a
+// turn, it returns [ErrInvalid]. The handler of a call from a serial identity writes without waiting.
+//
+// Changes run in the order of the calls, each at most once, and possibly on another caller's goroutine.
+// Only the later changes of its batch see a change before it is stored. Each caller gets the value
+// after its own change. Write gets the context values of one caller. As with Update, a canceled context
+// does not withdraw a change, and a graceful stop waits for it.
+//
+// The errors are those of Update. A change that fails or panics affects no other, and neither does one
+// whose value package sqlstate cannot store. If the write fails, each of its changes gets that error.
+// The error of a change that has seen one of those becomes [ErrNotWritten].
+//
+// A batch ends with [Kind.MaxQueued] changes, or once their copies of the value take 32 MiB.
+func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) error) (T, error) {
+	var zero T
+	cell, err := s.cellOf(a)
+	if err != nil {
+		return zero, err
+	}
+	r, inTurn := a.turnOf(ctx)
+	if !inTurn || cell.writing.Load() {
+		return zero, outsideTurnError(a)
+	}
+	if r == nil {
+		return s.Update(ctx, a, change)
+	}
+
+	// The change must not run yet. An Update could come before its write, or an alarm after its WakeBy.
+	own := &batchedChange[T]{apply: change, done: make(chan struct{})}
+	cell.pending.push(own)
+	defer cell.pending.remove(own) // Write may panic in an earlier batch
+	mayWrite := a.yieldTurn(r)
+	for mayWrite && !own.isDone() {
+		mayWrite = cell.runBatch(ctx, a)
+	}
+	if !mayWrite && cell.pending.remove(own) {
+		return zero, outsideTurnError(a)
+	}
+	<-own.done
+	if own.panicked != nil {
+		panic(own.panicked)
+	}
+	return own.value, own.err
+}
+
+// batchedChange is one call of Batch.
+type batchedChange[T any] struct {
+	apply func(*T) error
+
+	done     chan struct{} // closed when the fields below are final
+	value    T
+	err      error
+	panicked any
+}
+
+// errChangeNoReturn is the error of a change that has panicked or called runtime.Goexit.
+var errChangeNoReturn = errors.New("the change did not return")
+
+func (c *batchedChange[T]) isDone() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// finish makes the outcome final.
+func (c *batchedChange[T]) finish(err error) {
+	if c.err = err; err != nil {
+		var zero T
+		c.value = zero
+	}
+	close(c.done)
+}
+
+// notWrittenError is the error of a change that another's failure has kept from being written. It does
+// not wrap the cause, whose own outcome may be unknown.
+func notWrittenError(a *Activation, cause error) error {
+	return fmt.Errorf("write %v: %w: %v", a.Identity, ErrNotWritten, cause)
+}
+
+// changeQueue holds the changes that have not run. It needs a mutex only because a handler may return
+// while another goroutine is still in Batch, as under http.TimeoutHandler.
+type changeQueue[T any] struct {
+	mu      sync.Mutex
+	changes []*batchedChange[T]
+}
+
+func (q *changeQueue[T]) push(c *batchedChange[T]) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.changes = append(q.changes, c)
+}
+
+// pop removes and returns the oldest change, or nil.
+func (q *changeQueue[T]) pop() (c *batchedChange[T], isLast bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.changes) == 0 {
+		return nil, true
+	}
+	c = q.changes[0]
+	q.changes[0] = nil // or the array would retain its value
+	q.changes = q.changes[1:]
+	return c, len(q.changes) == 0
+}
+
+// remove reports whether c was still in the queue.
+func (q *changeQueue[T]) remove(c *batchedChange[T]) bool {
+	if c.isDone() {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.Index(q.changes, c)
+	if i >= 0 {
+		q.changes = slices.Delete(q.changes, i, i+1)
+	}
+	return i >= 0
+}

@@ -1,0 +1,151 @@
+package lookupclient
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+
+	"github.com/berth/berth/lookupclient/internal/deepcopy"
+)
+
+// This file applies the pending changes of State.Batch and writes their result, all in one turn.
+
+// batchBytesMax limits the copies of a batch. Each caller needs its own.
+const batchBytesMax = 32 << 20
+
+// batch is the changes that share one write.
+type batch[T any] struct {
+	cell       *stateCell[T]
+	activation *Activation
+
+	// changes wait for the write. The first has succeeded, and all others have seen its result.
+	changes []*batchedChange[T]
+	last    *batchedChange[T] // the last of them that has succeeded
+	written T                 // the value as last has left it
+	bytes   int
+
+	running *batchedChange[T] // taken from the queue, and not yet finished or in changes
+}
+
+// runBatch finishes some pending changes. It reports false if another write is in progress.
+func (c *stateCell[T]) runBatch(ctx context.Context, a *Activation) bool {
+	if !c.writing.CompareAndSwap(false, true) {
+		return false
+	}
+	defer c.writing.Store(false)
+	b := &batch[T]{cell: c, activation: a}
+	defer b.abandon()
+	for range a.kind.MaxQueued {
+		change, isLast := c.pending.pop()
+		if change == nil {
+			break
+		}
+		b.running = change
+		mayContinue := b.add(ctx, change, isLast)
+		b.running = nil
+		if !mayContinue || isLast || b.bytes >= batchBytesMax {
+			break
+		}
+	}
+	_ = b.write(ctx) // the changes get the error
+	return true
+}
+
+// add runs a change, and reports whether more may share its write.
+func (b *batch[T]) add(ctx context.Context, c *batchedChange[T], isLast bool) bool {
+	before, err := b.latest()
+	if err != nil {
+		c.finish(fmt.Errorf("write %v: %w: %w", b.activation.Identity, ErrNotWritten, err))
+		return true
+	}
+	after, size := deepcopy.WithSize(before)
+	b.call(c, &after)
+	switch {
+	case c.err != nil && b.last == nil: // it has seen only what is stored
+		c.finish(c.err)
+		return true
+	case c.err != nil:
+		b.changes = append(b.changes, c)
+		return true
+	case isLast && b.last == nil: // it shares nothing, so it costs no more than Update
+		b.accept(c, after)
+		return false
+	}
+
+	kept, encodedSize, ok := b.cell.state.preview(b.activation, before, after)
+	if ok {
+		c.value = kept
+		b.bytes += size + encodedSize
+	} else if err := b.write(ctx); err != nil { // the storage may reject c, so c gets its own write
+		c.finish(notWrittenError(b.activation, err))
+		return false
+	}
+	b.accept(c, after)
+	return ok
+}
+
+func (b *batch[T]) accept(c *batchedChange[T], after T) {
+	b.changes = append(b.changes, c)
+	b.last = c
+	b.written = after
+}
+
+// latest returns the value for the next change, or why no change may run.
+func (b *batch[T]) latest() (v T, _ error) {
+	if b.last != nil {
+		return b.last.value, nil
+	}
+	stored := b.cell.value.Load()
+	if stored == nil {
+		return v, errStateUnknown
+	}
+	return *stored, b.activation.Check()
+}
+
+// call runs a change. A panic is kept for its own caller, whose middleware may recover it.
+func (b *batch[T]) call(c *batchedChange[T], v *T) {
+	defer func() {
+		if c.panicked = recover(); c.panicked != nil { // the repeated panic lacks this stack
+			a := b.activation
+			a.host().logger().Error("change panicked", "identity", a.Identity.String(), "error", c.panicked, stackKey, string(debug.Stack()))
+			c.err = errChangeNoReturn
+		}
+	}()
+	c.err = c.apply(v)
+}
+
+// write stores the result of the changes so far, if there are any, and finishes them.
+func (b *batch[T]) write(ctx context.Context) (err error) {
+	if b.last == nil {
+		return nil
+	}
+	err = fmt.Errorf("write %v: %w: Write has panicked", b.activation.Identity, ErrOutcomeUnknown)
+	defer func() { b.finish(err) }()
+	b.last.value, err = b.cell.commit(ctx, b.activation, b.written, true)
+	return err
+}
+
+// finish gives each change its outcome after a write, and empties the batch.
+func (b *batch[T]) finish(writeErr error) {
+	for _, c := range b.changes {
+		switch {
+		case writeErr == nil:
+			c.finish(c.err)
+		case c.err == nil:
+			c.finish(writeErr)
+		default: // "sold out" may be false if the earlier sales were not stored
+			c.finish(notWrittenError(b.activation, writeErr))
+		}
+	}
+	b.changes = nil
+	b.last = nil
+}
+
+// abandon finishes the changes that remain if a panic or runtime.Goexit ends the batch.
+func (b *batch[T]) abandon() {
+	if b.running != nil {
+		err := notWrittenError(b.activation, errChangeNoReturn)
+		b.running.finish(err)
+		b.finish(err)
+	}
+}
