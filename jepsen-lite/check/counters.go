@@ -34,6 +34,32 @@ func checkUpdates(h *history.History, _ *Options, f *findings) {
 		}
 		last[name] = update{w.At, value, w.V}
 	}
+	checkCountsInResponses(h, f)
+}
+
+// checkCountsInResponses verifies that each count is stored before its response, and has only one.
+func checkCountsInResponses(h *history.History, f *findings) {
+	type count struct {
+		counter, value string
+		epoch          uint64
+	}
+	storedAt := map[count]int64{}
+	for _, w := range h.Writes {
+		if w.V.Accepted && history.IsCounter(w.V.Resource) {
+			storedAt[count{w.V.Resource, w.V.Value, w.V.Token}] = w.At
+		}
+	}
+	for _, x := range h.Holds {
+		value, isResponse := strings.CutPrefix(x.V.Why, history.RespondedWith)
+		if !isResponse {
+			continue
+		}
+		c := count{x.V.Identity, value, x.V.Epoch}
+		if at, isStored := storedAt[c]; !isStored || at > x.At {
+			f.violation(c.counter, x.V.From, x.At, nil, "%s (epoch %d) responded with %.40q before it was stored, or twice", x.V.Member, c.epoch, value)
+		}
+		delete(storedAt, c)
+	}
 }
 
 // checkPassivation verifies that members passivate counters, but never an always-on one.

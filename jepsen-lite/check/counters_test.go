@@ -26,6 +26,22 @@ func TestUpdates(t *testing.T) {
 	}
 }
 
+func TestUpdates_Responses(t *testing.T) {
+	for events, want := range map[string]Valid{"write response": True, "response write": False, "write response response": False} {
+		s := &small{}
+		for i, event := range strings.Fields(events) {
+			if at := int64(1 + i); event == "write" {
+				s.add(at, history.Event{Write: &history.Write{Resource: "always-on/1", Writer: "m1", Token: 7, Accepted: true, Value: "1"}})
+			} else {
+				s.add(at, history.Event{Hold: &history.Hold{Identity: "always-on/1", Member: "m1", Epoch: 7, From: at, To: at, Why: history.RespondedWith + "1"}})
+			}
+		}
+		if r := s.result(t, "updates", Options{}); r.Valid != want {
+			t.Errorf("%s: %s, want %s: %s", events, r.Valid, want, r.Why)
+		}
+	}
+}
+
 func TestPassivation(t *testing.T) {
 	for _, tt := range []struct {
 		identity, why string

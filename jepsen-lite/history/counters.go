@@ -15,6 +15,10 @@ const (
 // room.
 const Passivated = "passivated"
 
+// RespondedWith and a count are the [Hold.Why] of an owner that has just acknowledged that count. It
+// is no field of its own, because the readers of earlier releases reject unknown fields.
+const RespondedWith = "responded with "
+
 // IsCounter reports whether an identity, written as kind/key, is a counter.
 func IsCounter(identity string) bool {
 	kind, _, ok := strings.Cut(identity, "/")

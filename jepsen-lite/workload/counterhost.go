@@ -40,6 +40,8 @@ type CounterHost struct {
 	// fence, and serves requests outside of [lookupclient.Member.Do].
 	Unclaimed bool
 
+	batched lookupclient.State[uint64]
+
 	mu     sync.Mutex
 	active []*lookupclient.Activation
 }
@@ -63,6 +65,9 @@ type counter struct {
 func (h *CounterHost) AddKinds(kinds map[string]lookupclient.Kind) {
 	k := lookupclient.Kind{Activate: h.activate, Deactivate: h.deactivate, Serial: true, IdleTimeout: counterIdleTimeout, MaxResident: counterMaxResident}
 	kinds[history.CounterKind], kinds[history.AlwaysOnKind] = k, k
+	if !h.Unclaimed {
+		kinds[history.AlwaysOnKind] = h.batchedKind(k)
+	}
 }
 
 func (h *CounterHost) activate(_ context.Context, a *lookupclient.Activation) error {
@@ -74,11 +79,16 @@ func (h *CounterHost) activate(_ context.Context, a *lookupclient.Activation) er
 	if err != nil {
 		return err
 	}
+	h.register(a, value)
+	return nil
+}
+
+// register makes an activation that has loaded value a target of requests.
+func (h *CounterHost) register(a *lookupclient.Activation, value uint64) {
 	a.Value = &counter{value: value}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.active = append(h.active, a)
-	return nil
 }
 
 // deactivate increments the counter once more if the lease holds, like an actor that saves its state.
@@ -91,7 +101,7 @@ func (h *CounterHost) deactivate(a *lookupclient.Activation, d lookupclient.Deac
 	}
 	hold := h.holdOf(a)
 	if hold.observe(a.Check) == nil && !h.Unclaimed {
-		h.write(a, writeLatencyMax)
+		h.write(d.Context(), a, writeLatencyMax)
 		_ = hold.observe(a.Check)
 	}
 	if errors.Is(d.Cause, lookupclient.ErrIdle) || errors.Is(d.Cause, lookupclient.ErrEvicted) {
@@ -119,14 +129,22 @@ func (h *CounterHost) Increment(ctx context.Context, r *rand.Rand, m *lookupclie
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if h.Unclaimed {
+	switch {
+	case h.Unclaimed:
 		h.incrementUnclaimed(ctx, m, target)
-		return
+	case h.isBatched(target):
+		h.incrementTogether(ctx, m, target, latency)
+	default:
+		h.request(ctx, m, target, latency)
 	}
-	_ = m.Do(ctx, target.Identity, target.Epoch, func(_ context.Context, a *lookupclient.Activation) error {
+}
+
+// request increments a counter in a handler.
+func (h *CounterHost) request(ctx context.Context, m *lookupclient.Member, target *lookupclient.Activation, latency time.Duration) {
+	_ = m.Do(ctx, target.Identity, target.Epoch, func(ctx context.Context, a *lookupclient.Activation) error {
 		hold, check := h.holdOf(a), func() error { return checkInHandler(a) }
 		if hold.observe(check) == nil {
-			h.write(a, latency)
+			h.write(ctx, a, latency)
 			_ = hold.observe(check)
 			hold.record()
 		}
@@ -159,12 +177,16 @@ func (h *CounterHost) incrementUnclaimed(ctx context.Context, m *lookupclient.Me
 	}
 	defer c.busy.Store(false)
 	if a.Check() == nil {
-		h.write(a, unclaimedLatency)
+		h.write(ctx, a, unclaimedLatency)
 	}
 }
 
 // write stores the next value, with the given latency on the way to the database.
-func (h *CounterHost) write(a *lookupclient.Activation, latency time.Duration) {
+func (h *CounterHost) write(ctx context.Context, a *lookupclient.Activation, latency time.Duration) {
+	if h.isBatched(a) {
+		h.writeBatched(ctx, a, latency)
+		return
+	}
 	c := a.Value.(*counter)
 	next := c.value + 1
 	time.Sleep(latency)
