@@ -11,8 +11,9 @@ import (
 )
 
 // StartPostgres starts a private server on a Unix socket, and returns its connection string. The
-// test runs as root, which PostgreSQL rejects, so the server runs as the user postgres.
-func StartPostgres(t testing.TB) string {
+// test runs as root, which PostgreSQL rejects, so the server runs as the user postgres. It makes no
+// syncs, unless settings has "fsync=on".
+func StartPostgres(t testing.TB, settings ...string) string {
 	t.Helper()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	account, err := user.Lookup("postgres")
@@ -40,6 +41,9 @@ func StartPostgres(t testing.TB) string {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}
 	server := command("postgres", "-k", dir, "-p", "5432", "-c", "listen_addresses=", "-c", "fsync=off")
+	for _, setting := range settings {
+		server.Args = append(server.Args, "-c", setting)
+	}
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}

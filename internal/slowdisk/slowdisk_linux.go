@@ -1,4 +1,4 @@
-package main
+package slowdisk
 
 import (
 	"errors"
@@ -15,32 +15,16 @@ import (
 	"github.com/berth/berth/internal/child"
 )
 
-// syncDelay is what a slow disk adds to each sync, as a network volume does.
-const syncDelay = 2 * time.Millisecond
+// Delay is what a slow disk adds to each sync.
+const Delay = 2 * time.Millisecond
 
-// withSlowDisk calls f. In the processes that f starts on its own goroutine, each fsync and fdatasync
-// first waits for syncDelay. Concurrent syncs wait concurrently, as on separate disks.
-//
-// A seccomp filter reports these two calls to a process that runs delaySyncs. Unlike a preloaded
-// library, that works for Go programs. Unlike ptrace or FUSE, it leaves all other calls in the kernel.
-// It needs Linux 5.19, but no privileges.
-func withSlowDisk(f func() error) error {
-	result := make(chan error)
-	go func() {
-		runtime.LockOSThread() // the filter cannot be removed, so the thread exits with this goroutine
-		delayer, err := startSyncDelayer()
-		if err == nil {
-			err = f()
-			_ = delayer.Kill()
-		}
-		result <- err
-	}()
-	return <-result
-}
+// Role is the value of the flag -role with which Start runs this program. It must then call Serve
+// with its standard input.
+const Role = "slow-disk"
 
-// startSyncDelayer filters the syncs of this thread and its future children, and starts the process
-// that delays them.
-func startSyncDelayer() (*child.Process, error) {
+// Start filters the syncs of this thread and its future children, and starts the process that delays
+// them. The filter cannot be removed, so the caller must lock its thread, and never unlock it.
+func Start() (*child.Process, error) {
 	const jumpIfEqual = unix.BPF_JMP | unix.BPF_JEQ
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the number of the call
@@ -61,7 +45,7 @@ func startSyncDelayer() (*child.Process, error) {
 	}
 	listener := os.NewFile(fd, "seccomp listener")
 	defer listener.Close()
-	cmd := exec.Command("/proc/self/exe", "-role", "slow-disk")
+	cmd := exec.Command("/proc/self/exe", "-role", Role)
 	cmd.Stdin, cmd.Stderr, cmd.SysProcAttr = listener, os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return child.Start(cmd)
 }
@@ -79,9 +63,9 @@ type (
 	}
 )
 
-// delaySyncs lets each call that a seccomp listener reports continue after syncDelay. It waits in
+// Serve lets each call that a seccomp listener reports continue after Delay. It waits in
 // ppoll, because Go's timers can be a millisecond late.
-func delaySyncs(listener int32) error {
+func Serve(listener int32) error {
 	runtime.LockOSThread()
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0); err != nil {
 		return err
@@ -115,7 +99,7 @@ func delaySyncs(listener int32) error {
 			return fmt.Errorf("receive a sync: %w", err)
 		}
 		if waiting {
-			queue = append(queue, delayedCall{request.id, time.Now().Add(syncDelay)})
+			queue = append(queue, delayedCall{request.id, time.Now().Add(Delay)})
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/berth/berth/internal/slowdisk"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/placement"
@@ -42,8 +43,8 @@ func runRole(ctx context.Context, role string, args []string) error {
 		return runEtcdOwner(ctx, args[0], args[1:])
 	case role == "etcd-session" && len(args) > 0:
 		return runEtcdSession(ctx, args)
-	case role == "slow-disk" && len(args) == 0:
-		return delaySyncs(int32(syscall.Stdin))
+	case role == slowdisk.Role && len(args) == 0:
+		return slowdisk.Serve(int32(syscall.Stdin))
 	}
 	return fmt.Errorf("invalid -role %q with %d arguments", role, len(args))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/berth/berth/internal/slowdisk"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -28,7 +29,7 @@ func measureSlowSyncs(ctx context.Context, of contender, duration time.Duration,
 			if err != nil {
 				return err
 			}
-			if placed.p50 < syncDelay {
+			if placed.p50 < slowdisk.Delay {
 				return fmt.Errorf("a placement took %v, so it did not wait for a delayed sync", placed.p50)
 			}
 			record(slowPlaceRate, placed.perSecond)
