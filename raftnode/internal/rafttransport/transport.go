@@ -329,6 +329,34 @@ func (t *Transport) call(id raft.ServerID, kind Message, f func() error) error {
 	return t.config.Intercept(string(id), kind, true)
 }
 
+// retryPooled sends a request and retries it if it fails quickly. If the peer has restarted, its pooled
+// connections are broken, and each of them would otherwise cost an election or a leadership transfer.
+func (t *Transport) retryPooled(f func() error) error {
+	begin := time.Now()
+	err := f()
+	for n := 0; n < connPoolSize && err != nil && time.Since(begin) < t.config.ElectionTimeout/4; n++ {
+		err = f()
+	}
+	return err
+}
+
+// Connect opens or tests the connections on which this server would send another one its vote request
+// and its heartbeats. The requests have term zero, so a server that has a term handles them without effect.
+func (t *Transport) Connect(server string) {
+	if t.raft.Load().State() == raft.Leader {
+		return // its connections are in use
+	}
+	req := &raft.AppendEntriesRequest{RPCHeader: headerOf(t.config.Server)}
+	for _, pool := range []*raft.NetworkTransport{t.NetworkTransport, t.heartbeats} {
+		_ = t.retryPooled(func() error {
+			if pool.IsShutdown() {
+				return nil
+			}
+			return pool.AppendEntries(raft.ServerID(server), raft.ServerAddress(server), req, &raft.AppendEntriesResponse{})
+		})
+	}
+}
+
 // InstallSnapshot implements [raft.Transport].
 func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	t.retention.snapshotSent(id, req.LastLogIndex)

@@ -10,34 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// retryPooled sends a request and retries it if it fails quickly. If the peer has restarted, its pooled
-// connections are broken, and each of them would otherwise cost an election or a leadership transfer.
-func (t *Transport) retryPooled(f func() error) error {
-	begin := time.Now()
-	err := f()
-	for n := 0; n < connPoolSize && err != nil && time.Since(begin) < t.config.ElectionTimeout/4; n++ {
-		err = f()
-	}
-	return err
-}
-
-// Connect opens or tests the connections on which this server would send another one its vote request
-// and its heartbeats. The requests have term zero, so a server that has a term handles them without effect.
-func (t *Transport) Connect(server string) {
-	if t.raft.Load().State() == raft.Leader {
-		return // its connections are in use
-	}
-	req := &raft.AppendEntriesRequest{RPCHeader: headerOf(t.config.Server)}
-	for _, pool := range []*raft.NetworkTransport{t.NetworkTransport, t.heartbeats} {
-		_ = t.retryPooled(func() error {
-			if pool.IsShutdown() {
-				return nil
-			}
-			return pool.AppendEntries(raft.ServerID(server), raft.ServerAddress(server), req, &raft.AppendEntriesResponse{})
-		})
-	}
-}
-
 // TimeoutNow implements [raft.Transport]. It is the last step of Raft's leadership transfer.
 func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	t.timeoutNows.Add(1)
@@ -46,6 +18,13 @@ func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raf
 
 // TimeoutNowCalls returns how often Raft has called [Transport.TimeoutNow].
 func (t *Transport) TimeoutNowCalls() uint64 { return t.timeoutNows.Load() }
+
+// Nominate tells a follower to become a candidate. Unlike Raft's leadership transfer, it needs
+// neither this server's disk nor Raft's main goroutine, which waits for that disk.
+func (t *Transport) Nominate(server string) error {
+	req := &raft.TimeoutNowRequest{RPCHeader: headerOf(t.config.Server)}
+	return t.sendTimeoutNow(raft.ServerID(server), raft.ServerAddress(server), req, &raft.TimeoutNowResponse{})
+}
 
 // sendTimeoutNow tells a server to start an election. Raft rejects all entries until this call
 // returns. The timeout must still cover a new connection: if the leader gave up and appended an entry,
