@@ -28,7 +28,7 @@ func storageMutants() []Mutant {
 		{
 			Name: "denied-vote-without-term", About: "a server that denies its vote does not store the new term", Checkers: lostCommit,
 			Package: "raftnode/internal/rafttransport", Test: "TestVote_TermIsDurableBeforeResponse",
-			patches: []patch{{"raftnode/internal/rafttransport/votestore.go", "	s.voting = false\n	s.flushLocked()\n", "	s.voting = false\n"}},
+			patches: []patch{{"raftnode/internal/rafttransport/vote.go", "	s.voting = false\n	s.flushLocked()\n", "	s.voting = false\n"}},
 			Gap:     "a server must deny the winner its vote, restart and then hear from the previous leader first",
 		},
 		{
