@@ -14,21 +14,6 @@ import (
 
 var errAbstains = errors.New("this server does not vote yet: it may have lost an earlier data directory")
 
-// denyPreVote denies a pre-vote request while this server abstains, and reports whether it did.
-// Otherwise the candidate would repeatedly start elections that it cannot win. It also denies one
-// just after its own campaign: see candidacyGuard.
-func (t *Transport) denyPreVote(rpc raft.RPC) (denied bool) {
-	req, ok := rpc.Command.(*raft.RequestPreVoteRequest)
-	if !ok {
-		return false
-	}
-	if !t.config.Abstains() && !t.isRecent(t.candidacy.campaigned.Load()) {
-		return false
-	}
-	rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term}, nil)
-	return true
-}
-
 // withholdAck replaces a successful AppendEntries response with an error if this server abstains
 // and is a voter. An abstaining server is never promoted, so such a voter has lost its disk. Its
 // acknowledgment could commit entries that the lost disk lacks, and that disk may still come back.
