@@ -1,10 +1,8 @@
 package storage
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"math"
@@ -41,13 +39,10 @@ const (
 //
 // The file is a ring of blocks. Each append is one record with the next sequence number, split into
 // as many parts as necessary, one per block. Every block is written twice, so that later corruption
-// of one block is not mistaken for an incomplete write. A block is
+// of one block is not mistaken for an incomplete write. Each block starts with a [blockHeader].
 //
-//	crc u32 │ magic u32 │ seq u64 │ from u64 │ part u16 │ parts u16 │ length u16 │ copy u16 │ data
-//
-// where from is the sequence number of the oldest record that may hold entries that bbolt lacks.
-// Recovery replays the records from there on. A record without entries is a checkpoint, which only
-// advances from.
+// Recovery replays the records from the one that the newest header names in its field from. A record
+// without entries is a checkpoint, which only advances that field.
 type journal struct {
 	store raft.LogStore
 	file  blockFile
@@ -393,15 +388,9 @@ func (j *journal) write(payload []byte, last uint64) error {
 	for i := range 2 * parts {
 		block, part := b[i*blockBytes:(i+1)*blockBytes], i%parts
 		data := payload[min(len(payload), part*partBytes):min(len(payload), (part+1)*partBytes)]
-		binary.LittleEndian.PutUint32(block[4:], journalMagic)
-		binary.LittleEndian.PutUint64(block[8:], seq)
-		binary.LittleEndian.PutUint64(block[16:], from)
-		binary.LittleEndian.PutUint16(block[24:], uint16(part))
-		binary.LittleEndian.PutUint16(block[26:], uint16(parts))
-		binary.LittleEndian.PutUint16(block[28:], uint16(len(data)))
-		binary.LittleEndian.PutUint16(block[30:], uint16(i/parts))
 		copy(block[headerBytes:], data)
-		binary.LittleEndian.PutUint32(block, crc32.Checksum(block[4:], castagnoli))
+		header := blockHeader{seq: seq, from: from, part: part, parts: parts, length: len(data), copy: i / parts}
+		header.encode(block)
 	}
 	before := min(len(b), (journalBlocks-at)*blockBytes) // the rest wraps around to the start of the file
 	_, err := j.file.WriteAt(b[:before], int64(at)*blockBytes)

@@ -1,9 +1,7 @@
 package storage
 
 import (
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"slices"
 )
 
@@ -105,23 +103,18 @@ func (j *journal) corruptRecordError(seq uint64) error {
 // addBlock validates a block, adds it to its record in list, and returns the record's sequence
 // number. It returns zero if the block is invalid.
 func addBlock(list map[uint64]*recoveredRecord, block []byte, at int) uint64 {
-	if binary.LittleEndian.Uint32(block[4:]) != journalMagic || binary.LittleEndian.Uint32(block) != crc32.Checksum(block[4:], castagnoli) {
+	var h blockHeader
+	if !h.decode(block) {
 		return 0
 	}
-	seq, from := binary.LittleEndian.Uint64(block[8:]), binary.LittleEndian.Uint64(block[16:])
-	of := func(at int) int { return int(binary.LittleEndian.Uint16(block[at:])) }
-	part, parts, n, second := of(24), of(26), of(28), of(30)
-	if part >= parts || parts > partsMax || n > partBytes {
-		return 0
-	}
-	r := list[seq]
+	r := list[h.seq]
 	if r == nil {
-		r = &recoveredRecord{from: from, at: (at - part - second*parts + 2*journalBlocks) % journalBlocks, parts: make([][]byte, parts)}
-		list[seq] = r
+		r = &recoveredRecord{from: h.from, at: h.recordStart(at), parts: make([][]byte, h.parts)}
+		list[h.seq] = r
 	}
-	if len(r.parts) != parts {
+	if len(r.parts) != h.parts {
 		return 0
 	}
-	r.parts[part] = append([]byte{}, block[headerBytes:headerBytes+n]...) // non-nil even if empty
-	return seq
+	r.parts[h.part] = append([]byte{}, block[headerBytes:headerBytes+h.length]...) // non-nil even if empty
+	return h.seq
 }
