@@ -58,6 +58,7 @@
 //	internal/membership     adding, promoting and removing servers; leadership transfer
 //	internal/peer           gRPC between servers
 //	internal/read           linearizable reads: ReadIndex and read leases
+//	internal/termprobe      confirming the leader for lookups, without a write
 //	internal/events         an in-memory buffer of recent events
 //	internal/leader         the leader's work: member leases, activations, the barrier
 //	internal/api            the gRPC API
@@ -83,6 +84,8 @@
 //	internal/console        the web console
 //	internal/kindload       counts by kind, for the console and the metrics
 //	internal/worker         reused goroutines for the path of each commit
+//	internal/grouptest      clusters of Raft groups, for tests
+//	internal/nodetest       helpers for tests of whole servers
 //
 // # Goroutines
 //
@@ -98,6 +101,13 @@
 //	member log  logs joins, leaves, expiries and blocks
 //	read index  runs ReadIndex rounds, only while reads are waiting
 //	read lease  two: one renews the read lease, one acknowledges removals
+//	generation  logs the recovery generation once it is known, and exits
+//	level       logs the feature level, until it is the highest that this server supports
+//	replicas    compares the other servers' states with this one's, while it leads
+//	stop log    records how placements ended
+//	kinds       saves when a member of each kind last ended
+//	TLS files   only with TLS: reports changes and problems of the certificate
+//	revocation  only with TLS: adopts the other servers' revocation lists
 //	shutdown    closes the components in order, and exits last
 //
 // # Shutdown order
