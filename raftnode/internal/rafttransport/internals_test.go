@@ -35,12 +35,16 @@ type observedRaft struct {
 
 var peerHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("peer"), Addr: []byte("peer")}
 
+// raftOption changes the voter's settings or its first configuration.
+type raftOption func(*raft.Config, *raft.Configuration)
+
 // observeRaft bootstraps and starts the voter in virtual time. It also passes the bootstrap's writes to test.
-func observeRaft(t *testing.T, test func(o *observedRaft, bootstrap []string)) {
+func observeRaft(t *testing.T, test func(o *observedRaft, bootstrap []string), options ...raftOption) {
 	synctest.Test(t, func(t *testing.T) {
 		_, own := raft.NewInmemTransport("own")
 		_, peer := raft.NewInmemTransport("peer")
 		own.Connect("peer", peer)
+		own.Connect("third", peer) // if an option adds that voter, the test plays it too
 		peer.Connect("own", own)
 		o := &observedRaft{InmemStore: raft.NewInmemStore(), t: t, peer: peer}
 
@@ -50,11 +54,14 @@ func observeRaft(t *testing.T, test func(o *observedRaft, bootstrap []string)) {
 		config.PreVoteDisabled = true
 		snapshots := raft.NewInmemSnapshotStore()
 		servers := raft.Configuration{Servers: []raft.Server{{ID: "own", Address: "own"}, {ID: "peer", Address: "peer"}}}
+		for _, option := range options {
+			option(config, &servers)
+		}
 		if err := raft.BootstrapCluster(config, o, o, snapshots, own, servers); err != nil {
 			t.Fatal(err)
 		}
 		bootstrap := o.takeWrites()
-		r, err := raft.NewRaft(config, &raft.MockFSM{}, o, o, snapshots, withoutPipeline{own})
+		r, err := raft.NewRaft(config, &commitCheckingFSM{voter: o}, o, o, snapshots, withoutPipeline{own})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,6 +71,14 @@ func observeRaft(t *testing.T, test func(o *observedRaft, bootstrap []string)) {
 		test(o, bootstrap)
 	})
 }
+
+// commitCheckingFSM is a state machine whose result is Raft's commit index while it applies the entry.
+type commitCheckingFSM struct {
+	raft.MockFSM
+	voter *observedRaft
+}
+
+func (f *commitCheckingFSM) Apply(*raft.Log) any { return f.voter.raft.Load().CommitIndex() }
 
 // withoutPipeline makes Raft send one request at a time, as berth's transport does.
 type withoutPipeline struct{ *raft.InmemTransport }
@@ -218,16 +233,18 @@ func TestRaftInternals_LeaderStartsWithNoop(t *testing.T) {
 func TestRaftInternals_HeartbeatNamesNoEntry(t *testing.T) {
 	observeRaft(t, func(o *observedRaft, _ []string) {
 		o.awaitCandidacy().Respond(&raft.RequestVoteResponse{RPCHeader: peerHeader, Term: 2, Granted: true}, nil)
-		// The peer leaves the first append in flight, so each further request is a heartbeat.
-		heartbeats := 0
+		// The peer leaves the first append in flight, so each further request is a heartbeat. That append
+		// has no entries if it precedes the leader's first write.
+		heartbeats, appending := 0, false
 		for end := time.Now().Add(300 * time.Millisecond); time.Now().Before(end); {
 			rpc := <-o.peer.Consumer()
 			request := rpc.Command.(*raft.AppendEntriesRequest)
-			if len(request.Entries) > 0 {
+			if !appending && request.PrevLogEntry != 0 {
+				appending = true
 				continue
 			}
 			heartbeats++
-			if request.PrevLogEntry != 0 || request.PrevLogTerm != 0 || request.LeaderCommitIndex != 0 {
+			if len(request.Entries) > 0 || request.PrevLogEntry != 0 || request.PrevLogTerm != 0 || request.LeaderCommitIndex != 0 {
 				o.t.Errorf("got the heartbeat %+v, want no previous entry and no commit index", request)
 			}
 			rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: peerHeader, Term: 2, Success: true}, nil)
@@ -235,5 +252,72 @@ func TestRaftInternals_HeartbeatNamesNoEntry(t *testing.T) {
 		if heartbeats == 0 {
 			o.t.Error("got no heartbeat")
 		}
+	})
+}
+
+func TestRaftInternals_PreVoteRoundSharesOneRequest(t *testing.T) {
+	observeRaft(t, func(o *observedRaft, _ []string) {
+		deny := func() *raft.RequestPreVoteRequest {
+			rpc := <-o.peer.Consumer() // the in-memory transport passes the pointer on
+			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: peerHeader, Term: 1}, nil)
+			return rpc.Command.(*raft.RequestPreVoteRequest)
+		}
+		first := [2]*raft.RequestPreVoteRequest{deny(), deny()}
+		second := [2]*raft.RequestPreVoteRequest{deny(), deny()}
+		if first[0] != first[1] || second[0] != second[1] || first[0] == second[0] {
+			o.t.Errorf("got the requests %v and then %v, want one pointer for each round", first, second)
+		}
+	}, func(config *raft.Config, first *raft.Configuration) {
+		config.PreVoteDisabled = false
+		first.Servers = append(first.Servers, raft.Server{ID: "third", Address: "third"})
+	})
+}
+
+func TestRaftInternals_CommitIndexRisesBeforeApply(t *testing.T) {
+	observeRaft(t, func(o *observedRaft, _ []string) {
+		r := o.raft.Load()
+		<-r.LeaderCh()
+		// The state machine has its own goroutine, so another order would not show in every round.
+		for range 1000 {
+			future := r.Apply([]byte("command"), 0)
+			if err := future.Error(); err != nil {
+				o.t.Fatal(err)
+			}
+			if committed := future.Response().(uint64); committed < future.Index() {
+				o.t.Fatalf("entry %d was applied at the commit index %d", future.Index(), committed)
+			}
+		}
+	}, func(_ *raft.Config, first *raft.Configuration) { first.Servers = first.Servers[:1] })
+}
+
+func TestRaftInternals_TimeoutNowIgnoresAddress(t *testing.T) {
+	observeRaft(t, func(o *observedRaft, _ []string) {
+		request := raft.TimeoutNowRequest{RPCHeader: peerHeader}
+		request.Addr = []byte("peer 1")
+		if err := o.peer.TimeoutNow("own", "own", &request, new(raft.TimeoutNowResponse)); err != nil {
+			o.t.Fatal(err)
+		}
+		o.expectWrites("Candidate CurrentTerm=2", "Candidate LastVoteTerm=2", "Candidate LastVoteCand=own")
+	})
+}
+
+func TestRaftInternals_VoteChecksIDAndStoresAddress(t *testing.T) {
+	observeRaft(t, func(o *observedRaft, _ []string) {
+		expectVote := func(id, address string, want bool) {
+			request := raft.RequestVoteRequest{RPCHeader: peerHeader, Term: 5, LastLogIndex: 1, LastLogTerm: 1}
+			request.ID, request.Addr = []byte(id), []byte(address)
+			var response raft.RequestVoteResponse
+			if err := o.peer.RequestVote("own", "own", &request, &response); err != nil {
+				o.t.Fatal(err)
+			}
+			if response.Granted != want {
+				o.t.Errorf("vote for the ID %s at the address %s: got %v, want %v", id, address, response.Granted, want)
+			}
+		}
+		expectVote("new", "new", false)
+		o.expectWrites()
+		expectVote("peer", "new", true)
+		o.expectWrites("Follower CurrentTerm=5", "Follower LastVoteTerm=5", "Follower LastVoteCand=new")
+		expectVote("peer", "peer", false)
 	})
 }
