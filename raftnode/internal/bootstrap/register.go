@@ -159,8 +159,10 @@ func (b *Bootstrapper) finishJoin(g *raftgroup.Group) error {
 // would never find one.
 func (b *Bootstrapper) saveAddresses(g *raftgroup.Group, saved map[string]string) map[string]string {
 	current := map[string]string{}
-	for s := range g.View().Servers() {
-		if address, err := b.Resolve(s.Name); err == nil && !membership.WasRemoved(g, s) && s.Name != b.config.Name {
+	// Raft's configuration names the servers. After a restart, the state lacks those that are newer than
+	// the last snapshot, and this server may need their votes.
+	for _, s := range g.Servers() {
+		if address, err := b.Resolve(s.Name); err == nil && s.Name != b.config.Name {
 			current[s.Name] = address
 		}
 	}
