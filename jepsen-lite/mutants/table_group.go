@@ -53,5 +53,23 @@ func groupMutants() []Mutant {
 			patches: []patch{{"raftnode/internal/rafttransport/transport.go", "	if !t.isLeader(req.Term) {", "	if false {"}},
 			Gap:     "the new leader must write to the log between two reads of the old leader",
 		},
+		{
+			Name: "new-voter-denied", About: "hashicorp/raft: a server denies a candidate whose promotion it has missed", Checkers: []string{"progress"},
+			Package: "raftnode", Test: "TestMajority_ElectsAfterMissedChanges",
+			patches: []patch{{"raftnode/internal/rafttransport/election.go", "	return []byte(voters[0])\n", "	return candidate\n"}},
+			Gap:     "the seeds with a missed replacement, which detect it, come after those that are tried on mutants",
+		},
+		{
+			Name: "removed-server-admitted", About: "an unknown candidate with a worse log raises a server's term", Checkers: []string{"progress"},
+			Package: "raftnode/internal/rafttransport", Test: "TestVote_UnknownCandidate",
+			patches: []patch{{"raftnode/internal/rafttransport/election.go", "cmp.Compare(lastIndex, last.Index)) <= 0", "cmp.Compare(lastIndex, last.Index)) == 0"}},
+			Gap:     "a removed server must skip its pre-vote, and it costs only one more election",
+		},
+		{
+			Name: "removal-sent-early", About: "hashicorp/raft: a server gets its own removal before that is committed", Checkers: []string{"progress"},
+			Package: "raftnode/internal/rafttransport", Test: "TestElection_AfterInterruptedRemoval",
+			patches: []patch{{"raftnode/internal/rafttransport/election.go", "removal = entry.Index", "removal = 0"}},
+			Gap:     "the leader must fail when only that server has the entry, and never return",
+		},
 	}
 }

@@ -33,6 +33,14 @@
 //
 // # Defects in elections
 //
+// election.go has a table of the resulting rules.
+//
+//   - A server denies a candidate whose promotion it has missed, so a majority that needs both elects
+//     no leader. A server without a leader treats a candidate with a better log as a voter.
+//   - A server that has its own uncommitted removal is no candidate, and denies those that lack it.
+//     The leader sends it that entry only after the commit.
+//   - A TimeoutNow request starts an election, however late it arrives. The sender appends its last
+//     log index to its address, and a receiver with a longer log ignores the request.
 //   - An election takes four writes in sequence: the term and the vote, on the candidate and then on
 //     a voter. Each server writes both at once, and all servers write at the same time.
 //   - A candidate's timeout is fixed, so no election ends if votes take longer. It follows the time

@@ -4,11 +4,43 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
+
+// This file answers why a server did or did not become a candidate, or vote. The table has all that
+// the transport adds to Raft's own rules. A rule that names no file is implemented here.
+// docs/internals/raft.md#elections has the argument for safety.
+//
+// A server "abstains" while it may have lost an earlier disk (abstain.go). "Just" means within a fifth
+// of the election timeout. A "new voter" is a candidate that is no voter in this server's
+// configuration, but has a better log.
+//
+//	Event and condition                  Effect                       Test
+//
+//	Raft's timer fires, and
+//	  this server abstains               requests no pre-vote         TestPreVote_NotRequestedWhileAbstaining
+//	  votes have been slow               waits longer (vote.go)       TestElection_EndsWithSlowVotes
+//	Package failover calls Campaign, and
+//	  it has just granted a pre-vote     none                         TestCampaign_ExcludesPreVote
+//	  else, if the leader stays silent   becomes a candidate          TestCampaign_ExcludesPreVote
+//	TimeoutNow arrives, and
+//	  the log has grown since            none (transfer.go)           TestTimeoutNow_LateArrivalIsIgnored
+//	  Raft has not started               none (transfer.go)           TestTimeoutNow_IgnoredDuringStartup
+//	Raft stores its own vote             requests the rest (vote.go)  TestElection_TakesOneWrite
+//	A pre-vote request arrives, and
+//	  this server has just campaigned    denies it                    TestCampaign_ExcludesPreVote
+//	  Raft grants it to a better rival   gives up its own round       TestPreVote_CrossingRequestsHaveOneWinner
+//	A pre-vote or vote request arrives, and
+//	  this server abstains               denies it (also vote.go)     TestWipedDisk_DoesNotVoteBeforeDetection
+//	  a snapshot is arriving             holds it (snapshot.go)       TestFailover_DuringSnapshotTransfer
+//	  a new voter asks, with no leader   treats it as a voter         TestMajority_ElectsAfterMissedChanges
+//	  any other non-voter asks           denies it                    TestVote_UnknownCandidate
+//	Raft responds to a vote request      syncs the term (vote.go)     TestVote_TermIsDurableBeforeResponse
+//	A leader sends a server its removal  waits for the commit         TestElection_AfterInterruptedRemoval
 
 // candidacyGuard keeps two servers from becoming candidates in one term, which can split the vote.
 // A server that grants a pre-vote therefore does not become a candidate at about the same time:
@@ -44,6 +76,9 @@ func outranks(a, b *raft.RequestPreVoteRequest) bool {
 // RequestPreVote implements [raft.WithPreVote]. It reports a denial if this server has yielded
 // meanwhile: see candidacyGuard.
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if t.config.Abstains() { // it could not win, but its election would raise the others' terms
+		return errAbstains
+	}
 	t.candidacy.requested.Store(req)
 	err := t.call(id, PreVote, func() error {
 		return t.retryPooled(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
@@ -121,4 +156,91 @@ func (t *Transport) campaign(ctx context.Context, c Contact) bool {
 	t.candidacy.campaigned.Store(new(time.Now()))
 	_, err = t.callLocal(ctx, &raft.TimeoutNowRequest{RPCHeader: headerOf(t.config.Server)})
 	return err == nil
+}
+
+// admitNewVoter lets Raft consider a candidate whose promotion this server has missed. hashicorp/raft
+// denies a candidate that is no voter in its own configuration, which only a leader can update.
+//
+// Raft uses a request's ID only for that check, and stores the vote under the address. So it gets a
+// copy with the ID of a known voter, and applies all its other rules to that.
+func (t *Transport) admitNewVoter(rpc raft.RPC) raft.RPC {
+	switch req := rpc.Command.(type) {
+	case *raft.RequestPreVoteRequest:
+		admitted := *req
+		admitted.ID = t.idForRaft(req.ID, req.LastLogTerm, req.LastLogIndex)
+		rpc.Command = &admitted
+	case *raft.RequestVoteRequest:
+		admitted := *req
+		admitted.ID = t.idForRaft(req.ID, req.LastLogTerm, req.LastLogIndex)
+		rpc.Command = &admitted
+	}
+	return rpc
+}
+
+// idForRaft returns the ID of a known voter if the candidate is a new voter, and otherwise its own.
+// lastTerm and lastIndex identify the candidate's last entry.
+func (t *Transport) idForRaft(candidate []byte, lastTerm, lastIndex uint64) []byte {
+	r := t.raft.Load()
+	if r == nil {
+		return candidate
+	}
+	// A leader will send the missing configuration, and an unknown server must not depose it.
+	if _, leader := r.LeaderWithID(); leader != "" {
+		return candidate
+	}
+	var voters []raft.ServerID
+	for _, s := range servers(r) {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, s.ID)
+		}
+	}
+	if len(voters) == 0 || slices.Contains(voters, raft.ServerID(candidate)) {
+		return candidate
+	}
+	// Only a better log can hold a newer configuration. A server that has missed its own removal has a
+	// worse one. Raft would deny it too, but only after it has entered the candidate's term.
+	var last raft.Log
+	if err := t.logs.GetLog(r.LastIndex(), &last); err != nil { // it also knows a snapshot's last entry
+		return candidate
+	}
+	if cmp.Or(cmp.Compare(lastTerm, last.Term), cmp.Compare(lastIndex, last.Index)) <= 0 {
+		return candidate
+	}
+	return []byte(voters[0])
+}
+
+// awaitRemovalCommit blocks while req has an uncommitted entry that removes its receiver. With that
+// entry, the receiver would be no candidate, and would deny its vote to every server without it. If
+// the leader then failed, a majority that needs the receiver could elect no successor.
+//
+// The commit does not wait for this request, because Raft no longer counts the receiver.
+func (t *Transport) awaitRemovalCommit(id raft.ServerID, req *raft.AppendEntriesRequest) error {
+	var removal uint64
+	for _, entry := range req.Entries {
+		// A leader sends nothing to a server that was removed in an earlier term.
+		if entry.Type != raft.LogConfiguration || entry.Term != req.Term {
+			continue
+		}
+		remaining := raft.DecodeConfiguration(entry.Data).Servers
+		if !slices.ContainsFunc(remaining, func(s raft.Server) bool { return s.ID == id }) {
+			removal = entry.Index
+		}
+	}
+	if removal == 0 {
+		return nil
+	}
+	for {
+		committed := t.raft.Load().CommitIndex() >= removal // read first: it may be a successor's index
+		if !t.isLeader(req.Term) {
+			return errDeposed
+		}
+		if committed {
+			return nil
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-t.quit:
+			return raft.ErrTransportShutdown
+		}
+	}
 }

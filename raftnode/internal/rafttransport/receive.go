@@ -78,8 +78,10 @@ func (t *Transport) filterAndDeliver(rpc raft.RPC) {
 		if t.config.OnAppend != nil {
 			t.config.OnAppend(req)
 		}
+	case *raft.RequestPreVoteRequest:
+		rpc = t.admitNewVoter(t.watchPreVote(rpc))
 	case *raft.RequestVoteRequest:
-		t.votes.handleRequest(rpc)
+		t.votes.handleRequest(t.admitNewVoter(rpc))
 		return
 	case *raft.TimeoutNowRequest:
 		if t.isStaleTimeoutNow(req) {
@@ -92,7 +94,7 @@ func (t *Transport) filterAndDeliver(rpc raft.RPC) {
 		}
 		rpc = t.watchSnapshot(rpc, req)
 	}
-	t.deliver(t.withholdAck(t.watchPreVote(rpc)))
+	t.deliver(t.withholdAck(rpc))
 }
 
 // deliver passes a request to Raft. It returns false if the transport has stopped. Heartbeats do not

@@ -217,6 +217,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	t.window.limit(id, req)
 	// After the entries of this request, the peer's log may differ from the leader's.
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
+	if err := t.awaitRemovalCommit(id, req); err != nil {
+		return err
+	}
 	if err := t.awaitReachable(id, req.Term); err != nil {
 		return err
 	}
