@@ -21,6 +21,9 @@ import (
 // never deletes a kind, so a retired one would otherwise be reported forever.
 const kindRetention = time.Hour
 
+// benchKind is the kind of berth bench. Its members leave after every run, which is no failure.
+const benchKind = "berth-bench"
+
 // persistInterval limits how often members that end cause a write.
 const persistInterval = 10 * time.Second
 
@@ -152,7 +155,7 @@ func (m *Monitor) kindsInUse(v *snapshot.View, requests []*peerv1.RequestCount) 
 	eligible := map[string]int{}
 	m.mu.Lock()
 	for kind, ended := range m.lastHosted {
-		if time.Since(ended) < kindRetention {
+		if time.Since(ended) < kindRetention && kind != benchKind {
 			eligible[kind] = 0
 		} else {
 			delete(m.lastHosted, kind)

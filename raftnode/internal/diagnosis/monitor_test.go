@@ -70,7 +70,7 @@ func TestKindsAreBoundedAndFiltered(t *testing.T) {
 func TestRetiredKindIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := NewMonitor(Config{PlacementsMax: 10})
-		m.MemberEnded(&placement.Member{Kinds: []string{"cart", "secret"}})
+		m.MemberEnded(&placement.Member{Kinds: []string{"cart", "secret", "berth-bench"}})
 		time.Sleep(kindRetention - time.Second)
 		if got := assess(m).Warnings; len(got) != 1 || got[0].Kind != "cart" {
 			t.Errorf("got %v, want one warning about cart", got)
