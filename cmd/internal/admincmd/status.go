@@ -83,7 +83,7 @@ func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait t
 				return cmd.Printer.Print(resp, table)
 			})
 		}
-		if err := cmd.Printer.Print(resp, func(r *output.Rows) { cmd.table(r, resp) }); err != nil {
+		if err := cmd.Printer.Print(resp, func(r *output.Rows) { cmd.table(r, resp, statusNotes(ctx, c, resp)) }); err != nil {
 			return err
 		}
 		if !good {
@@ -110,6 +110,19 @@ const noMajorityHint = "restart servers, each with its own disk and its usual co
 	"if the disks of a majority are lost, create a new cluster with berth snapshot restore, " +
 	"from a backup or from a remaining disk (berth snapshot save --data-dir)"
 
+const followProblemsHint = `follow the lines that start with "!"`
+
+// noQuorumHint returns the next step after a server's NO_QUORUM, if the poll has found no leader.
+func (p serverPoll) noQuorumHint() string {
+	switch {
+	case p.hasUnawareMajority():
+		return followProblemsHint
+	case p.isPartial():
+		return "pass a working address of each server in --server, or run berth status where the advertised ones are reachable"
+	}
+	return noMajorityHint
+}
+
 // findLeaderStatus handles a failed status call. If the cause is a missing leader or quorum, or a mix of
 // clusters, it polls the servers. The one that failed may only be partitioned, so if another leads, it
 // returns that leader's status. Otherwise it returns the poll, if any, and cause.
@@ -126,7 +139,7 @@ func (cmd *statusCmd) findLeaderStatus(ctx context.Context, c *lookupclient.Clie
 			return resp, nil, nil
 		}
 	}
-	polled.nameUnreachable(ctx, c)
+	cmd.listServers(ctx, polled)
 	return nil, polled, cause
 }
 
@@ -142,8 +155,11 @@ func (cmd *statusCmd) reportNoLeader(ctx context.Context, polled serverPoll, cau
 		return cause
 	}
 	resp := polled.status()
-	// a restarted server may not know its peers yet, so the poll may have counted only that server
-	if e.Reason == apiv1.ReasonNoQuorum || separate {
+	switch {
+	case !separate && polled.hasUnawareMajority():
+		resp.Healthy = true
+	case e.Reason == apiv1.ReasonNoQuorum || separate:
+		// a restarted server may not know its peers yet, so the poll may have counted only that server
 		resp.Healthy = false
 	}
 	resp.Health = polled.health(resp.Healthy)
@@ -153,9 +169,9 @@ func (cmd *statusCmd) reportNoLeader(ctx context.Context, polled serverPoll, cau
 	case cmd.Printer.Format != output.Table: // a JSON error has no hint
 	case separate || resp.Cluster == "": // the reason's own hint is to retry
 		notFormed := fmt.Errorf("%s  the servers have not formed one cluster", e.Reason)
-		cause = &cli.ExitError{Status: status, Err: notFormed, Hint: `follow the lines that start with "!"`}
+		cause = &cli.ExitError{Status: status, Err: notFormed, Hint: followProblemsHint}
 	case e.Reason == apiv1.ReasonNoQuorum && !hasLeader:
-		cause = &cli.ExitError{Status: status, Err: fmt.Errorf("%s  %s", e.Reason, e.Message), Hint: noMajorityHint}
+		cause = &cli.ExitError{Status: status, Err: fmt.Errorf("%s  %s", e.Reason, e.Message), Hint: polled.noQuorumHint()}
 	}
 	if err != nil || resp.Healthy {
 		return errors.Join(err, cause)
@@ -188,8 +204,11 @@ func leaderlessTable(r *output.Rows, resp *apiv1.StatusResponse, polled serverPo
 	}
 }
 
-func (cmd *statusCmd) table(r *output.Rows, s *apiv1.StatusResponse) {
+func (cmd *statusCmd) table(r *output.Rows, s *apiv1.StatusResponse, notes []string) {
 	statusTable(r, s)
+	for _, note := range notes {
+		r.Line("note: %s", note)
+	}
 	if !cmd.callers {
 		return
 	}
@@ -221,11 +240,7 @@ func statusTable(r *output.Rows, s *apiv1.StatusResponse) {
 		r.Line("  %s like %s/%s, which waits for %s", humanize.Comma(int64(w.Count)), w.Kind, w.ExampleKey, w.WaitsFor)
 	}
 	if s.Generation != nil {
-		backup := "no backup"
-		if s.LastBackup != nil {
-			backup = "last backup " + humanize.Time(s.LastBackup.AsTime())
-		}
-		r.Line("generation %d · %s", *s.Generation, backup)
+		r.Line("generation %d · %s", *s.Generation, backupText(s))
 	}
 	printLevel(r, s)
 	cli.PrintHold(r, s.Hold)

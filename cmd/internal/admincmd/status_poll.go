@@ -22,11 +22,12 @@ const pollTimeout = 2 * time.Second
 type serverPoll []polledServer
 
 type polledServer struct {
-	address string
-	status  *apiv1.ServerStatusResponse // nil if err is set
-	err     error
-	extra   bool              // the cluster does not list the address, so it does not count for a majority
-	listed  *apiv1.ServerInfo // what another server knows of one that does not respond; may be nil
+	address  string
+	status   *apiv1.ServerStatusResponse // nil if err is set
+	err      error
+	extra    bool              // the cluster does not list the address, so it does not count for a majority
+	listed   *apiv1.ServerInfo // what another server knows of one that does not respond; may be nil
+	indirect bool              // the server responds at address, but not at the one that it advertises
 }
 
 func (cmd *statusCmd) givenAddresses() []string {
@@ -44,7 +45,7 @@ func (cmd *statusCmd) poll(ctx context.Context, addresses []string) serverPoll {
 	p := make(serverPoll, len(addresses))
 	for i, address := range addresses {
 		p[i].address = address
-		tasks.Go(func() { p[i].status, p[i].err = cmd.ServerStatus(ctx, address) })
+		tasks.Go(func() { p[i].status, p[i].err = cmd.ServerStatus(ctx, address, &apiv1.ServerStatusRequest{}) })
 	}
 	tasks.Wait()
 	return p
@@ -63,24 +64,57 @@ func (cmd *statusCmd) pollCluster(ctx context.Context, c *lookupclient.Client) s
 			p = append(p, s)
 		}
 	}
-	return p
+	return p.mergeIndirect()
 }
 
-// nameUnreachable records what a responding server knows of the addresses that do not respond.
-func (p serverPoll) nameUnreachable(ctx context.Context, c *lookupclient.Client) {
-	if !slices.ContainsFunc(p, func(s polledServer) bool { return s.err != nil }) {
-		return
+// mergeIndirect drops the advertised address of each server that responds only at another one, such
+// as a forwarded port.
+func (p serverPoll) mergeIndirect() serverPoll {
+	merged := map[string]bool{} // by advertised address
+	for i, s := range p {
+		advertised := slices.IndexFunc(p, func(other polledServer) bool {
+			return other.err != nil && !other.extra && other.address == s.status.GetGrpcAddress()
+		})
+		if advertised >= 0 {
+			p[i].indirect, p[i].extra = true, false
+			merged[p[advertised].address] = true
+		}
 	}
+	return slices.DeleteFunc(p, func(s polledServer) bool { return merged[s.address] })
+}
+
+// isPartial reports whether servers that do not respond may only be out of this machine's reach.
+func (p serverPoll) isPartial() bool {
+	return slices.ContainsFunc(p, func(s polledServer) bool { return s.indirect }) &&
+		slices.ContainsFunc(p, func(s polledServer) bool { return s.err != nil && !s.extra })
+}
+
+// listServers adds to p the servers that each responding server knows, and so names the addresses that
+// do not respond.
+func (cmd *statusCmd) listServers(ctx context.Context, p serverPoll) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	req := &apiv1.ServerStatusRequest{ListServers: true}
-	resp, _ := apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, req) // the addresses remain
-	for _, listed := range resp.GetServers() {
-		for i := range p {
-			if p[i].address == listed.GrpcAddress {
-				p[i].listed = listed
-			}
+	var tasks sync.WaitGroup
+	for _, s := range p {
+		if s.err != nil {
+			continue
 		}
+		tasks.Go(func() {
+			resp, err := cmd.ServerStatus(ctx, s.address, &apiv1.ServerStatusRequest{ListServers: true})
+			if err == nil {
+				s.status.Servers = resp.Servers
+			}
+		})
+	}
+	tasks.Wait()
+	listed := map[string]*apiv1.ServerInfo{} // by address
+	for _, s := range p {
+		for _, info := range s.status.GetServers() {
+			listed[info.GrpcAddress] = info
+		}
+	}
+	for i := range p {
+		p[i].listed = listed[p[i].address]
 	}
 }
 
@@ -181,12 +215,16 @@ func (p serverPoll) amend(resp *apiv1.StatusResponse, pinned bool) {
 func (p serverPoll) status() *apiv1.StatusResponse {
 	resp := &apiv1.StatusResponse{}
 	if p.separateClusters() == "" {
-		resp.Problems = []string{"no leader"}
+		resp.Problems = append([]string{"no leader"}, p.electionProblems()...)
 		if s, found := p.leader(); found {
 			resp.Problems = []string{s.status.Name + " leads, but the call did not succeed through it: check that the other servers reach its Raft port"}
 		}
 	}
 	resp.Problems = append(resp.Problems, p.problems()...)
+	if p.isPartial() {
+		resp.Problems = append(resp.Problems, "a running server does not respond at its advertised address, "+
+			"so the others cannot be checked from here, and may have a leader")
+	}
 	up, down := 0, 0
 	for _, polled := range p {
 		s := polled.status

@@ -37,3 +37,15 @@ func TestServerPoll_UnreachableLeader(t *testing.T) {
 		}
 	}
 }
+
+// s1 failed while it removed s3. As a leader of 0.6.0, it had sent that entry to s3 before the commit.
+func TestServerPoll_InterruptedRemoval(t *testing.T) {
+	servers := []*apiv1.ServerInfo{{Name: "s1"}, {Name: "s2", Reachable: true}, {Name: "s3", Reachable: true}}
+	p := serverPoll{
+		{status: &apiv1.ServerStatusResponse{Name: "s2", Servers: servers}},
+		{status: &apiv1.ServerStatusResponse{Name: "s3", Servers: servers[:2]}},
+	}
+	if got := p.electionProblems(); len(got) != 1 || !strings.HasSuffix(got[0], "start s1") {
+		t.Errorf("got %q, want the advice to start s1", got)
+	}
+}

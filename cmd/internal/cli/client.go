@@ -70,13 +70,13 @@ func (a *App) WithCachingClient(size int, log *slog.Logger, f func(*lookupclient
 }
 
 // ServerStatus returns the status of the server at one address, whichever cluster it belongs to.
-func (a *App) ServerStatus(ctx context.Context, address string) (*apiv1.ServerStatusResponse, error) {
+func (a *App) ServerStatus(ctx context.Context, address string, req *apiv1.ServerStatusRequest) (*apiv1.ServerStatusResponse, error) {
 	c, err := a.openServer(address, "")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = c.Close() }()
-	return apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, &apiv1.ServerStatusRequest{})
+	return apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, req)
 }
 
 // ClusterStatusAt is like [ClusterStatus], but calls only the server at one address.

@@ -1,0 +1,56 @@
+package admincmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/berth/berth/internal/safetext"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// statusNotes returns the advice that ends the table of a leader's status. A note is no warning,
+// because warnings fail --strict, and scripts test their list in JSON.
+func statusNotes(ctx context.Context, c *lookupclient.Client, s *apiv1.StatusResponse) (notes []string) {
+	if len(votersOf(s.Servers)) == 2 {
+		notes = append(notes, "the cluster has only two voters, so no server may stop; add a third, and wait until it is a follower")
+	}
+	if note := lockWaitNote(ctx, c, s); note != "" {
+		notes = append(notes, note)
+	}
+	return notes
+}
+
+// lockWaitNote describes the time after a restore in which no lock is granted, or returns "".
+func lockWaitNote(ctx context.Context, c *lookupclient.Client, s *apiv1.StatusResponse) string {
+	if s.GetGeneration() == 0 || s.Locks == 0 {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	name := "all locks from before " + s.Cluster // the placeholder of fsm.AwaitHolders, in every version
+	resp, err := apiv1.NewLocksClient(c.Conn()).GetLock(ctx, &apiv1.GetLockRequest{Name: name})
+	if err != nil || len(resp.GetLock().GetClaims()) == 0 {
+		return ""
+	}
+	claim := resp.Lock.Claims[0]
+	// A lock-delay may follow the time that is left.
+	return fmt.Sprintf("the cluster was restored, and grants no lock for at least %v; "+
+		"if all holders of the previous cluster have exited, run: berth lock release %s --session %d",
+		claim.Left.AsDuration().Truncate(time.Second), safetext.Shell(name), claim.Session)
+}
+
+// backupText describes the last backup. Only the server that sent a backup knows of it.
+func backupText(s *apiv1.StatusResponse) string {
+	switch {
+	case s.LastBackup != nil:
+		return "last backup " + humanize.Time(s.LastBackup.AsTime())
+	case slices.ContainsFunc(s.Servers, func(x *apiv1.ServerInfo) bool { return !x.Reachable }):
+		return "last backup unknown"
+	}
+	return "no backup"
+}
