@@ -21,13 +21,18 @@ func (p *Plan) addReplacements(r *rand.Rand, from time.Duration) {
 		return
 	}
 	for range 1 + r.IntN(2) {
-		p.Spares++
-		p.Rates[fmt.Sprint("s", p.Servers+p.Spares)] = p.Rates[fmt.Sprint("s", r.IntN(p.Servers)+1)]
+		p.addSpare(r)
 		p.Faults = append(p.Faults, Fault{
 			Kind: Replace, At: between(r, from, max(from+time.Second, min(from+20*time.Second, p.Length))), For: 15 * time.Second,
 			Hosts: []string{[]string{leaderNow, followerNow, p.Patient}[r.IntN(3)]},
 		})
 	}
+}
+
+// addSpare adds a replacement server, with the clock rate of one of the first servers.
+func (p *Plan) addSpare(r *rand.Rand) {
+	p.Spares++
+	p.Rates[fmt.Sprint("s", p.Servers+p.Spares)] = p.Rates[fmt.Sprint("s", r.IntN(p.Servers)+1)]
 }
 
 // roster tracks the cluster's membership.

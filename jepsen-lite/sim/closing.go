@@ -16,7 +16,11 @@ var closingScenes = []func(p *Plan, r *rand.Rand, at time.Duration) []Fault{
 // Some violations are visible only after a quiet period, because a new leader completes no removals
 // at first.
 func (p *Plan) addClosingScene(r *rand.Rand) {
-	scene := closingScenes[p.Seed/uint64(numOpenings)%uint64(len(closingScenes))](p, r, (max(p.Length, endOf(p.Faults)) + 3*time.Second).Round(time.Millisecond))
+	draw := closingScenes[p.Seed/uint64(numOpenings)%uint64(len(closingScenes))]
+	if p.missesReplacement() {
+		draw = (*Plan).missedReplacement
+	}
+	scene := draw(p, r, (max(p.Length, endOf(p.Faults)) + 3*time.Second).Round(time.Millisecond))
 	for i := range scene {
 		scene[i].Closing = true
 	}

@@ -47,6 +47,9 @@
 // five seeds have timers instead of counters. An incident lasts 15 to 75 s, however the run is cut,
 // and has accurate clocks and a lighter workload.
 //
+// Above seed 72, about one seed in seven has no read leases. One in 11 closes with an election that
+// needs a new server, and a server that was down when it joined.
+//
 // Virtual time passes only while all goroutines wait, which would hide races between two steps of
 // one goroutine. So in a third of the seeds, goroutines sometimes stall for up to a second before
 // they take a mutex in berth's code. A goroutine that already holds a mutex never stalls: time cannot

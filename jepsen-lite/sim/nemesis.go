@@ -114,6 +114,8 @@ func (w *world) inject(f Fault) {
 		_ = c.client.Close()
 	case Replace:
 		w.replace(f)
+	case missedReplace:
+		w.missReplacement(f)
 	case Crash:
 		if w.crash(f.Hosts[0]) { // otherwise another fault has stopped it and will restart it
 			last()

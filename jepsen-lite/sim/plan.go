@@ -38,6 +38,8 @@ type Plan struct {
 	// ReadLease is the duration of read leases, or zero for the default. A short lease expires and
 	// is granted again whenever its holder is late.
 	ReadLease time.Duration
+	// NoReadLeases turns read leases off, so that every lookup depends on a term probe.
+	NoReadLeases bool
 	// MemberTTL is the duration of members' leases, or zero for the default.
 	MemberTTL time.Duration
 	// Latency is the usual maximum delay of a message. One message in twenty takes Tail times as
@@ -117,6 +119,9 @@ const (
 	Transfer Kind = "transfer"
 	// Replace adds a server and removes another.
 	Replace Kind = "replace"
+	// missedReplace replaces a server while a follower is down, and then requires an election that
+	// needs both that follower and the new server. It must not overlap another fault.
+	missedReplace Kind = "missed-replace"
 	// Crash stops a member abruptly, and restarts it.
 	Crash Kind = "crash"
 	// Restart restarts a member or server gracefully. Drain drains a member until the fault ends.
@@ -244,10 +249,24 @@ func PlanOf(seed uint64) Plan {
 	p.addBlocks(p.random("blocks"), begun)
 	p.addRollingUpdate(p.random("updates"), begun)
 	p.addStalls(p.random("stalls"))
+	p.drawReadLeases(p.random("read leases"))
+	if p.missesReplacement() {
+		p.addSpare(p.random("spare"))
+	}
 	p.addClosingScene(p.random("end"))
 	others := slices.DeleteFunc(p.hosts("s", p.Servers), func(s string) bool { return s == p.Patient }) // it is partitioned more often
 	p.Keeper = others[p.random("keeper").IntN(len(others))]
 	return p
+}
+
+// lastMutantSeed is the last of the seeds that are tried on a mutant by default. Many mutants break a
+// rule of read leases, or need one closing scene, so only later seeds go without either.
+const lastMutantSeed = 72
+
+// drawReadLeases turns read leases off in one out of four plans whose opening needs no short lease. It
+// leaves the rest of the plan unchanged.
+func (p *Plan) drawReadLeases(r *rand.Rand) {
+	p.NoReadLeases = p.Seed > lastMutantSeed && p.ReadLease == 0 && r.IntN(4) == 0
 }
 
 // addClockJumps adds forward clock jumps after time from, in one plan out of three. It leaves the

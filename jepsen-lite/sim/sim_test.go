@@ -92,6 +92,9 @@ func TestSeeds(t *testing.T) {
 		if out.Slowest.Took >= 30*time.Second {
 			more = fmt.Sprintf(", %v until %s", out.Slowest.Took.Round(time.Second), out.Slowest.For)
 		}
+		if p.NoReadLeases {
+			more += ", no read leases"
+		}
 		if !out.Replayed {
 			more += ", incomplete log"
 		}
@@ -158,8 +161,8 @@ func TestPlanOf_Deterministic(t *testing.T) {
 			t.Errorf("seed %d: clocks run at %d%% and %d%%, want at most a quarter apart", seed, slowest, fastest)
 		}
 	}
-	if len(kinds) != 24 {
-		t.Errorf("fault kinds in 200 seeds = %v, want 24", kinds)
+	if len(kinds) != 25 {
+		t.Errorf("fault kinds in 200 seeds = %v, want 25", kinds)
 	}
 }
 
@@ -210,5 +213,20 @@ func TestPlanOf_OpeningComesFirst(t *testing.T) {
 		if short := kinds[len(kinds)-1] == Lag || kinds[0] == SlowDisk; short != (p.ReadLease > 0) {
 			t.Errorf("seed %d: ReadLease = %v, want it set: %t", seed, p.ReadLease, short)
 		}
+	}
+}
+
+func TestPlanOf_SomeSeedsHaveNoReadLeases(t *testing.T) {
+	without := 0
+	for seed := range uint64(lastMutantSeed + 240) {
+		if p := PlanOf(seed).Until(time.Second); p.NoReadLeases {
+			without++
+			if seed <= lastMutantSeed || p.ReadLease > 0 {
+				t.Errorf("seed %d has no read leases, but its mutants or its opening need them", seed)
+			}
+		}
+	}
+	if without < 25 || without > 55 {
+		t.Errorf("%d of 240 seeds have no read leases, want 25 to 55", without)
 	}
 }

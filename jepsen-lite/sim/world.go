@@ -178,6 +178,7 @@ func (w *world) config(c *raftnode.Config) {
 		c.Join = append(c.Join, s+":7421")
 	}
 	c.ReadLease, c.MemberTTL = w.ReadLease, w.MemberTTL
+	c.NoReadLeases = w.NoReadLeases
 	if !w.keepsLog(c.Name) {
 		c.Seams.SnapshotEntries = w.SnapshotEntries
 	}
