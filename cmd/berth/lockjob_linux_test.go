@@ -35,6 +35,7 @@ type lockJob struct {
 	t      *testing.T
 	cmd    *exec.Cmd
 	exited chan struct{}
+	mark   string        // in the environment of all its processes
 	ttl    time.Duration // of a renewed session; set it before start
 
 	broken  atomic.Bool  // the server reports the lock "outer" as broken
@@ -54,12 +55,12 @@ func newLockJob(t *testing.T, script string) *lockJob {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mark := "BERTH_TEST=" + rand.Text()
-	j.cmd.Env = append(os.Environ(), mark, "BERTH_SERVER="+serveLocks(t, j), "BERTH_TTL=1m", "BERTH_GRACE=100ms",
+	j.mark = "BERTH_TEST=" + rand.Text()
+	j.cmd.Env = append(os.Environ(), j.mark, "BERTH_SERVER="+serveLocks(t, j), "BERTH_TTL=1m", "BERTH_GRACE=100ms",
 		"PATH="+filepath.Dir(executable)+":"+os.Getenv("PATH"))
 	j.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	t.Cleanup(func() {
-		for _, pid := range proctest.Marked(mark) {
+		for _, pid := range proctest.Marked(j.mark) {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		if t.Failed() {
@@ -116,6 +117,16 @@ func (j *lockJob) read(name string) string {
 func (j *lockJob) pid(name string) int {
 	pid, _ := strconv.Atoi(strings.TrimSpace(j.read(name)))
 	return pid
+}
+
+// count returns how many processes run a program.
+func (j *lockJob) count(program string) (n int) {
+	for _, pid := range proctest.Marked(j.mark) {
+		if strings.HasPrefix(readProcStatus(pid), "Name:\t"+program+"\n") {
+			n++
+		}
+	}
+	return n
 }
 
 func (j *lockJob) signal(sig syscall.Signal) { _ = j.cmd.Process.Signal(sig) }

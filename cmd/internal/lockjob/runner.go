@@ -18,6 +18,12 @@ const (
 	// signalLatency is how long berth waits for its own copy of a signal that may have been sent to
 	// the whole process group. The command can exit before that copy arrives.
 	signalLatency = 200 * time.Millisecond
+	// groupLatency is how long berth waits for its process group to get a signal that berth has
+	// received. timeout(1) and systemd signal their own child first.
+	groupLatency = 50 * time.Millisecond
+	// groupSignalAgeMax is how much earlier than berth's copy that signal may have been noticed. An
+	// older signal is unrelated.
+	groupSignalAgeMax = time.Second
 	// killTimeout is how long a process may take to exit after SIGKILL.
 	killTimeout = time.Second
 	// survivorInterval replaces pollInterval after killTimeout, because that wait has no limit.
@@ -83,8 +89,9 @@ func (r *Runner) Run(ctx context.Context, cmd *exec.Cmd) (status int, err error)
 		return 0, err
 	}
 	ignoreReservedSignals()
+	r.job.StartWitness()
 	if r.supervise(ctx) {
-		err = r.stop(sentByTerminal(ctx))
+		err = r.stop(ctx)
 	}
 	return r.job.Status, err
 }
@@ -150,15 +157,34 @@ func (r *Runner) sleep(d time.Duration) {
 	}
 }
 
-// stop sends SIGTERM to every process of the job, and SIGKILL after the grace. If the terminal has
-// signaled the job already, it first gets the grace to exit by itself. stop returns when no process
-// is left. It gives up only if the lock is lost, because berth renews the lock while it waits.
-func (r *Runner) stop(signaled bool) error {
+// groupSignal returns the signal that berth has received together with its process group, or 0.
+func (r *Runner) groupSignal(ctx context.Context) syscall.Signal {
+	since := time.Now().Add(-groupSignalAgeMax)
+	if ctx.Err() == nil { // berth has received none
+		r.job.StopWitness(since)
+		return 0
+	}
+	r.sleep(groupLatency)
+	return r.job.StopWitness(since)
+}
+
+// stop sends SIGTERM to the processes that the job has now, and SIGKILL to all after the grace. If
+// the job has had an interrupt or a hangup, it first gets the grace to exit by itself. stop returns
+// when no process is left. It gives up only if the lock is lost, because berth renews the lock while
+// it waits.
+//
+// Unlike the agent, stop signals parents and children together: a shell runs its trap only after its
+// current command has exited.
+func (r *Runner) stop(ctx context.Context) error {
+	signaledAt := time.Now().Add(-signalLatency) // at the earliest
+	fromTerminal := sentByTerminal(ctx)
+	groupSignal := r.groupSignal(ctx)
 	var termAt time.Time // zero: in the first round
-	if signaled {
+	if fromTerminal || groupSignal == syscall.SIGINT || groupSignal == syscall.SIGHUP {
 		termAt = time.Now().Add(r.Grace)
 	}
-	terminated, noted := map[proctree.ID]bool{}, false
+	var termination *proctree.Termination
+	noted := false
 	for interval := pollInterval; ; r.sleep(interval) {
 		left, running := r.job.Remaining()
 		if !running {
@@ -173,7 +199,14 @@ func (r *Runner) stop(signaled bool) error {
 		case elapsed >= r.Grace || r.overdue || lost && r.suspended:
 			proctree.SignalAll(left, syscall.SIGKILL)
 		case elapsed >= 0:
-			proctree.Terminate(left, terminated)
+			if termination == nil {
+				targets := left
+				if groupSignal == syscall.SIGTERM { // the cleanup has begun, and a second signal would end it
+					targets = r.job.MissedByGroupSignal(left, signaledAt)
+				}
+				termination = proctree.NewTermination(targets)
+			}
+			termination.Signal(left)
 		}
 		if elapsed <= r.Grace+killTimeout {
 			continue

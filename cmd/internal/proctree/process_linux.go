@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -48,6 +49,7 @@ func isListed(pid int) bool { return procIsOwn() && readStat(pid) != nil }
 const (
 	statState   = 0
 	statParent  = 1
+	statGroup   = 2
 	statThreads = 17
 	statStart   = 19
 	statIgnored = 30
@@ -71,11 +73,25 @@ func parseProcess(pid int) (p Process, ok bool) {
 	}
 	p.pid = pid
 	p.parent, _ = strconv.Atoi(fields[statParent])
+	p.group, _ = strconv.Atoi(fields[statGroup])
 	p.start, _ = strconv.ParseUint(fields[statStart], 10, 64)
 	// The state is also Z if only the main thread has exited.
 	state := fields[statState]
 	p.Idle = state == "T" || state == "t" || state == "Z" && fields[statThreads] == "1"
 	return p, true
+}
+
+// clockTick is the unit of the times in /proc.
+const clockTick = 10 * time.Millisecond
+
+// startedAfter reports whether p has started after a point in time, to within a clock tick.
+func startedAfter(p Process, at time.Time) bool {
+	var uptime unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime); err != nil {
+		return false
+	}
+	age := time.Duration(uptime.Nano()) - time.Duration(p.start)*clockTick
+	return age < time.Since(at)
 }
 
 // hasEnv reports whether a process was started with an entry in its environment. It returns false

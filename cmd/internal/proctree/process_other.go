@@ -6,6 +6,7 @@ import (
 	"net"
 	"os/signal"
 	"syscall"
+	"time"
 )
 
 // killWithParent does nothing, because only Linux can signal a child when its parent exits.
@@ -17,6 +18,8 @@ func adoptOrphans()            {}
 func listProcesses() []Process { return nil }
 func isListed(int) bool        { return false }
 func hasEnv(int, string) bool  { return false }
+
+func startedAfter(Process, time.Time) bool { return false }
 
 // Servers returns nil, because it needs Linux.
 func Servers(net.Addr) []int { return nil }

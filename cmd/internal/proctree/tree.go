@@ -20,6 +20,7 @@ type ID struct {
 type Process struct {
 	ID
 	parent int
+	group  int
 	Idle   bool // suspended, or exited and not yet reaped
 }
 
@@ -30,20 +31,6 @@ func (p Process) Signal(sig syscall.Signal) { _ = syscall.Kill(p.pid, sig) }
 func SignalAll(list []Process, sig syscall.Signal) {
 	for _, p := range list {
 		p.Signal(sig)
-	}
-}
-
-// Terminate sends SIGTERM to the processes that are not in sent, and adds them. It resumes
-// suspended processes, so that they can handle the signal.
-func Terminate(list []Process, sent map[ID]bool) {
-	for _, p := range list {
-		if !sent[p.ID] {
-			sent[p.ID] = true
-			p.Signal(syscall.SIGTERM)
-		}
-		if p.Idle {
-			p.Signal(syscall.SIGCONT)
-		}
 	}
 }
 
@@ -77,6 +64,8 @@ type Tree struct {
 	// inherited are the descendants that berth had before the command, as after `helper & exec
 	// berth` or with `> >(tee log)`. They are not part of the job.
 	inherited map[ID]bool
+
+	witness witness
 }
 
 // Start starts cmd, whose standard files must be nil or of type *os.File. It sets the environment
@@ -114,6 +103,9 @@ func (t *Tree) Reap() bool {
 			if status.Signaled() {
 				t.Status = 128 + int(status.Signal())
 			}
+			t.witness.stop() // or it would count as a process that the command has left
+		case pid == t.witness.pid:
+			t.witness.recordExit(status)
 		}
 	}
 }

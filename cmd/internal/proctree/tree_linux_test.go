@@ -95,12 +95,16 @@ func TestRoots(t *testing.T) {
 	}
 }
 
-func TestTerminate_Suspended(t *testing.T) {
-	for want, alreadySent := range map[int]bool{128 + int(syscall.SIGTERM): false, 3: true} {
+func TestTermination_Suspended(t *testing.T) {
+	for want, spared := range map[int]bool{128 + int(syscall.SIGTERM): false, 3: true} {
 		tree := startScript(t, "kill -STOP $$; exit 3")
 		await(t, "the suspension", func() bool { return tree.List()[0].Idle })
 		list := tree.List()
-		Terminate(list, map[ID]bool{list[0].ID: alreadySent})
+		targets := list
+		if spared {
+			targets = nil
+		}
+		NewTermination(targets).Signal(list)
 		awaitExit(t, tree, want)
 	}
 }
@@ -115,5 +119,32 @@ func TestParseProcess_NameLooksLikeFields(t *testing.T) {
 	awaitProgram(t, tree.pid, name)
 	if p, ok := parseProcess(tree.pid); !ok || p.Idle || p.parent != os.Getpid() {
 		t.Errorf("got %+v, want a running child of %d", p, os.Getpid())
+	}
+}
+
+func TestWitness(t *testing.T) {
+	for name, tt := range map[string]struct {
+		sent, want syscall.Signal
+		since      time.Duration
+	}{
+		"no signal":        {0, 0, -time.Hour},
+		"signal":           {syscall.SIGTERM, syscall.SIGTERM, -time.Hour},
+		"old signal":       {syscall.SIGTERM, 0, time.Hour},
+		"forwarded signal": {syscall.SIGUSR1, 0, -time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tree := startScript(t, "exec sleep 600")
+			tree.StartWitness()
+			awaitProgram(t, tree.witness.pid, "cat")
+			if err := syscall.Kill(tree.witness.pid, tt.sent); err != nil {
+				t.Fatal(err)
+			}
+			if got := tree.StopWitness(time.Now().Add(tt.since)); got != tt.want {
+				t.Errorf("got signal %d, want %d", got, tt.want)
+			}
+			if got := PIDs(tree.List()); !slices.Equal(got, []int{tree.pid}) {
+				t.Errorf("got %v, want only the command %d", got, tree.pid)
+			}
+		})
 	}
 }

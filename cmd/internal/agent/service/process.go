@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"runtime"
-	"slices"
 	"syscall"
 	"time"
 
@@ -90,15 +89,12 @@ func watchTree(tree *proctree.Tree, children <-chan os.Signal, terminate, kill <
 // process gets the signal only when its parent has exited, or after signalDelay.
 func terminateTree(tree *proctree.Tree, signalDelay time.Duration, kill <-chan struct{}) {
 	left, running := tree.Remaining()
-	begin, original, sent := time.Now(), map[proctree.ID]bool{}, map[proctree.ID]bool{}
-	for _, p := range left {
-		original[p.ID] = true
-	}
+	begin, termination := time.Now(), proctree.NewTermination(left)
 	for ; running; left, running = tree.Remaining() {
 		if time.Since(begin) < signalDelay {
 			left = proctree.Roots(left)
 		}
-		proctree.Terminate(slices.DeleteFunc(left, func(p proctree.Process) bool { return !original[p.ID] }), sent)
+		termination.Signal(left)
 		select {
 		case <-kill:
 			return

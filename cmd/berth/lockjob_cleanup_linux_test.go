@@ -1,0 +1,65 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// However a job is stopped, its trap runs once and to its end, as under flock. The grace is longer
+// than the test waits, so the trap must also begin without a delay.
+func TestLockRun_Cleanup(t *testing.T) {
+	const berth = "berth lock run outer --grace 1m "
+	// timeout runs its command in another process group.
+	const cleanup = `echo begin >>log; timeout 60 sleep 0.3 && sleep 0.1 && echo end >>log`
+	toBerth := func(j *lockJob) { j.signal(syscall.SIGTERM) }
+	toGroup := func(sig syscall.Signal) func(*lockJob) {
+		return func(j *lockJob) { _ = syscall.Kill(-j.cmd.Process.Pid, sig) }
+	}
+	for name, tt := range map[string]struct {
+		wrapper string
+		stop    func(*lockJob)
+	}{
+		"flock":                  {"flock file", toGroup(syscall.SIGTERM)},
+		"signal":                 {berth, toBerth},
+		"signal to the group":    {berth, toGroup(syscall.SIGTERM)},
+		"interrupt to the group": {berth, toGroup(syscall.SIGINT)},
+		"job outside the group":  {berth + "setsid", toGroup(syscall.SIGTERM)},
+		"nested":                 {berth + berth, toBerth},
+		"lost":                   {berth + "--ttl 4s", func(j *lockJob) { j.broken.Store(true) }},
+	} {
+		for event, trap := range map[string]string{
+			"EXIT": `trap "` + cleanup + `" EXIT`,
+			"TERM": `trap "` + cleanup + `; exit" TERM INT`,
+		} {
+			t.Run(name+"/"+event, func(t *testing.T) {
+				t.Parallel()
+				for _, program := range []string{"bash", "flock", "timeout"} {
+					if _, err := exec.LookPath(program); err != nil {
+						t.Skip("needs " + program)
+					}
+				}
+				j := newLockJob(t, "exec "+tt.wrapper+" bash job")
+				script := trap + "\n./work\ntrue\n"
+				if err := os.WriteFile(j.path("job"), []byte(script), 0o644); err != nil {
+					t.Fatal(err)
+				}
+				j.start().await("each berth has its witness", func() bool {
+					return j.count("cat") == strings.Count(tt.wrapper, berth)
+				})
+				time.Sleep(300 * time.Millisecond) // a younger process may count as part of the cleanup
+				tt.stop(j)
+				j.await("the wrapper has exited", j.hasExited)
+				if name == "flock" { // it does not wait for its command
+					j.await("the job has exited", func() bool { return j.count("bash") == 0 })
+				}
+				if got, want := j.read("log"), "begin\nend\n"; got != want {
+					t.Errorf("the cleanup wrote %q, want %q", got, want)
+				}
+			})
+		}
+	}
+}
