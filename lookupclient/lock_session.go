@@ -150,7 +150,8 @@ func (s *Session) handleKeepalive(requestedAt time.Duration, resp *apiv1.KeepSes
 }
 
 // Close ends the session, and cancels the contexts of its locks with [ErrClosed]. The locks become
-// free immediately, so call it only after the protected work has stopped.
+// free immediately, so call it only after the protected work has stopped. If ctx is already done,
+// Close uses its own timeout of two seconds, so it can be deferred.
 //
 // If Close cannot notify the cluster, it returns the error, and the locks become free when the
 // lease expires. Close may be called again to retry.
@@ -159,6 +160,11 @@ func (s *Session) Close(ctx context.Context) error {
 	s.tasks.Wait()
 	if s.closed.Load() {
 		return nil
+	}
+	if ctx.Err() != nil { // a signal or a deadline has ended the work
+		own, cancel := cleanupContext(ctx)
+		defer cancel()
+		ctx = own
 	}
 	_, err := apiv1.NewSessionsClient(s.client.conn).CloseSession(ctx, &apiv1.CloseSessionRequest{Session: uint64(s.id)})
 	if err != nil && !errors.Is(err, ErrLockLost) { // ErrLockLost means that it has already ended
