@@ -152,6 +152,9 @@ func (s *lockService) RenewLock(ctx context.Context, req *apiv1.RenewLockRequest
 	if err := validateLockName(req.Name); err != nil {
 		return nil, err
 	}
+	if req.Session == 0 { // LOCK_LOST would make the caller stop, although it may hold the lock
+		return nil, apimsg.Invalid("session is required: pass the session that acquired the lock")
+	}
 	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err

@@ -42,6 +42,7 @@ func TestHTTP_LocksOnEveryServer(t *testing.T) {
 			if list := w.Get("/v1/sessions?pageSize=1000").OK(); nodetest.Field(list, "sessions", "0", "holder") != "curl" || nodetest.Field(list, "sessions", "1") != nil {
 				t.Errorf("got sessions %v, want only that of the holder", list)
 			}
+			w.Do("POST", path+":renew", `{"token":"`+token+`"}`).WantError(400, apiv1.ReasonInvalidArgument)
 			if r := w.Do("POST", path+":renew", `{"session":"`+session+`"}`).OK(); r["ttl"] != "20s" || r["token"] != token {
 				t.Errorf("renewed: got %v, want the same TTL and token", r)
 			}
