@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/lockjob"
+	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -28,7 +31,8 @@ BERTH_FENCING_TOKEN. Pass the token to every resource that the command changes a
 is shared, have the resource reject smaller tokens.
 
 The job is the command and every process that it starts, including a nested lock run. berth stops
-the job with SIGTERM, and with SIGKILL after --grace. The lock stays taken for that time.
+the job with SIGTERM, and with SIGKILL after --grace. The lock stays taken for that time. Processes
+that start after SIGTERM, such as the commands of a trap, get only the SIGKILL.
 
   The lock is lost    berth stops the job and exits with 5. A lock is lost if it is broken, or if
                       the cluster is unreachable for --ttl.
@@ -49,10 +53,14 @@ The exit status is the command's, as in a shell: 128 plus the number of the sign
 126 if it cannot be run, and 127 if it does not exist. Flags after the command belong to the
 command, even without the dashes before it.`
 	c.Example = `  berth lock run nightly --wait 1m -- ./report.sh
+  berth lock run nightly --quiet --conflict-exit-code 0 -- ./report.sh
   berth lock run db -- sh -c 'import --token "$BERTH_FENCING_TOKEN"'
   berth lock run builds --permits 3 -- make`
 	r.flags.addTo(c, lookupclient.SessionTTLDefault)
 	c.Flags().DurationVar(&r.grace, "grace", 5*time.Second, "time between SIGTERM and SIGKILL when the job is stopped, at most 1m")
+	c.Flags().BoolVarP(&r.quiet, "quiet", "q", false, "print nothing if the lock is acquired, released or busy")
+	cli.IgnoreEnvironment(c.Flags(), "quiet") // scripts set BERTH_QUIET for berth place
+	c.Flags().IntVar(&r.conflictStatus, "conflict-exit-code", cli.ExitLost, "exit status if the lock is busy, or still busy after --wait, 0 to 255")
 	a.AddClientFlags(c)
 	return c
 }
@@ -60,10 +68,12 @@ command, even without the dashes before it.`
 // lockRunCmd implements berth lock run.
 type lockRunCmd struct {
 	*cli.App
-	flags   lockFlags
-	grace   time.Duration
-	name    string
-	command []string
+	flags          lockFlags
+	grace          time.Duration
+	quiet          bool
+	conflictStatus int
+	name           string
+	command        []string
 }
 
 // parseArgs splits args into the lock's name, berth's flags and the command. berth's flags end
@@ -105,6 +115,9 @@ func (r *lockRunCmd) run(ctx context.Context) error {
 	if r.grace < 0 || r.grace > time.Minute {
 		return cli.Usagef("invalid --grace %v: must be between 0 and %v", r.grace, time.Minute)
 	}
+	if r.conflictStatus < 0 || r.conflictStatus > 255 {
+		return cli.Usagef("invalid --conflict-exit-code %d: must be between 0 and 255", r.conflictStatus)
+	}
 	if err := placement.ValidateLockName(r.name); err != nil {
 		return cli.Usagef("%v", err)
 	}
@@ -114,18 +127,14 @@ func (r *lockRunCmd) run(ctx context.Context) error {
 // runLocked opens a session, acquires the lock, runs the command and closes the session.
 func (r *lockRunCmd) runLocked(ctx context.Context, c *lookupclient.Client, mode placement.LockMode) error {
 	start := time.Now()
-	opening, cancel := context.WithTimeout(ctx, r.Timeout)
-	defer cancel()
-	s, err := c.OpenSession(opening, lookupclient.SessionConfig{Holder: r.flags.holder, TTL: r.flags.ttl, Owner: "berth lock run"})
+	w := &lockWaiter{lockRunCmd: r, client: c}
+	w.options = lookupclient.LockOptions{Mode: mode, Permits: r.flags.permits, Delay: r.grace + delayMargin}
+	lock, err := w.wait(ctx)
 	if err != nil {
-		return err
+		return r.notStarted(ctx, err)
 	}
-	lock, err := r.acquire(ctx, c, s, lookupclient.LockOptions{Mode: mode, Permits: r.flags.permits, Delay: r.grace + delayMargin})
-	if err != nil {
-		r.closeSession(ctx, s, r.Timeout)
-		return err
-	}
-	r.Logf("lock %s acquired, token %d (waited %v)", r.name, lock.Token, time.Since(start).Round(100*time.Millisecond))
+	s := w.session
+	r.logProgress("lock %s acquired, token %d (waited %v)", r.name, lock.Token, time.Since(start).Round(100*time.Millisecond))
 	held := time.Now()
 	runErr := r.runCommand(ctx, lock)
 	lost, took := lock.Check(), time.Since(held).Round(100*time.Millisecond)
@@ -137,7 +146,7 @@ func (r *lockRunCmd) runLocked(ctx context.Context, c *lookupclient.Client, mode
 		r.closeSession(ctx, s, min(r.Timeout, lostCloseTimeout))
 	default:
 		r.closeSession(ctx, s, r.Timeout)
-		r.Logf("lock %s released after %v", r.name, took)
+		r.logProgress("lock %s released after %v", r.name, took)
 	}
 	if lost != nil {
 		return &cli.ExitError{Status: cli.ExitLost, Err: fmt.Errorf("lock %s was lost after %v: %w", r.name, took, lost), Hint: "resources that check the token reject the command's later writes; run it again"}
@@ -145,27 +154,42 @@ func (r *lockRunCmd) runLocked(ctx context.Context, c *lookupclient.Client, mode
 	return runErr
 }
 
-// acquire waits for the lock.
-func (r *lockRunCmd) acquire(ctx context.Context, c *lookupclient.Client, s *lookupclient.Session, o lookupclient.LockOptions) (*lookupclient.Lock, error) {
-	if r.flags.wait == 0 {
-		ctx, cancel := context.WithTimeout(ctx, r.Timeout)
-		defer cancel()
-		return s.TryAcquire(ctx, r.name, o)
+// logProgress prints a line that reports no problem.
+func (r *lockRunCmd) logProgress(format string, args ...any) {
+	if !r.quiet {
+		r.Logf(format, args...)
 	}
-	waiting, cancel := context.WithTimeout(ctx, r.flags.wait)
-	defer cancel()
-	switch _, err := apiv1.NewLocksClient(c.Conn()).GetLock(waiting, &apiv1.GetLockRequest{Name: r.name}); {
-	case errors.Is(err, lookupclient.ErrLockHeld):
-		r.Logf("waiting: %v", err) // no holder explains this wait, as after a restore
-	case errors.Is(err, lookupclient.ErrUnavailable):
-		return nil, err // the cluster was unavailable for all of --wait, so the lock's state is unknown
+}
+
+// notStartedSuffix ends the message of an error that has kept the command from running.
+const notStartedSuffix = "; the command was not started"
+
+// notStarted returns the result of a run that has not acquired its lock.
+func (r *lockRunCmd) notStarted(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return err // it is reported as an interruption
 	}
-	lock, err := s.Acquire(waiting, r.name, o)
-	// with ErrOutcomeUnknown, the servers stopped responding
-	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, lookupclient.ErrOutcomeUnknown) {
-		return nil, &cli.ExitError{Status: cli.ExitLost, Err: fmt.Errorf("lock %s is still held after %v", r.name, r.flags.wait), Hint: "see its holder with berth lock get, or increase --wait"}
+	if isBusy(err) {
+		if !r.quiet {
+			r.Report(ctx, err)
+		}
+		return &cli.ExitError{Status: r.conflictStatus}
 	}
-	return lock, err
+	call, ok := errors.AsType[*lookupclient.Error](err)
+	if !ok {
+		return fmt.Errorf("%w%s", err, notStartedSuffix)
+	}
+	explained := *call // Report prints only the call's own message
+	explained.Message += notStartedSuffix
+	if call.Reason == apiv1.ReasonOutcomeUnknown && r.Printer.Format == output.Table {
+		// The usual hint, to retry with the same request ID, does not apply. JSON has no hints.
+		return &cli.ExitError{
+			Status: cli.ExitUnknown,
+			Err:    fmt.Errorf("%s  %s", call.Reason, explained.Message),
+			Hint:   "check the cluster with berth status and run the command again, or increase --wait",
+		}
+	}
+	return &explained
 }
 
 // closeSession closes the session, which releases the lock, even if ctx is canceled.
@@ -191,8 +215,25 @@ func (r *lockRunCmd) runCommand(ctx context.Context, lock *lookupclient.Lock) er
 		return err
 	case errors.Is(err, context.Canceled):
 		return &cli.ExitError{Status: cli.ExitInterrupted, Err: errors.New("interrupted")}
-	case errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist):
-		return &cli.ExitError{Status: cli.ExitNoCommand, Err: fmt.Errorf("%s: command not found", r.command[0])}
 	}
-	return &cli.ExitError{Status: cli.ExitCannotRun, Err: fmt.Errorf("cannot run %s: %w", r.command[0], err)}
+	return startError(r.command[0], err)
+}
+
+// shellSyntax has the characters that suggest a shell's command line instead of a program's name.
+const shellSyntax = " \t\n|&;<>()$`*="
+
+// startError explains why a program could not be started.
+func startError(program string, err error) error {
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+		e := &cli.ExitError{Status: cli.ExitNoCommand, Err: fmt.Errorf("%s: command not found", program)}
+		if strings.ContainsAny(program, shellSyntax) {
+			e.Hint = "berth runs the command without a shell; if it needs one, use: sh -c 'COMMAND'"
+		}
+		return e
+	}
+	e := &cli.ExitError{Status: cli.ExitCannotRun, Err: fmt.Errorf("cannot run %s: %w", program, err)}
+	if errors.Is(err, syscall.ENOEXEC) {
+		e.Hint = "if it is a shell script, make #!/bin/sh its first line, or run it with sh"
+	}
+	return e
 }
