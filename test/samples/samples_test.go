@@ -11,6 +11,7 @@ import (
 // sources are the files from which the manual may take Go code. CI compiles all of them.
 var sources = []string{
 	"test/samples/code_test.go",
+	"test/samples/election_test.go",
 	"test/differential/sample_test.go",
 	"lookupclient/example_test.go",
 	"examples/cart/*.go",
