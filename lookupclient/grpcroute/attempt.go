@@ -54,7 +54,7 @@ func (a *attempt) begin(ctx context.Context) context.Context {
 	md[keyRoute] = []string{a.header}
 	ctx, a.cancel = context.WithCancel(metadata.NewOutgoingContext(ctx, md))
 	a.wait.Target, a.wait.Call = &a.target, a
-	a.owners.Waits.Begin(&a.wait)
+	a.owners.Waits.BeginRequest(&a.wait)
 	return ctx
 }
 
@@ -102,6 +102,16 @@ func (a *attempt) unknown(cause error) error {
 }
 
 func (a *attempt) rejected() bool { return route.Marks(a.trailer[keyNotHandled], a.id) }
+
+// reportResponse lets other calls wait for the owner's process, if result shows that it responds.
+func (a *attempt) reportResponse(result error) {
+	switch {
+	case a.rejected():
+		a.owners.Waits.OnRejection(&a.target)
+	case result == nil:
+		a.owners.Waits.OnResponse(&a.target)
+	}
+}
 
 func (a *attempt) invoke(ctx context.Context, method string, args, reply any, options []grpc.CallOption) error {
 	last := a.conn.verified.Load()

@@ -47,8 +47,9 @@ func (r *Router) Close() error { return r.pool.close() }
 // [lookupclient.Client.Reach]. A unary call without a deadline gets the timeout of Reach. Opening a
 // stream waits until the owner has accepted it, so no message is ever sent twice. An accepted
 // stream stays with that owner. A call or stream that waits for a frozen owner fails with
-// [ErrOutcomeUnknown] as soon as that member has expired. Without Config.Cache, or if the placement
-// has ended in another way, it waits about a second longer.
+// [ErrOutcomeUnknown] 200ms after that member has expired, once it has waited 500ms to 1s. Without
+// Config.Cache, or if the placement has ended in another way, it waits about a second longer. A call
+// gets up to 15s more while the owner's process rejects other calls.
 func (r *Router) Conn(id placement.Identity) grpc.ClientConnInterface { return ownerConn{r, id} }
 
 type ownerConn struct {
@@ -75,6 +76,7 @@ func (c ownerConn) reach(ctx context.Context, try func(ctx context.Context, a *a
 		}
 		a.header, a.id = a.buffer.Encode(ctx, c.id, p.Epoch, hops, "")
 		result = try(ctx, a)
+		a.reportResponse(result)
 		switch code := status.Code(result); {
 		case result == nil || a.sent && !a.rejected():
 			return nil

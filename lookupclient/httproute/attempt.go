@@ -136,7 +136,7 @@ func (a *attempt) release() { a.cancel(nil) }
 
 // send sends the request. Exactly one of the results is not nil, and retry wraps ErrGone.
 func (a *attempt) send() (resp *http.Response, retry, final error) {
-	a.owners.Waits.Begin(&a.wait)
+	a.owners.Waits.BeginRequest(&a.wait)
 	defer a.owners.Waits.End(&a.wait)
 	resp, err := a.transport.RoundTrip(&a.req)
 	a.mu.Lock()
@@ -145,6 +145,7 @@ func (a *attempt) send() (resp *http.Response, retry, final error) {
 	a.mu.Unlock()
 	switch {
 	case err == nil && route.Marks(resp.Header[headerNotHandled], a.id):
+		a.owners.Waits.OnRejection(&a.target)
 		err = a.rejection(resp)
 		if sends > 1 && idempotent(&a.req) {
 			return nil, nil, a.unknown(fmt.Errorf("a connection broke, and then %v", err))
@@ -155,6 +156,7 @@ func (a *attempt) send() (resp *http.Response, retry, final error) {
 		return nil, nil, route.NotHandled(err)
 	case err == nil:
 		a.owners.Waits.End(&a.wait) // the response has arrived
+		a.owners.Waits.OnResponse(&a.target)
 		marked = marked || len(resp.Header[headerAccepted]) > 0
 		delete(resp.Header, headerAccepted)
 		delete(resp.Header, headerNotHandled)

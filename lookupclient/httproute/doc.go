@@ -39,10 +39,11 @@
 //
 // A WebSocket that ends in the middle of a frame gets no close code.
 //
-// Callers stop waiting for a frozen owner as soon as that member has expired, but give it at least
-// 100ms to respond. A request that was sent then fails with [ErrOutcomeUnknown], and one that still
+// Callers stop waiting for a frozen owner 200ms after that member has expired, but give it 500ms to
+// 1s to respond. A request that was sent then fails with [ErrOutcomeUnknown], and one that still
 // waits for a connection goes to the next owner. Without Config.Cache, callers wait about a second
 // longer. So they do after an owner has released the placement, because its response may be in flight.
+// A request gets up to 15s more while the owner's process rejects other requests.
 //
 // Middleware also runs for attempts that are rejected or forwarded. A wrapped Transport must pass
 // on the request's context, which tells the router whether the request was sent. It should use

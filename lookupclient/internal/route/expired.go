@@ -8,24 +8,24 @@ import (
 )
 
 const (
-	// expiredGrace is how long an operation may wait for an owner that has expired. If that owner is
-	// only partitioned from the servers, it rejects a request within a round trip, and the request can
-	// then be retried. An abort would make its outcome unknown.
-	expiredGrace = 100 * time.Millisecond
+	// expiredGrace is how long after an expiry no operation is aborted for it. An incarnation also
+	// expires while its process is alive, and what that process has sent may still be in flight.
+	expiredGrace = 200 * time.Millisecond
+	// expiredInterval is how often the waits for expired owners are checked.
+	expiredInterval = 100 * time.Millisecond
 	// expiredRetention is how long an expiry applies to new waits. A server that lags can still name
 	// the owner. Later waits are left to the sweeps.
 	expiredRetention = 2 * time.Second
 )
 
-// OnExpired aborts the operations that wait for an incarnation whose lease has expired. It stopped
-// serving when its lease ended, so unlike an owner that releases a placement, it owes no response.
-// A stalled operation is aborted immediately, and any other if it still waits after expiredGrace.
+// OnExpired aborts the operations that wait for an incarnation whose lease has expired, sooner than
+// the sweeps would. An operation must have stalled, so that it has had time for a round trip.
 func (s *Waits) OnExpired(inc placement.Incarnation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.expired) == 0 { // otherwise the next check covers inc, so many expiries cost one pass
 		s.expired = map[placement.Incarnation]time.Time{}
-		time.AfterFunc(0, s.leaveExpired)
+		time.AfterFunc(expiredInterval, s.leaveExpired)
 	}
 	s.expired[inc] = time.Now()
 }
@@ -35,19 +35,16 @@ func (s *Waits) leaveExpired() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for w := s.first; w != nil; w = w.next {
-		if _, expired := s.expired[w.Target.Incarnation]; !expired || w.stage == stageAborted {
-			continue
-		}
-		if w.inGrace || w.stage >= stageStalled {
-			w.abort()
-		} else {
-			w.inGrace = true
+		reported, expired := s.expired[w.Target.Incarnation]
+		stalled := w.stage == stageStalled || w.stage == stageEnded
+		if expired && stalled && time.Since(reported) >= expiredGrace {
+			s.abortUnlessResponsive(w)
 		}
 	}
 	maps.DeleteFunc(s.expired, func(_ placement.Incarnation, reported time.Time) bool {
 		return time.Since(reported) >= expiredRetention
 	})
 	if len(s.expired) > 0 {
-		time.AfterFunc(expiredGrace, s.leaveExpired)
+		time.AfterFunc(expiredInterval, s.leaveExpired)
 	}
 }

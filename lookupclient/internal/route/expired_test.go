@@ -27,10 +27,10 @@ func TestWaits_OnExpired(t *testing.T) {
 		owner               placement.Incarnation
 		begin, lasts, abort time.Duration // of each of 100 operations; when the first is aborted
 	}{
-		{"stalled", expired, 0, time.Minute, expiry},
-		{"recent", expired, expiry - ms, time.Minute, expiry + expiredGrace},
-		{"after the expiry", expired, expiry + ms, time.Minute, expiry + 2*expiredGrace},
-		{"reads that make progress", expired, expiry - ms, expiredGrace - 7*ms, never},
+		{"stalled", expired, 0, time.Minute, expiry + expiredGrace},
+		{"recent", expired, expiry - ms, time.Minute, expiry + 2*sweepInterval},
+		{"after the expiry", expired, expiry + ms, time.Minute, expiry + 2*sweepInterval + expiredInterval},
+		{"reads that make progress", expired, expiry - ms, sweepInterval - 7*ms, never},
 		{"another incarnation", expired + 1, 0, time.Minute, never},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -33,7 +33,8 @@ type Wait struct {
 
 	prev, next *Wait
 	stage      waitStage
-	inGrace    bool // it is aborted when the expired owners are checked next
+	isRequest  bool      // see BeginRequest
+	sparedAt   time.Time // when its abort was first put off, or zero
 }
 
 type waitStage uint8
@@ -47,12 +48,6 @@ const (
 	stageAborted
 )
 
-// abort makes the operation fail. The caller must hold the mutex of Waits.
-func (w *Wait) abort() {
-	w.stage = stageAborted
-	w.Call.Abort()
-}
-
 // Waits aborts the operations that wait for an owner whose placement has ended. A frozen or
 // partitioned owner closes no connection. Short operations cost no allocation, timer or lookup. It
 // is safe for concurrent use.
@@ -65,16 +60,24 @@ type Waits struct {
 	// expired has the incarnations that have expired recently, and when each was reported. It is empty
 	// unless a call of leaveExpired is scheduled.
 	expired map[placement.Incarnation]time.Time
+	// responded has the time of each process's last response that counts. The sweeps discard old entries.
+	responded map[process]time.Time
 }
 
 // Begin records that an operation begins. Call End when it has returned.
-func (s *Waits) Begin(w *Wait) {
+func (s *Waits) Begin(w *Wait) { s.begin(w, false) }
+
+// BeginRequest is like Begin, for an operation that waits until the owner accepts or rejects a
+// request. It is not aborted while the owner's process responds to other requests.
+func (s *Waits) BeginRequest(w *Wait) { s.begin(w, true) }
+
+func (s *Waits) begin(w *Wait, isRequest bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w.stage != stageUnlisted {
 		return
 	}
-	w.stage, w.inGrace = stageNew, false
+	w.stage, w.isRequest, w.sparedAt = stageNew, isRequest, time.Time{}
 	w.next = s.first
 	if w.next != nil {
 		w.next.prev = w
@@ -130,6 +133,7 @@ func (s *Waits) sweep() {
 func (s *Waits) advance() []Target {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.discardOldResponses()
 	long := map[Target]bool{}
 	for w := s.first; w != nil; w = w.next {
 		switch w.stage {
@@ -139,7 +143,7 @@ func (s *Waits) advance() []Target {
 			w.stage = stageStalled
 			long[*w.Target] = true
 		case stageEnded:
-			w.abort()
+			s.abortUnlessResponsive(w)
 		}
 	}
 	return slices.Collect(maps.Keys(long))
