@@ -42,7 +42,7 @@ type conflict struct {
 	wrongResult string // the price of those facts
 }
 
-// priority is one of those in docs/agent.md#shutdown.
+// priority is one of those in docs/limits.md#shutdown-of-an-agent.
 type priority string
 
 const (

@@ -142,7 +142,9 @@ func (c *Config) StopSteps() (steps []StopStep) {
 	}
 	add(c.Member.Linger > 0, "Linger", "%v; the other limits count from its end", c.Member.Linger)
 	if !c.isGateway() {
-		add(true, "Serve the keys while long requests run", "until %v", p.Serve)
+		const serve = "Serve the keys while long requests run"
+		add(p.ServesDuringAny, serve, "until %v", p.Serve)
+		add(!p.ServesDuringAny, serve, "until %v, but only for GETs without a response", p.Serve)
 		add(true, "Stop the keys, and finish their requests", "until %v", min(p.Save, p.Serve+p.Requests))
 		add(!p.SavesOnExit, "Deactivate and release each key", "%v from the stop of the keys", p.Release)
 		const exit = "Send SIGTERM, and wait for the exit"

@@ -61,6 +61,20 @@ func TestRejected_NotFoundIsReleasedAtOnce(t *testing.T) {
 	})
 }
 
+// The activate hook has accepted the key, so the status concerns something inside it.
+func TestRejected_NotFoundStaysWithHooks(t *testing.T) {
+	for _, status := range []int{404, 410} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.handle = rejectStrangers(status, 0)
+			a.start().placeStrangers(1, status)
+			time.Sleep(5 * time.Second)
+			l.wantOwner("x0", "a1")
+			l.wantCount("a1 deactivate", 0)
+		})
+	}
+}
+
 func TestRejected_TakeNoRoomAtGateway(t *testing.T) {
 	runLab(t, func(l *lab) {
 		const capacity = 40
@@ -153,6 +167,7 @@ func TestRejected_TakeNoTurnOfHookInMove(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a := l.newAgent("a1")
 		a.config.MaxHooks = 1
+		a.config.Create = []string{"doc=POST /docs Id:{key}"} // so that a 404 releases its key
 		a.handle = rejectStrangers(404, time.Second)
 		a.start().placeKeys(1)
 		a.placeStrangers(20, 404)
@@ -165,4 +180,39 @@ func TestRejected_TakeNoTurnOfHookInMove(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		l.wantCount("a1 deactivate x", 20)
 	})
+}
+
+func TestRejected_SavesUseSpareTime(t *testing.T) {
+	const strangers, saveTime = 30, 700 * time.Millisecond
+	for leaveTimeout, saved := range map[time.Duration]int{
+		0:                2, // not set
+		12 * time.Second: 2, // the service's exit may need all of it
+		30 * time.Second: 25,
+		time.Minute:      strangers,
+	} {
+		t.Run(leaveTimeout.String(), func(t *testing.T) {
+			runLab(t, func(l *lab) {
+				a := l.newAgent("a1")
+				a.config.MaxHooks, a.exitTime = 1, 9900*time.Millisecond
+				if leaveTimeout > 0 {
+					a.config.LeaveTimeout, a.config.LeaveTimeoutIsSet = leaveTimeout, true
+				}
+				a.handle = rejectStrangers(401, saveTime)
+				a.start().placeStrangers(strangers, 401)
+				time.Sleep(5 * time.Second)
+				begin := time.Now()
+				a.stop()
+				if took := time.Since(begin); took > a.config.LeaveTimeout {
+					l.Errorf("the stop took %v, want at most %v", took, a.config.LeaveTimeout)
+				}
+				l.wantCount("a1 deactivate x", saved)
+				l.wantCount("a1 SIGKILL", 0)
+				_, warning, warned := strings.Cut(a.log.String(), "--leave-timeout")
+				counted := strings.Contains(warning, fmt.Sprintf(" keys=%d\n", strangers-saved))
+				if want := saved < strangers; warned != want || counted != want {
+					l.Errorf("warned: %t, with the right count: %t; want %t", warned, counted, want)
+				}
+			})
+		})
+	}
 }

@@ -66,6 +66,16 @@ func (t *turns) isIdle() bool {
 	return true
 }
 
+// waitingRejected returns how many rejected keys have not had their turn.
+func (t *turns) waitingRejected() (n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, k := range t.kinds {
+		n += len(k.waiting[priorityRejected])
+	}
+	return n
+}
+
 // update makes a change, and then grants the free turns.
 func (t *turns) update(change func()) {
 	t.mu.Lock()

@@ -66,7 +66,7 @@ func decide(c *Config, u *usage, inUse bool, lastUsed time.Time) (reason, time.T
 		return expired, u.cookie.End
 	case canIdle:
 		return idle, idleAt
-	case u.isRejected() && u.missing && !u.denied:
+	case u.isRejected() && u.missing && !u.denied && !c.KeepsNotFound:
 		return notFound, lastUsed
 	case u.isRejected():
 		return rejected, lastUsed

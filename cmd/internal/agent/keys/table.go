@@ -37,6 +37,9 @@ type Config struct {
 	Released     *prometheus.CounterVec // by reason
 
 	IdleTimeout, CreatedIdleTimeout time.Duration
+
+	// KeepsNotFound makes the statuses 404 and 410 count as any other rejection.
+	KeepsNotFound bool
 }
 
 func (c *Config) newKeysMax() int { return c.Capacity - c.RotationRoom }
