@@ -11,13 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/google/licensecheck"
 )
-
-// acceptedLicenses lists the licenses whose terms the generated file meets. Read any other before
-// you add it.
-var acceptedLicenses = []string{"Apache-2.0", "BSD-2-Clause", "BSD-3-Clause", "ISC", "MIT", "MPL-2.0"}
 
 // legalFile matches the names of the files that must accompany a binary.
 var legalFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|copyright|notice|patents)([-_][a-z0-9-]+)?(\.(md|txt))?$`)
@@ -30,6 +24,7 @@ that its path names, and with: go mod download PATH@VERSION
 
 // component is a Go module, or Go itself.
 type component struct {
+	module   string // its path, or "std"
 	root     string
 	packages []string // the directories of the linked packages
 }
@@ -42,7 +37,7 @@ func thirdPartyLicenses(source string, b *binary) (file, error) {
 	}
 	text := []byte(licensesHeader)
 	for _, name := range slices.Sorted(maps.Keys(components)) {
-		section, failure := components[name].section(name)
+		section, failure := components[name].section(name, knownLicenses)
 		if failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", name, failure))
 		}
@@ -69,18 +64,19 @@ func linkedComponents(source string, b *binary) (map[string]*component, error) {
 		if err := decoder.Decode(&p); err != nil {
 			return nil, err
 		}
-		name := "The Go runtime and standard library"
+		module, name := "std", "The Go runtime and standard library"
 		if p.Module != nil {
 			if p.Module.Main {
 				continue
 			}
-			name = p.Module.Path + "@" + p.Module.Version
+			module = p.Module.Path
+			name = module + "@" + p.Module.Version
 		}
 		if strings.Contains(p.Dir, "/src/crypto/internal/boring") && p.Module == nil {
 			continue // its LICENSE is for BoringSSL, which only an experiment links
 		}
 		if components[name] == nil {
-			components[name] = &component{root: p.Root}
+			components[name] = &component{module: module, root: p.Root}
 		}
 		components[name].packages = append(components[name].packages, p.Dir)
 	}
@@ -115,7 +111,7 @@ func (c *component) legalFiles() (paths []string, _ error) {
 
 // section returns the component's part of the generated file. It fails unless the component has a
 // license, and all its licenses are accepted.
-func (c *component) section(name string) ([]byte, error) {
+func (c *component) section(name string, table licenseTable) ([]byte, error) {
 	paths, err := c.legalFiles()
 	if err != nil {
 		return nil, err
@@ -128,19 +124,11 @@ func (c *component) section(name string) ([]byte, error) {
 			return nil, err
 		}
 		texts = fmt.Appendf(texts, "\n--- %s\n\n%s\n", path, bytes.TrimRight(text, "\r\n"))
-		if strings.EqualFold(filepath.Base(path), "PATENTS") { // a grant, with no conditions for us
-			continue
+		inFile, err := table.licensesOf(c.module, filepath.ToSlash(path), text)
+		if err != nil {
+			return nil, err
 		}
-		matches := licensecheck.Scan(text).Match
-		if len(matches) == 0 && !strings.HasPrefix(strings.ToUpper(filepath.Base(path)), "NOTICE") {
-			return nil, fmt.Errorf("%s has no known license", path)
-		}
-		for _, match := range matches {
-			if !slices.Contains(acceptedLicenses, match.ID) {
-				return nil, fmt.Errorf("%s has the license %s, which is not in acceptedLicenses", path, match.ID)
-			}
-			licenses = append(licenses, match.ID)
-		}
+		licenses = append(licenses, inFile...)
 	}
 	if len(licenses) == 0 {
 		return nil, fmt.Errorf("there is no license in %s", c.root)
