@@ -105,6 +105,9 @@ func (a *Activation) Context() context.Context { return a.scope.Context() }
 // Check reads the clock, so it is accurate even just after a process pause, when the context has
 // not been canceled yet. Call it right before each side effect. Between the check and the side
 // effect, only the epoch protects the resource.
+//
+// After a lost lease, the failure of Check is final, whereas a late renewal can make
+// [Activation.LeaseLeft] positive again.
 func (a *Activation) Check() error {
 	if a.state() == stateDeactivating && a.LeaseLeft() > 0 {
 		return nil

@@ -130,29 +130,6 @@
 // [ErrOwnedElsewhere] and [ErrLeaseLost], the context error from a waiting Session.Acquire, and
 // [*ReachError], which concerns the owner. Use [errors.Is] and [errors.As] to distinguish them.
 //
-// # Hosting in detail
-//
-// [ErrNoSuchIdentity] normally ends a placement at the first candidate. During an upgrade, an
-// earlier leader tries the other candidates first.
-//
-// If a handler returns after the member has released its identity without it, Deactivate follows
-// with MaySave false, possibly after the identity was activated again. After a lost lease, the
-// failure of [Activation.Check] is final, whereas a late renewal can make [Activation.LeaseLeft]
-// positive again.
-//
-// IdleTimeout stops nothing while the member has no stream to the leader.
-//
-// If a kind settles on placement, the member also releases a placement that never gets a request,
-// after one to one and a half times IdleTimeout, or later in a cluster with millions of placements.
-//
-// If its context has a deadline, a lingering [Member.Leave] reserves time to stop the remaining
-// activations: the longest timeouts of a stop, but at most half of the time, plus what LeaveRate
-// needs. A member that loses its lease during Leave does not rejoin.
-//
-// To free the identities after a lost lease with NoRejoin, wait for Close, and pass
-// [MemberState.Previous] to [Member.DeclareStopped] of the next member. A new leader still waits up
-// to 3.75s for its predecessor's read leases.
-//
 // # Choosing a server
 //
 // Lookups go to the healthy servers with the lowest latency, and a slow lookup also goes to a

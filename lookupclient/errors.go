@@ -77,6 +77,7 @@ var (
 // returns or wraps it, for example if the database has no such row. The cluster then ends the
 // placement without trying another member or counting a crash, and the waiting calls of
 // [Client.Place], [Client.Reach] and [Member.Do] return it. The next request calls Activate again.
+// During an upgrade, an earlier leader tries the other candidates first.
 var ErrNoSuchIdentity = errors.New(noSuchIdentity)
 
 // noSuchIdentity is also the reason in a member's report. Clients match it, so it must not change.

@@ -65,6 +65,10 @@ type MemberConfig struct {
 	OnLeaseLost func()
 	// NoRejoin makes the member stop in those cases instead of joining again. [Member.Done] then
 	// closes, and [Member.Err] returns [ErrLeaseLost]. During a Leave, Leave reports the loss instead.
+	//
+	// To free the identities then, wait for Close, and pass [MemberState.Previous] to
+	// [Member.DeclareStopped] of the next member. A new leader still waits up to 3.75s for its
+	// predecessor's read leases.
 	NoRejoin bool
 	// RunDir, if set, lets other members take over soon after this process crashes, without a wait
 	// for the lease. The member holds a lock on a file in this directory. "berth member reap" and the
@@ -260,6 +264,10 @@ func (m *Member) Err() error {
 // become free when the lease expires. Their callbacks may still be running; [Member.Close] waits
 // for them. If the lease expires before everything is released, the *LeaveError wraps
 // [ErrLeaseLost].
+//
+// If ctx has a deadline, a lingering Leave reserves time to stop the remaining activations: the longest
+// timeouts of a stop, but at most half of the time, plus what LeaveRate needs. A member that loses its
+// lease during Leave does not rejoin.
 //
 // A later call waits for the first one and returns the same result. Its ctx limits only that wait.
 // After Close, Leave returns [ErrClosed].

@@ -37,7 +37,8 @@ type Kind struct {
 	// Deactivate is called exactly once after each successful Activate, when the last handler of
 	// [Member.Do] and Run have returned. In a graceful stop, the member releases the identity only
 	// after Deactivate has returned. Free what Activate prepared, and save state if d.MaySave is
-	// true.
+	// true. If a handler returns after the member has released its identity without it, Deactivate
+	// follows with MaySave false, possibly after the identity was activated again.
 	Deactivate func(a *Activation, d Deactivation)
 	// Alarm is called when the time of [Activation.WakeBy] has come. If the identity is not active,
 	// the cluster activates it first. Alarm does what is due, and returns the earliest deadline that
@@ -76,7 +77,8 @@ type Kind struct {
 	// [Member.Do], [Member.Activation] and [Member.Activate] count as requests; Run does not. Zero
 	// means never. If the kind settles on placement, the member also releases a placement that has had
 	// no request, after one to one and a half times this long. Idle activations stop in batches, so a
-	// stop can be late by a tenth of the timeout, and by at most a second.
+	// stop can be late by a tenth of the timeout, and by at most a second. With millions of placements,
+	// such a release can be later. IdleTimeout stops nothing while the member has no stream to the leader.
 	IdleTimeout time.Duration
 	// MaxResident is how many activations of the kind the member keeps. Above it, the member
 	// gracefully stops the least recently used ones that have no handler running. It gives a new
