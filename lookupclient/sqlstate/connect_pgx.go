@@ -74,11 +74,16 @@ func acquireLimitOf(pool reflect.Value) chan struct{} {
 // acquirePgx returns a *pgxpool.Conn.
 func (db *database) acquirePgx(ctx context.Context, pool reflect.Value, acquiring chan struct{}) (reflect.Value, error) {
 	begin := time.Now()
-	select {
-	case acquiring <- struct{}{}:
-		defer func() { <-acquiring }()
-	case <-ctx.Done():
-		return reflect.Value{}, ctx.Err()
+	// Without an idle connection, no ping can hang. The statement must then wait in the pool's own queue,
+	// or the application's queries would overtake it.
+	stat := result(pool.MethodByName("Stat"))
+	if result(stat.MethodByName("IdleConns")).Int() > 0 {
+		select {
+		case acquiring <- struct{}{}:
+			defer func() { <-acquiring }()
+		case <-ctx.Done():
+			return reflect.Value{}, ctx.Err()
+		}
 	}
 	results := pool.MethodByName("Acquire").Call([]reflect.Value{reflect.ValueOf(ctx)})
 	err, _ := results[1].Interface().(error)

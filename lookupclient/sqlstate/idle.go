@@ -30,7 +30,7 @@ func keepIdle(db *sql.DB, n int) {
 	adaptIdleTimeout(weak.Make(db), 0)
 }
 
-// adaptIdleTimeout sets the idle timeout by the number of connections, because database/sql has one
+// adaptIdleTimeout sets the idle timeout by the number of idle connections, because database/sql has one
 // timeout for all. It repeats itself until the application sets a timeout, or db is collected.
 func adaptIdleTimeout(ref weak.Pointer[sql.DB], previous time.Duration) {
 	db := ref.Value()
@@ -38,7 +38,7 @@ func adaptIdleTimeout(ref weak.Pointer[sql.DB], previous time.Duration) {
 		return
 	}
 	timeout := quietIdleTimeout
-	if db.Stats().OpenConnections > quietConnections {
+	if db.Stats().Idle > quietConnections {
 		timeout = burstIdleTimeout
 	}
 	if timeout != previous {

@@ -68,12 +68,18 @@ func TestIdle_BurstClosesAndQuietServiceReuses(t *testing.T) {
 		if got := db.std.Stats().OpenConnections; got != 1 {
 			t.Errorf("7s after a burst: got %d connections, want 1", got)
 		}
+		for range quietConnections { // as for LISTEN, or an advisory lock
+			conn, _ := db.std.Conn(t.Context())
+			defer conn.Close()
+		}
+		_ = runStatement(t, db, nil)
+		opened.Store(0)
 		for range 10 {
 			time.Sleep(50 * time.Second)
 			_ = runStatement(t, db, nil)
 		}
-		if got := opened.Load(); got != serverConnections {
-			t.Errorf("got %d connections in all, want only the burst's %d", got, serverConnections)
+		if got := opened.Load(); got != 0 {
+			t.Errorf("ten rare writes opened %d connections, want 0", got)
 		}
 	})
 }

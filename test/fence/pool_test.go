@@ -4,9 +4,14 @@ import (
 	"context"
 	"database/sql"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/multitracer"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient/sqlstate"
 )
 
@@ -113,4 +118,40 @@ func BenchmarkDefaultPool(b *testing.B) {
 			b.ReportMetric(took[1].Seconds()/took[0].Seconds(), "default/tuned")
 		})
 	}
+}
+
+// acquireCounter counts the calls of a pgx pool's Acquire.
+type acquireCounter struct {
+	*multitracer.Tracer
+	calls atomic.Int64
+}
+
+func (c *acquireCounter) TraceAcquireStart(ctx context.Context, _ *pgxpool.Pool, _ pgxpool.TraceAcquireStartData) context.Context {
+	c.calls.Add(1)
+	return ctx
+}
+
+// All statements wait in the queue of a full pgx pool, so that the application's queries cannot starve them.
+func TestStore_QueuesInAFullPgxPool(t *testing.T) {
+	t.Parallel()
+	config, err := pgxpool.ParseConfig(newSite(t, subject{driver: "pgx"}).machine(t).source + "&pool_max_conns=1")
+	check(t, err)
+	acquires := &acquireCounter{Tracer: multitracer.New()}
+	config.ConnConfig.Tracer = acquires
+	pool, err := pgxpool.NewWithConfig(t.Context(), config)
+	check(t, err)
+	defer pool.Close()
+	s, err := sqlstate.OpenPgx[int](t.Context(), pool)
+	check(t, err)
+	var claims sync.WaitGroup
+	defer claims.Wait()
+	held, err := pool.Acquire(t.Context())
+	check(t, err)
+	defer held.Release()
+
+	acquires.calls.Store(0)
+	for key := range 5 {
+		claims.Go(func() { _, _ = s.Claim(t.Context(), cart(key), 1) })
+	}
+	proctest.Await(t, "five waiting statements", func() bool { return acquires.calls.Load() == 5 })
 }
