@@ -35,6 +35,7 @@ type forwarding struct {
 	w        http.ResponseWriter
 	in       *http.Request
 	cancel   context.CancelFunc
+	client   string // see route.ClientOf
 	isStream bool
 	ofServer *streamSet // or nil
 }
@@ -43,6 +44,7 @@ func (fw *forwarder) forward(w http.ResponseWriter, req *http.Request, id placem
 	ctx, cancel := context.WithCancel(req.Context())
 	scope := from.Enter(ctx)
 	f := &forwarding{forwarder: fw, id: id, w: w, in: req.WithContext(&scope), cancel: cancel}
+	f.client = route.ClientOf(req)
 	f.ofServer = fw.serverStreams(req) // now, because the server may shut down before the response
 	defer f.finish()
 	if hasParsedForm(f.in) {
@@ -98,7 +100,7 @@ func (f *forwarding) RoundTrip(out *http.Request) (*http.Response, error) {
 		copied.Transport = unencryptedHTTP2
 		router = &copied
 	}
-	return router.do(f.id, out, &body, route.ClientOf(f.in))
+	return router.do(f.id, out, &body, f.client)
 }
 
 // needsUnencryptedHTTP2 reports whether the request is an RPC stream that came over HTTP/2 without

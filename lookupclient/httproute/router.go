@@ -113,8 +113,9 @@ func NewTransport(config *tls.Config) *http.Transport {
 // error wraps its cause and either [ErrNotHandled] or [ErrOutcomeUnknown]. Do, and a read of
 // the response, stop waiting for a frozen owner as the package comment describes.
 //
-// If a gateway passes on a request that its server has received, or a clone of it, the owner treats
-// it as a user's request, and not as a call.
+// If a gateway passes on a request that its server has received, the owner treats it as a user's
+// request, and not as a call. That needs the request's own context, and its path apart from a prefix.
+// [Router.Forward] has no such conditions.
 func (r *Router) Do(id placement.Identity, req *http.Request) (*http.Response, error) {
 	body := newBodySource(req, r.ReplayBytes)
 	var client string

@@ -53,16 +53,27 @@ func TestHandlePeer_RejectsForwardedUsers(t *testing.T) {
 func TestHandlePeer_AcceptsCalls(t *testing.T) {
 	cluster := startCluster(t)
 	first, second := newShop("first"), newShop("second")
-	first.Handle("/returns/{key}", "cart", func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) {
+	callWithClone := func(w http.ResponseWriter, r *http.Request) {
 		call := r.Clone(r.Context())
-		call.URL.Path = "/carts/1/refund"
+		call.URL.Path, call.RequestURI = "/carts/1/refund", ""
 		if resp, err := first.Router().Do(firstCart, call); err == nil {
 			defer resp.Body.Close()
 			_, _ = io.Copy(w, resp.Body)
 		}
+	}
+	first.Handler = func(routes *http.ServeMux) http.Handler {
+		routes.HandleFunc("/webhook", callWithClone)
+		return routes
+	}
+	first.Handle("/returns/{key}", "cart", httproute.Wrap(http.HandlerFunc(callWithClone)))
+	first.Handle("/relays/{key}", "cart", func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) {
+		call, _ := http.NewRequestWithContext(r.Context(), "GET", "/carts/1/refund", nil)
+		first.Router().Forward(func(*http.Request) placement.Identity { return firstCart }).ServeHTTP(w, call)
 	})
 	url := servicetest.Start(t, cluster, "first", first).URL
-	want(t, get(nil, url+"/returns/2", "User", "ann"), "200 first refunds")
+	for _, path := range []string{"/returns/2", "/relays/2", "/webhook"} {
+		want(t, get(nil, url+path), "200 first refunds")
+	}
 
 	servicetest.Start(t, cluster, "second", second)
 	want(t, get(nil, "http://"+second.PeerListen+"/carts/1/refund"), "200 first refunds")

@@ -64,7 +64,7 @@ func (h *splitHandlers) public(onArrival func(http.Handler) http.Handler) http.H
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		delete(req.Header, headerRoute) // no peer uses this port, so it can only be forged
-		next.ServeHTTP(w, req)
+		next.ServeHTTP(w, routing.WithArrival(req))
 	})
 }
 
