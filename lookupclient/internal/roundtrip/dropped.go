@@ -21,7 +21,8 @@ func dropped(written, loaded reflect.Value, depth int) (path string, found bool)
 		return " (its type)", true
 	case t == timeType && written.CanInterface():
 		return " (its time zone)", hasLostZone(written.Interface().(time.Time), loaded.Interface().(time.Time))
-	case isPlain(t) || isOpaque(t):
+	}
+	if p := plainnessOf(written.Type()); p.isPlain || p.isOpaque {
 		return "", false
 	}
 	switch written.Kind() {

@@ -35,7 +35,7 @@ func implementsAny(t reflect.Type, interfaces ...reflect.Type) bool {
 }
 
 // plainness is how much of a type JSON stores.
-type plainness struct{ isPlain, isPlainExceptZones bool }
+type plainness struct{ isOpaque, isPlain, isPlainExceptZones bool }
 
 var plainnessOfType sync.Map
 
@@ -43,6 +43,7 @@ func plainnessOf(t reflect.Type) plainness {
 	p, known := plainnessOfType.Load(t)
 	if !known {
 		p = plainness{
+			isOpaque:           isOpaque(t),
 			isPlain:            hasOnlyData(t, map[reflect.Type]bool{}),
 			isPlainExceptZones: hasOnlyData(t, map[reflect.Type]bool{timeType: true}),
 		}
@@ -51,13 +52,11 @@ func plainnessOf(t reflect.Type) plainness {
 	return p.(plainness)
 }
 
-// isPlain reports whether JSON stores all of a type, and runs none of the application's code for it.
-func isPlain(t reflect.Type) bool { return plainnessOf(t).isPlain }
-
 // IsPlainData reports whether a T has no place for a cache, so that decoding it again would refresh nothing.
 func IsPlainData[T any]() bool { return plainnessOf(reflect.TypeFor[T]()).isPlainExceptZones }
 
-// hasOnlyData implements isPlain. It does not examine the types in skip.
+// hasOnlyData reports whether JSON stores all of a type, and runs none of the application's code for
+// it. It does not examine the types in skip.
 func hasOnlyData(t reflect.Type, skip map[reflect.Type]bool) bool {
 	if skip[t] {
 		return true
