@@ -32,6 +32,7 @@ import (
 //     WakeBy waits for at most half of [Kind.QueueTimeout] or [Config.Timeout], whichever is longer.
 //     A needless call may still follow.
 func (a *Activation) WakeBy(ctx context.Context, t time.Time) error {
+	a.recordWake()
 	_, err := a.setAlarm(ctx, t)
 	return err
 }
@@ -42,7 +43,12 @@ func (a *Activation) WakeBy(ctx context.Context, t time.Time) error {
 //
 // Afterwards only [Activation.WakeBy] sets the alarm again, not the result of a running [Kind.Alarm],
 // and each WakeBy of this activation calls the cluster. The errors are those of WakeBy.
+//
+// After [State.Batch], EndAlarm does nothing if a request has called WakeBy in the meantime.
 func (a *Activation) EndAlarm(ctx context.Context) error {
+	if a.hasWakeSinceYield() {
+		return nil
+	}
 	a.alarmBound.Disable()
 	// The set yields the alarm's version, with which a delayed end cannot undo a later WakeBy.
 	version, err := a.setAlarm(ctx, time.Now().Add(time.Minute))

@@ -31,6 +31,7 @@ func (t *activationTable) reserveAlarmRecovery(a *Activation) *request {
 		return nil // the leader orders a call, and repeats it until it succeeds
 	}
 	r := newRequest(context.Background(), a, modeInternal)
+	r.keepsTurn = true
 	if _, err := a.enqueue(r); err != nil { // the activation is stopping
 		r.Close()
 		return nil

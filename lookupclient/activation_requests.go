@@ -23,6 +23,7 @@ type requestGate struct {
 	abandoned bool
 	// unused indicates that only calls of Activation.Do keep the activation from being passivated.
 	unused   bool
+	wakes    uint32        // counts the calls of Activation.WakeBy
 	stopping chan struct{} // nil until Activation.Stopping is called
 }
 
@@ -274,11 +275,11 @@ type request struct {
 	lazyctx.Context
 	activation *Activation
 	mode       requestMode
-	hasYielded bool          // see Activation.yieldTurn; the activation's mutex guards it
 	turnID     atomic.Uint64 // zero until the handler makes a call
 
-	prev, next *request      // nil outside a list
-	turn       chan struct{} // non-nil while the request waits; closed when it may run or is rejected
+	prev, next *request // nil outside a list
+	yieldState
+	turn chan struct{} // non-nil while the request waits; closed when it may run or is rejected
 }
 
 func newRequest(ctx context.Context, a *Activation, mode requestMode) *request {

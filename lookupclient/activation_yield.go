@@ -8,6 +8,32 @@ import (
 
 // This file lets a running handler of a serial kind give up its turn, and take another.
 
+// yieldState is part of a request. The activation's mutex guards it.
+type yieldState struct {
+	keepsTurn    bool // it must not yield
+	hasYielded   bool
+	wakesAtYield uint32 // requestGate.wakes when it first did
+}
+
+// recordWake records a call of WakeBy. The running handler may have yet to store the deadline. It
+// keeps its turn from now on, so that Kind.Alarm cannot run before that.
+func (a *Activation) recordWake() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.gate.wakes++
+	if r := a.gate.calls.first; r != nil {
+		r.keepsTurn = true
+	}
+}
+
+// hasWakeSinceYield reports whether there may be a deadline that the running handler has not seen.
+func (a *Activation) hasWakeSinceYield() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	r := a.gate.calls.first
+	return r != nil && r.hasYielded && r.wakesAtYield != a.gate.wakes
+}
+
 // turnOf reports whether a call with ctx can be in a turn. It returns the request that holds the turn,
 // or nil if ctx does not come from that request.
 func (a *Activation) turnOf(ctx context.Context) (_ *request, inTurn bool) {
@@ -33,10 +59,13 @@ func (a *Activation) yieldTurn(r *request) (hasTurn bool) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.gate.calls.first == r && r.next != r {
+	if a.gate.calls.first == r && r.next != r && !r.keepsTurn {
 		turn := make(chan struct{})
 		r.turn = turn
-		r.hasYielded = true
+		if !r.hasYielded {
+			r.hasYielded = true
+			r.wakesAtYield = a.gate.wakes
+		}
 		a.gate.calls.first = r.next // the list is circular
 		r.next.wake()
 		a.mu.Unlock()

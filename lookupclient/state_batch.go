@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 )
 
 // Batch is like [State.Update], but shares one write with the other requests that call it. Use it for
@@ -14,7 +15,8 @@ import (
 // Batch lets the waiting requests take their turns, and returns in a turn of its own. So what the
 // handler has read before the call may have changed: decide inside change, and hold no lock. Pass the
 // handler's context. With another context, or in [Kind.Deactivate], Batch acts as Update. Outside a
-// turn, it returns [ErrInvalid]. The handler of a call from a serial identity writes without waiting.
+// turn, it returns [ErrInvalid]. Call [Activation.WakeBy] inside change: a handler that has already
+// called it writes without waiting. So does the handler of a call from a serial identity.
 //
 // Changes run in the order of the calls, each at most once, and possibly on another caller's goroutine.
 // Only the later changes of its batch see a change before it is stored. Each caller gets the value
@@ -25,7 +27,8 @@ import (
 // whose value package sqlstate cannot store. If the write fails, each of its changes gets that error.
 // The error of a change that has seen one of those becomes [ErrNotWritten].
 //
-// A batch ends with [Kind.MaxQueued] changes, or once their copies of the value take 32 MiB.
+// A batch ends with [Kind.MaxQueued] changes, or once their copies of the value take 32 MiB. A change
+// that has not run within [Kind.QueueTimeout] fails with ErrNotWritten.
 func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) error) (T, error) {
 	var zero T
 	cell, err := s.cellOf(a)
@@ -41,7 +44,7 @@ func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) e
 	}
 
 	// The change must not run yet. An Update could come before its write, or an alarm after its WakeBy.
-	own := &batchedChange[T]{apply: change, done: make(chan struct{})}
+	own := &batchedChange[T]{apply: change, queuedAt: time.Now(), done: make(chan struct{})}
 	cell.pending.push(own)
 	defer cell.pending.remove(own) // Write may panic in an earlier batch
 	mayWrite := a.yieldTurn(r)
@@ -60,7 +63,8 @@ func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) e
 
 // batchedChange is one call of Batch.
 type batchedChange[T any] struct {
-	apply func(*T) error
+	apply    func(*T) error
+	queuedAt time.Time
 
 	done     chan struct{} // closed when the fields below are final
 	value    T

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
+	"time"
 
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
 )
@@ -54,6 +55,9 @@ func (c *stateCell[T]) runBatch(ctx context.Context, a *Activation) bool {
 // add runs a change, and reports whether more may share its write.
 func (b *batch[T]) add(ctx context.Context, c *batchedChange[T], isLast bool) bool {
 	before, err := b.latest()
+	if timeout := b.activation.kind.QueueTimeout; err == nil && time.Since(c.queuedAt) > timeout {
+		err = fmt.Errorf("the change waited for %v", timeout)
+	}
 	if err != nil {
 		c.finish(fmt.Errorf("write %v: %w: %w", b.activation.Identity, ErrNotWritten, err))
 		return true

@@ -181,6 +181,53 @@ func TestBatch_LimitsItsCopies(t *testing.T) {
 	})
 }
 
+func TestBatch_QueueTimeout(t *testing.T) {
+	s := counter(func(context.Context) error { return nil })
+	hostCarts(t, s.Kind(lookupclient.Kind{QueueTimeout: time.Second}), func(t *testing.T, h *cartHost) {
+		slow := batching(s, func(n *int) error { time.Sleep(600 * time.Millisecond); return addOne(n) }, new(int))
+		if errs := h.queueUp(slow, slow, slow); !errors.Is(errs[2], lookupclient.ErrNotWritten) {
+			t.Errorf("got %v, want ErrNotWritten for the last", errs)
+		}
+		h.wantCount(s, 2)
+	})
+}
+
+// The value 1 is a deadline that is due, and the alarm makes it 2.
+func TestBatch_LosesNoDeadline(t *testing.T) {
+	run := func(name string, test func(h *cartHost, s *lookupclient.State[int])) {
+		t.Run(name, func(t *testing.T) {
+			s := counter(func(context.Context) error { return nil })
+			alarm := func(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
+				_, err := s.Update(ctx, a, func(n *int) error { *n = min(*n*2, 2); return nil })
+				return time.Time{}, err
+			}
+			runAlarmLab(t, 1, func(l *alarmLab) {
+				l.join(map[string]lookupclient.Kind{"cart": s.Kind(lookupclient.Kind{Alarm: alarm})})
+				h := &cartHost{Member: l.member, t: l.T, client: l.cluster.Client()}
+				test(h, s)
+				time.Sleep(5 * time.Second)
+				h.wantCount(s, 2)
+			})
+		})
+	}
+	run("WakeBy before Batch", func(h *cartHost, s *lookupclient.State[int]) {
+		h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
+			_ = a.WakeBy(ctx, time.Now())
+			time.Sleep(time.Second) // the alarm queues
+			_, _ = s.Batch(ctx, a, addOne)
+		})
+	})
+	run("EndAlarm after Batch", func(h *cartHost, s *lookupclient.State[int]) {
+		h.queueUp(func(ctx context.Context, a *lookupclient.Activation) error {
+			_, _ = s.Batch(ctx, a, func(n *int) error { *n = 0; return nil })
+			return a.EndAlarm(ctx)
+		}, func(ctx context.Context, a *lookupclient.Activation) error {
+			_, err := s.Batch(ctx, a, func(n *int) error { *n = 1; return a.WakeBy(ctx, time.Now().Add(time.Second)) })
+			return err
+		})
+	})
+}
+
 // Cart 2 calls cart 1, whose next request calls cart 2.
 func TestBatch_CreatesNoCycle(t *testing.T) {
 	s := counter(func(context.Context) error { return nil })
