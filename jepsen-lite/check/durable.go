@@ -55,7 +55,8 @@ func checkDurable(h *history.History, _ *Options, f *findings) {
 			// disruptions are no excuse. If the call only observed it, an earlier disruption may
 			// still have ended it.
 			disrupted := slices.ContainsFunc(disruptions[a.Member], func(at int64) bool { return (at >= newest.Begin || !a.Created) && at < op.End })
-			if absent && (released && left < op.End || ended || disrupted) {
+			excused := (released && left < op.End) || ended || disrupted
+			if absent && (excused || lostLeaseBeforeHold(h, newest, op.End)) {
 				continue
 			}
 			f.violation(name, newest.Begin, op.End, opNumbers(newest, op), "lost placement: %s was acknowledged at %s, but the final read on %s returned %s", describeResult(newest), formatTime(newest.End), servedBy(op), describeResult(op))
@@ -69,6 +70,24 @@ func checkDurable(h *history.History, _ *Options, f *findings) {
 			f.unknown("%s served no final read", s)
 		}
 	}
+}
+
+// lostLeaseBeforeHold reports whether the owner that placed returned never acted for that placement,
+// and joined again before a time. Only the end of a hold records a lost lease, so a hold of the later
+// incarnation is then the member's only evidence. What the servers say of its expiry does not count.
+func lostLeaseBeforeHold(h *history.History, placed *history.Op, before int64) bool {
+	owner := &placed.Answer
+	rejoined := false
+	for i := range h.Holds {
+		x := &h.Holds[i].V
+		if x.Identity == placed.Identity && x.Epoch == owner.Epoch {
+			return false
+		}
+		if x.Member == owner.Member && x.Incarnation > owner.Incarnation && x.From < before {
+			rejoined = true
+		}
+	}
+	return rejoined && owner.Incarnation != 0
 }
 
 // cannotHaveEnded reports whether op cannot have ended the placement that placed observed: op
