@@ -5,7 +5,8 @@
 //	run          the run completed, and the test itself did not fail
 //	processes    no process crashed, and no resources leaked
 //	answers      no result reports an internal error or an invalid request
-//	faults       faults were injected: each of the scenario's, unless the run samples them
+//	faults       faults were injected: each of the scenario's, unless the run samples them;
+//	             those that had to put a guarantee at risk did so
 //	order        the results for an identity respect real-time order, judged by epochs
 //	linearizable the same, by porcupine's search, without trusting indexes or epoch order
 //	owner        no two activations of an identity overlap, and epochs increase

@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/risk"
 )
 
 // FaultCount compares the faults that a run injected with those of its scenario.
@@ -17,7 +18,8 @@ type FaultCount struct {
 	// Injected counts the injections that succeeded, including repetitions.
 	Injected int `json:"injected"`
 	// Scenario is the number of different faults in the scenario, and Missing names those that were
-	// never injected. Both are empty for the simulator and for histories before format 11.
+	// never injected, or that had to put a guarantee at risk and never did.
+	// Both are empty for the simulator and for histories before format 11.
 	Scenario int      `json:"scenario,omitempty"`
 	Missing  []string `json:"missing,omitempty"`
 }
@@ -47,6 +49,9 @@ func countFaults(h *history.History) FaultCount {
 		return c
 	}
 	menu := slices.Compact(slices.Sorted(slices.Values(h.Run.Faults)))
+	for _, e := range missedRisks(h) {
+		delete(injected, e.Fault.Fault)
+	}
 	names := slices.Collect(maps.Values(injected))
 	c.Scenario = len(menu)
 	for _, name := range menu {
@@ -55,6 +60,32 @@ func countFaults(h *history.History) FaultCount {
 		}
 	}
 	return c
+}
+
+// missedRisks returns the injections that do not count, because they put no guarantee at risk.
+func missedRisks(h *history.History) []risk.Exposure {
+	if !slices.Contains(h.Run.Workload, risk.Workload) {
+		return nil
+	}
+	return slices.DeleteFunc(risk.Measure(h), func(e risk.Exposure) bool { return e.Reached() })
+}
+
+// explainMissedRisks reports the missing faults that were injected, but put no guarantee at risk. A slow
+// machine can be the cause.
+func explainMissedRisks(h *history.History, missing []string, f *findings) {
+	var finding string
+	for _, e := range missedRisks(h) {
+		if !slices.Contains(missing, e.Fault.Name) {
+			continue
+		}
+		finding = e.Fault.Name + " never put its guarantee at risk"
+		if f.excuse(h, e.From, e.To, finding) {
+			return
+		}
+	}
+	if finding != "" {
+		f.unknown("%s", finding)
+	}
 }
 
 // failedInjectionsMax is how many failed injections of one kind are tolerated if none of that kind
@@ -89,6 +120,7 @@ func checkFaults(h *history.History, _ *Options, f *findings) {
 		}
 	}
 	if c := countFaults(h); len(c.Missing) > 0 && slices.Contains(h.Run.Workload, WorkEveryFault) {
+		explainMissedRisks(h, c.Missing, f)
 		f.unknown("the run injected only %v, without: %s", c, strings.Join(c.Missing, ", "))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/risk"
 )
 
 func TestCheckFaults_EveryFault(t *testing.T) {
@@ -15,12 +16,13 @@ func TestCheckFaults_EveryFault(t *testing.T) {
 		count    string
 		want     Valid
 	}{
-		"both":           {history.Format, every, history.Fault{Name: "cut leader"}, "2 of 2 faults", True},
-		"one twice":      {history.Format, every, history.Fault{Name: "halve"}, "1 of 2 faults", Unknown},
-		"one failed":     {history.Format, every, history.Fault{Name: "cut leader", Undone: true}, "1 of 2 faults", Unknown},
-		"another target": {history.Format, every, history.Fault{}, "1 of 2 faults", Unknown},
-		"fixed duration": {history.Format, nil, history.Fault{Name: "halve"}, "1 of 2 faults", True},
-		"old format":     {10, nil, history.Fault{}, "2 faults", True},
+		"both":            {history.Format, every, history.Fault{Name: "cut leader"}, "2 of 2 faults", True},
+		"one twice":       {history.Format, every, history.Fault{Name: "halve"}, "1 of 2 faults", Unknown},
+		"one failed":      {history.Format, every, history.Fault{Name: "cut leader", Undone: true}, "1 of 2 faults", Unknown},
+		"another target":  {history.Format, every, history.Fault{}, "1 of 2 faults", Unknown},
+		"fixed duration":  {history.Format, nil, history.Fault{Name: "halve"}, "1 of 2 faults", True},
+		"nothing at risk": {history.Format, []string{WorkEveryFault, risk.Workload}, history.Fault{Name: "cut leader"}, "0 of 2 faults", Unknown},
+		"old format":      {10, nil, history.Fault{}, "2 faults", True},
 	} {
 		h := &history.History{Run: history.Run{Format: tt.format, Workload: tt.workload, Faults: []string{"halve", "cut leader", "halve"}}}
 		for i, end := range []history.Fault{{Name: "halve"}, tt.second} {

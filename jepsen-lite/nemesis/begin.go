@@ -34,6 +34,10 @@ func Begin(ctx context.Context, w World, s Step) (*Begun, error) {
 		return beginFlap(ctx, w, s, targets)
 	case s.Kind == OneWayLink:
 		return beginOneWayLink(w, s)
+	case s.Kind == LagCut:
+		return beginLagCut(ctx, w, targets[0])
+	case s.Kind == LagTransfer:
+		return beginLagTransfer(w, s, targets[0])
 	case s.Kind == SlowLeader:
 		return beginSlowLeader(w, s)
 	case s.Kind == SlowFailover:

@@ -21,7 +21,7 @@ const (
 	// Follower. The leader must not change, so it must not overlap another fault.
 	OneWayLink Kind = "one-way-link"
 	// Halve splits the servers into a majority and a minority, and assigns every other host to one
-	// side.
+	// side. With the target LeaderZone, the minority is that zone, one member and one lock holder.
 	Halve Kind = "halve"
 	// Bridge splits the servers into two halves, with one server connected to both.
 	Bridge Kind = "bridge"
@@ -42,6 +42,10 @@ const (
 	// Stall repeatedly partitions the target for a moment: the leader for much less than an election
 	// timeout, and any other for longer.
 	Stall Kind = "stall"
+	// LagCut delays the traffic to the leader, and then acts like Cut. LagTransfer then acts like
+	// TransferOnce instead. Both make two leaders overlap.
+	LagCut      Kind = "lag-cut"
+	LagTransfer Kind = "lag-transfer"
 	// SilentDNS partitions [DNSHost], and then acts like Restart.
 	SilentDNS Kind = "silent-dns"
 	// RestartProxy repeatedly restarts a TCP proxy between the servers. It needs a [Proxied] world.
@@ -142,15 +146,19 @@ func (f Fault) String() string {
 // Network reports whether the fault needs links that can be changed.
 func (f Fault) Network() bool {
 	switch f.Kind {
-	case Cut, CutPeers, Mute, Deaf, OneWayLink, Halve, Bridge, Flap, Lose, Slow, Throttle, Crawl, CutPath, DropLarge, ClosePorts, Stall, SilentDNS, RestartProxy:
+	case Cut, CutPeers, Mute, Deaf, OneWayLink, Halve, Bridge, Flap, Crawl, CutPath, Stall, SilentDNS, RestartProxy:
 		return true
 	}
-	return false
+	return f.Shapes()
 }
 
 // Shapes reports whether the fault needs traffic shaping: delay, loss or a bandwidth limit.
 func (f Fault) Shapes() bool {
-	return f.Kind == Lose || f.Kind == Slow || f.Kind == Throttle || f.Kind == DropLarge || f.Kind == ClosePorts
+	switch f.Kind {
+	case Lose, Slow, Throttle, DropLarge, ClosePorts, LagCut, LagTransfer:
+		return true
+	}
+	return false
 }
 
 // Disk reports whether the fault needs disks that fail on demand.

@@ -50,6 +50,11 @@ func linkFaultFor(s Step, w World, targets []string) linkFault {
 			l.PortsClosed = l.PortsClosed || isTarget(to)
 		}}
 	case Halve:
+		if s.Target == LeaderZone {
+			member := pickTargets(w, Step{Fault: Fault{Target: Member}, Draw: s.Draw})
+			locker := pickTargets(w, Step{Fault: Fault{Target: Locker}, Draw: s.Draw})
+			return isolate(slices.Concat(targets, member, locker))
+		}
 		return splitHalves(w, rng)
 	case Bridge:
 		return splitBridge(w, rng)

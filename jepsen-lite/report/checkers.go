@@ -52,7 +52,7 @@ var descriptions = map[string]description{
 	"run":       {checks: "The run completed, and the test itself did not fail."},
 	"processes": {checks: "No process crashed, and no resources leaked."},
 	"answers":   {checks: "No response reports an internal error or an invalid request."},
-	"faults":    {checks: "The faults that the run had to inject were injected."},
+	"faults":    {checks: "The faults that the run had to inject were injected, and put a guarantee at risk if they had to."},
 	"order": {
 		checks: "Judged by epochs, no response about an identity is older than one that came before its request.",
 		idle:   "No client looked up or placed an identity.",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/risk"
 )
 
 // view is the data for the page template.
@@ -22,6 +23,7 @@ type view struct {
 	Tiles                    []fact
 	Checkers, Idle           []checker // those that checked something, and the others
 	Failures                 []failure // one for each violation
+	Risks                    []fact    // what each fault has put at risk
 	End                      float64   // end of the time axis, in milliseconds
 	Ticks                    []tick    // labels of the time axis
 	Phases                   []mark
@@ -83,6 +85,7 @@ func newPage(h *history.History, r *check.Results, o Options) *view {
 	}
 	p.addPhases(h, end)
 	p.addBands(h, end)
+	p.addRisks(h)
 	p.Rate = newRate(h, end)
 	p.Latency = newLatency(h)
 	p.Groups = append(p.Groups, serverGroup(h, end))
@@ -95,6 +98,21 @@ func newPage(h *history.History, r *check.Results, o Options) *view {
 		p.Notes = append(p.Notes, fmt.Sprintf("the latency plot shows %s of %s operations", humanize.Comma(PointsMax), humanize.Comma(int64(n))))
 	}
 	return p
+}
+
+// addRisks lists the faults that have put a guarantee at risk. If the run requires that, it also lists
+// those that have not.
+func (p *view) addRisks(h *history.History) {
+	required := slices.Contains(h.Run.Workload, risk.Workload)
+	for _, e := range risk.Measure(h) {
+		if !required && !e.Reached() {
+			continue
+		}
+		p.Risks = append(p.Risks, fact{
+			Name:  axisLabel(e.From) + " to " + axisLabel(e.To),
+			Value: fmt.Sprintf("%s (%s): %v", e.Fault.Name, strings.Join(e.Fault.Targets, ", "), &e),
+		})
+	}
 }
 
 // addPhases marks the start of each phase. The name goes to the right of the mark, or to its left

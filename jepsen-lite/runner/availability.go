@@ -76,7 +76,8 @@ func (c *Config) plan() []nemesis.Step {
 		return c.planAgentFaults()
 	}
 	if !s.Available {
-		return nemesis.Plan(s.Faults, s.Together, c.Seed, c.Duration)
+		timed := nemesis.Plan(c.timedFaults(), s.Together, c.Seed, c.Duration-c.witnessedTime())
+		return append(timed, c.witnessedSteps()...)
 	}
 	menu := slices.Clone(s.Faults)
 	for i := range menu {

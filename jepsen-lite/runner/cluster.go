@@ -118,13 +118,16 @@ func newCluster(r *run) (*cluster, error) {
 		}
 		k.members = append(k.members, m)
 	}
-	var careless []string
-	if c.Scenario.Unfenced {
-		careless = []string{"--careless", strings.Join(hostNames(0, 0, c.Lockers, 0)[:c.Lockers], ",")}
+	var keepers []string
+	switch lockers := strings.Join(hostNames(0, 0, c.Lockers, 0)[:c.Lockers], ","); {
+	case c.Scenario.Unfenced:
+		keepers = []string{"--careless", lockers}
+	case c.pinnedLocks:
+		keepers = []string{pinnedFlag, lockers}
 	}
 	for i := range c.Lockers {
 		l, err := k.newWorker(fmt.Sprintf("l%d", i+1), "locker", append([]string{"--locks", strings.Join(lockNames, ","), "--ttl", sessionTTL.String(),
-			"--seed", fmt.Sprint(c.Seed + uint64(i)), "--servers", strings.Join(first, ",")}, careless...)...)
+			"--seed", fmt.Sprint(c.Seed + uint64(i)), "--servers", strings.Join(first, ",")}, keepers...)...)
 		if err != nil {
 			return k, err
 		}
@@ -223,6 +226,9 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 // timingArgs returns the servers' flags for timeouts and leases.
 func (s *Scenario) timingArgs() []string {
 	args := []string{"--timing", cmp.Or(s.Site.Timing, "lan")}
+	if s.noReadLeases {
+		args = append(args, "--read-leases=off")
+	}
 	if s.Available && s.Site.shortLease > 0 {
 		return append(args, "--member-ttl", s.Site.shortLease.String())
 	}

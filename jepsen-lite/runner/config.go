@@ -70,6 +70,8 @@ type Config struct {
 	timers    bool // the scenario has timers, and the binary can host them
 	reminders bool // the binary can host the reminders of an incident
 	light     bool // the members get lightFlag
+	// pinnedLocks indicates that the scenario has witnesses, and that the binary has pinnedFlag.
+	pinnedLocks bool
 	// runDirs indicates that the binary has reapers.
 	runDirs bool
 	// everyFault indicates that the run must inject each of the scenario's faults.
@@ -101,7 +103,7 @@ func (c *Config) withDefaults() {
 	number(&c.Tier, c.Scenario.Tier())
 	if c.Duration == 0 {
 		c.everyFault = !c.Scenario.Sampled
-		c.Duration = max(defaultDuration, c.timeForEveryFault())
+		c.Duration = max(defaultDuration, c.timeForEveryFault()+c.witnessedTime())
 	}
 	if c.Rest == 0 {
 		c.Rest = 15 * time.Millisecond

@@ -17,6 +17,9 @@ const countersFlag, lightFlag = "--counters", "--light"
 // timersFlag makes a member process host timers.
 const timersFlag = "--timers"
 
+// pinnedFlag makes each lock holder process keep a lock for which the others wait.
+const pinnedFlag = "--pinned"
+
 // detectWorkload finds out whether the binary supports the members' workload: a light one, or one with
 // counters. An older binary runs its usual workload.
 func (c *Config) detectWorkload(ctx context.Context) error {
@@ -24,6 +27,12 @@ func (c *Config) detectWorkload(ctx context.Context) error {
 	serveHelp, _ := exec.CommandContext(ctx, c.Binary, "serve", "--help").Output()
 	c.pprof = bytes.Contains(serveHelp, []byte("--pprof"))
 	c.runDirs = bytes.Contains(help, []byte(runDirFlag))
+	if c.Scenario.witnessed && err == nil {
+		lockerHelp, _ := exec.CommandContext(ctx, c.Binary, slices.Concat(c.Command, []string{"locker", "--help"})...).Output()
+		if c.pinnedLocks = bytes.Contains(lockerHelp, []byte(pinnedFlag)); !c.pinnedLocks {
+			c.Note("the binary is too old to keep locks; its faults count even if they put nothing at risk")
+		}
+	}
 	if c.Scenario.hasAgents() { // they host the counters
 		c.light = true
 		return c.requireService(ctx)

@@ -12,12 +12,12 @@ import (
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
 
-// timeForEveryFault returns the shortest duration whose plan has each fault that the run must inject.
+// timeForEveryFault returns the shortest duration whose plan has each fault that a timed step must inject.
 func (c *Config) timeForEveryFault() (d time.Duration) {
 	if !c.everyFault || c.Scenario.inRounds() { // a plan in rounds has them for any duration
 		return 0
 	}
-	long := nemesis.Plan(c.Scenario.Faults, c.Scenario.Together, c.Seed, DurationMax) // a shorter plan is a prefix of it
+	long := nemesis.Plan(c.timedFaults(), c.Scenario.Together, c.Seed, DurationMax) // a shorter plan is a prefix of it
 	for _, s := range firstSteps(long) {
 		d = max(d, s.At+s.Lasts)
 	}
@@ -42,20 +42,36 @@ func (r *run) injectFaults(ctx context.Context) error {
 	if r.stage != nil {
 		return r.runIncident(ctx)
 	}
+	end := time.Now().Add(r.config.Duration)
+	if r.config.everyFault { // the witnessed steps may need less time than is reserved
+		end = time.Now().Add(defaultDuration)
+	}
+	timed := r.report.Steps[:len(r.report.Steps)-len(r.config.witnessedFaults())]
+	last, err := r.runTimed(ctx, timed)
+	if err != nil {
+		return err
+	}
+	return r.runWitnessed(ctx, last, end)
+}
+
+// runTimed executes the steps that have a fixed length, and returns the number of the last fault.
+func (r *run) runTimed(ctx context.Context, steps []nemesis.Step) (last uint64, err error) {
+	last = uint64(len(steps))
 	sequential := r.config.Scenario.orderly() || r.config.Scenario.inRounds()
-	err := runSteps(ctx, r.report.Steps, r.config.Duration, sequential, func(number uint64, s nemesis.Step) error {
+	err = runSteps(ctx, steps, r.config.Duration-r.config.witnessedTime(), sequential, func(number uint64, s nemesis.Step) error {
 		if err := r.step(ctx, number, s); err != nil || !sequential {
 			return err
 		}
-		if r.config.Scenario.Available && number == uint64(len(r.report.Steps)) {
+		if r.config.Scenario.Available && number == last {
 			return nil // no fault follows that would need the redundancy
 		}
 		return r.awaitRecovery(ctx, "after "+s.Fault.String())
 	})
 	if err != nil || !r.config.everyFault {
-		return err
+		return last, err
 	}
-	return retrySteps(r.report.Steps, &r.injected, func(number uint64, s nemesis.Step) error {
+	err = retrySteps(steps, &r.injected, func(number uint64, s nemesis.Step) error {
+		last = number
 		r.config.Note("repeating %s, which was not injected", s.Fault)
 		r.retryRemovals(ctx)
 		if err := r.awaitRecovery(ctx, "before "+s.Fault.String()); err != nil {
@@ -63,6 +79,7 @@ func (r *run) injectFaults(ctx context.Context) error {
 		}
 		return r.step(ctx, number, s)
 	})
+	return last, err
 }
 
 // awaitRecovery waits until the cluster can tolerate the next fault. when begins the error.
@@ -139,7 +156,17 @@ func (r *run) elapsed() time.Duration { return time.Duration(r.rec.Now()) }
 
 // step injects one fault, waits for its duration, and ends it.
 func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
-	name := r.faultName(ctx, s)
+	return r.inject(ctx, number, r.faultName(ctx, s), s, stepHooks{})
+}
+
+// stepHooks are the optional callbacks of a step.
+type stepHooks struct {
+	begun  func(targets []string) // called when the start is recorded
+	extend func()                 // called after the step's duration; the fault ends when it returns
+}
+
+// inject is like step. name is the result of faultName.
+func (r *run) inject(ctx context.Context, number uint64, name string, s nemesis.Step, hooks stepHooks) error {
 	began, at := time.Now(), r.elapsed()
 	b, err := r.beginFault(ctx, s)
 	if b == nil {
@@ -156,10 +183,16 @@ func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
 		began = time.Now() // the pause must outlast leases, however long it took to stop the process
 	}
 	r.config.Note("%6.2fs %s for %.2fs %v %s", at.Seconds(), s.Fault, s.Lasts.Seconds(), b.Targets, b.Detail)
+	if hooks.begun != nil {
+		hooks.begun(b.Targets)
+	}
 	if b.Do != nil {
 		err = errors.Join(err, b.Do(ctx))
 	}
 	ctxtime.Sleep(ctx, s.Lasts-time.Since(began)) // end the fault even if ctx is canceled
+	if hooks.extend != nil && name != "" {
+		hooks.extend()
+	}
 	ending := time.Now()
 	err = errors.Join(err, b.End(context.WithoutCancel(ctx)))
 	record(true, time.Since(ending))

@@ -78,6 +78,23 @@ func TestPlan_HasEveryFault(t *testing.T) {
 	t.Logf("the fault phases of all scenarios take %v on average", (total / seeds).Round(time.Second))
 }
 
+// A fixed duration has the witnessed steps that fit, and the shortest ones stay valid.
+func TestPlan_WitnessedWithinDuration(t *testing.T) {
+	s, _ := Find("partitions")
+	for duration, want := range map[time.Duration]int{3800 * ms: 0, 20 * time.Second: 0, 30 * time.Second: 2, 5 * time.Minute: 7} {
+		c := Config{Scenario: s, Duration: duration, Root: "runs", Binary: "berth", pinnedLocks: true}
+		c.withDefaults()
+		if err := c.Validate(); err != nil || c.requiresRisk() {
+			t.Errorf("%v: got error %v and requiresRisk %t, want neither", duration, err, c.requiresRisk())
+		}
+		plan := c.plan()
+		last := plan[len(plan)-1]
+		if got := len(c.witnessedSteps()); got != want || last.At+last.Lasts > duration {
+			t.Errorf("%v: %d witnessed steps in %v, want %d and an end in time", duration, got, plan, want)
+		}
+	}
+}
+
 // The halving was injected, the cut succeeds when it is repeated, and the transfer never does.
 func TestRetrySteps(t *testing.T) {
 	var plan []nemesis.Step

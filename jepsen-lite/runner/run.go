@@ -18,6 +18,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/incident"
 	"github.com/berth/berth/jepsen-lite/internal/agentload"
+	"github.com/berth/berth/jepsen-lite/internal/risk"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 	"github.com/berth/berth/jepsen-lite/rundir"
 	"github.com/berth/berth/jepsen-lite/workload"
@@ -108,14 +109,18 @@ func Run(ctx context.Context, c Config) (_ *Report, err error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
+	whyDropped := c.dropImpossibleOverlaps()
 	c.withDefaults()
+	if whyDropped != "" {
+		c.Note("running without the faults that make leaders overlap: %s", whyDropped)
+	}
 	r := &run{config: &c, report: &Report{}}
 	if err := r.checkDirs(spaceMin); err != nil {
 		return nil, err
 	}
 	before := newLeakBaseline()
 	if r.dir, err = rundir.Prepare(c.Root, c.Scenario.Label(), c.Seed, time.Now()); err != nil {
-		return nil, r.finishError(&UnavailableError{fmt.Errorf("create the run directory: %w", err)})
+		return nil, r.finishError(&UnavailableError{fmt.Errorf("create the run directory: %w; choose another place with --store", err)})
 	}
 	r.report.Dir = r.dir
 	if r.tmp, err = scratch.New("", "berth-fault"); err != nil {
@@ -360,6 +365,9 @@ func (r *run) header() *history.Run {
 	}
 	if c.everyFault {
 		h.Workload = append(h.Workload, check.WorkEveryFault)
+	}
+	if c.requiresRisk() {
+		h.Workload = append(h.Workload, risk.Workload)
 	}
 	if c.timers {
 		h.Workload = append(h.Workload, check.WorkAlarm)

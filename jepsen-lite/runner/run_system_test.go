@@ -3,7 +3,9 @@
 package runner
 
 import (
+	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/berth/berth/internal/longtest"
@@ -25,6 +27,22 @@ func TestRun_PartitionOnVeth(t *testing.T) {
 	c := short(t, fault(nemesis.Mute, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Cut, nemesis.Member, 2700*ms, 2800*ms))
 	c.Tier, c.Network = 3, switchnet.Veth
 	checkPasses(t, c)
+}
+
+// The planned cuts end before any lease. The run passes only because it extends them.
+func TestRun_PutsGuaranteesAtRisk(t *testing.T) {
+	c := short(t,
+		fault(nemesis.CutPeers, nemesis.Follower, 200*ms, 300*ms),
+		fault(nemesis.Cut, nemesis.Member, 200*ms, 300*ms),
+		fault(nemesis.Cut, nemesis.Locker, 200*ms, 300*ms))
+	c.Scenario.witnessed, c.Duration = true, 0
+	page, err := os.ReadFile(checkPasses(t, c).Dir.Report())
+	must(t, err)
+	for _, want := range []string{"after its lease had ended", "from an isolated owner", "from an isolated holder"} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("the report lacks %q", want)
+		}
+	}
 }
 
 func TestRun_ShapingNeedsTAP(t *testing.T) {

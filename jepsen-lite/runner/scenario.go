@@ -61,6 +61,11 @@ type Scenario struct {
 	// Its load is light, so that the machine stays responsive: it has no counters or activations on demand.
 	Available bool
 
+	// witnessed makes the run inject each fault that can put a guarantee at risk until it has done so.
+	// See witnessed_plan.go.
+	witnessed    bool
+	noReadLeases bool // the servers run with --read-leases=off
+
 	agents []string // the names of its agents, if any
 	hooks  bool     // their service has hooks
 }
@@ -160,7 +165,7 @@ const sparesMax = 12
 const (
 	ms = time.Millisecond
 	// pastLeases outlasts every lease of a run. Member, session and read leases last 2s, plus a 25%
-	// drift margin.
+	// drift margin. An election starts that wait again, so only a witnessed step is sure to outlast it.
 	pastLeases = 3500 * ms
 )
 
@@ -177,6 +182,17 @@ var (
 		fault(nemesis.Cut, nemesis.Locker, 800*ms, pastLeases),
 		fault(nemesis.Cut, nemesis.Client, 800*ms, pastLeases),
 		fault(nemesis.Cut, nemesis.Minority, 800*ms, pastLeases),
+	}
+	// isolatedFollower leaves the leader in place, so that only the follower's lease delays a removal.
+	isolatedFollower = []nemesis.Fault{fault(nemesis.CutPeers, nemesis.Follower, 800*ms, pastLeases)}
+	lostLeaders      = []nemesis.Fault{
+		fault(nemesis.CutPeers, nemesis.Leader, 2*time.Second, pastLeases),
+		fault(nemesis.Cut, nemesis.Leader, 2*time.Second, pastLeases),
+		fault(nemesis.Pause, nemesis.Leader, 2*time.Second, pastLeases),
+	}
+	overlappingLeaders = []nemesis.Fault{
+		fault(nemesis.LagCut, nemesis.Leader, 1200*ms, 1200*ms),
+		fault(nemesis.LagTransfer, nemesis.Leader, 3000*ms, 3000*ms),
 	}
 	oneWay = []nemesis.Fault{
 		fault(nemesis.Mute, nemesis.Leader, 800*ms, pastLeases),
@@ -283,8 +299,8 @@ func Scenarios() []Scenario {
 	return []Scenario{
 		{Name: "steady", About: "no faults; every other scenario starts like this", Servers: 3},
 		{Name: "crashes", About: "SIGKILL for the leader, followers, all servers together, members, lock holders and clients", Servers: 3, Faults: crashes, Reapers: true, Timers: true},
-		{Name: "pauses", About: "SIGSTOP for the leader, followers, members, lock holders and clients, for longer than every lease", Servers: 3, Faults: pauses, Reapers: true},
-		{Name: "pauses-of-owners", About: "SIGSTOP for members and lock holders only, for longer than every lease", Servers: 3, Faults: pausesOfOwners},
+		{Name: "pauses", About: "SIGSTOP for the leader, followers, members, lock holders and clients, for longer than every lease", Servers: 3, Faults: pauses, Reapers: true, witnessed: true},
+		{Name: "pauses-of-owners", About: "SIGSTOP for members and lock holders only, for longer than every lease", Servers: 3, Faults: pausesOfOwners, witnessed: true},
 		streamsScenario(),
 		{Name: "changes", About: "servers are added, removed and gracefully restarted, and leadership is transferred", Servers: 3, Faults: membershipChanges},
 		{Name: "rolling-update", About: "members (some drained or cordoned first), servers, lock holders and clients restart gracefully, one at a time; the cluster must stay available", Servers: 3, Faults: rollingUpdates},
@@ -305,17 +321,18 @@ func Scenarios() []Scenario {
 		{Name: "slow-leader", About: "the leader's disk is far slower than the others; it must hand over", Servers: 3,
 			Faults: []nemesis.Fault{fault(nemesis.SlowLeader, nemesis.None, 5*time.Second, 6*time.Second)}},
 		{Name: "tls", About: "crashes, pauses and membership changes, with mutual TLS and roles", Servers: 3, TLS: true, Faults: concatFaults(crashes, pauses, membershipChanges)},
-		{Name: "partitions", About: "the network splits in halves, or isolates the leader, members, lock holders or clients", Servers: 3, Faults: partitions, Reapers: true, Timers: true},
-		{Name: "one-way", About: "links work in only one direction", Servers: 3, Faults: oneWay},
+		{Name: "partitions", About: "the network splits in halves, or isolates servers, members, lock holders or clients", Servers: 3,
+			Faults: concatFaults(partitions, isolatedFollower), Readers: true, Reapers: true, Timers: true, witnessed: true},
+		{Name: "one-way", About: "links work in only one direction", Servers: 3, Faults: oneWay, witnessed: true},
 		{Name: "one-way-link", About: "the link between the leader and one follower works in only one direction; the leader must not change", Servers: 3, Faults: []nemesis.Fault{
 			fault(nemesis.OneWayLink, nemesis.Leader, 2*time.Second, 3*time.Second), fault(nemesis.OneWayLink, nemesis.Follower, 2*time.Second, 3*time.Second),
 		}},
-		{Name: "bridges", About: "two halves of the cluster are connected only through one server", Servers: 5, Faults: bridges},
+		{Name: "bridges", About: "two halves of the cluster are connected only through one server", Servers: 5, Faults: bridges, witnessed: true},
 		{Name: "bad-links", About: "links flap, are throttled, or drop, delay, duplicate and reorder frames", Servers: 3, Faults: badLinks},
-		{Name: "split-brain", About: "the leader is partitioned or paused, and then returns", Servers: 3, Faults: []nemesis.Fault{
-			fault(nemesis.CutPeers, nemesis.Leader, 2*time.Second, pastLeases), fault(nemesis.Cut, nemesis.Leader, 2*time.Second, pastLeases),
-			fault(nemesis.Pause, nemesis.Leader, 2*time.Second, pastLeases),
-		}},
+		{Name: "split-brain", About: "the leader is partitioned or paused, and then returns, or learns late of its successor", Servers: 3,
+			Faults: concatFaults(lostLeaders, overlappingLeaders), witnessed: true},
+		{Name: "no-read-leases", About: "split-brain and an isolated follower, with --read-leases=off", Servers: 3,
+			Faults: concatFaults(lostLeaders, overlappingLeaders, isolatedFollower), witnessed: true, noReadLeases: true},
 		agentScenario(false),
 		agentScenario(true),
 		{Name: "everything", About: "all network and process faults, two at a time", Servers: 5, Together: true, Sampled: true,

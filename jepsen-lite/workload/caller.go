@@ -133,6 +133,12 @@ func (c *Caller) LookupLeased(ctx context.Context, id placement.Identity) error 
 	return c.lookup(ctx, id, apiv1.Level_LEASED, history.Call{Level: history.Leased})
 }
 
+// LookupPipelined looks up id at the leased or the leader level with the call Lookup, which the client
+// sends through its pipeline.
+func (c *Caller) LookupPipelined(ctx context.Context, id placement.Identity, level apiv1.Level_Name) error {
+	return c.recordLookup(ctx, id, level, history.Call{Level: strings.ToLower(level.String())}, true)
+}
+
 // LookupFinal is a lookup for the final reads, after all faults have healed. It records the log
 // index even if the identity is absent.
 func (c *Caller) LookupFinal(ctx context.Context, id placement.Identity) error {
@@ -142,12 +148,18 @@ func (c *Caller) LookupFinal(ctx context.Context, id placement.Identity) error {
 // lookup looks up id at the given level. Most calls use a batch of one, because a batch response
 // carries the log index even if the identity has no owner.
 func (c *Caller) lookup(ctx context.Context, id placement.Identity, level apiv1.Level_Name, x history.Call) error {
+	single := !x.Final && c.Random.IntN(4) == 0
+	return c.recordLookup(ctx, id, level, x, single)
+}
+
+// recordLookup calls sendLookup, and records the operation based on x.
+func (c *Caller) recordLookup(ctx context.Context, id placement.Identity, level apiv1.Level_Name, x history.Call, single bool) error {
 	if c.Stale {
 		level = apiv1.Level_STALE
 	}
 	x.F, x.Identity = history.Lookup, id.String()
 	op := c.invoke(x)
-	answer, read, err := c.sendLookup(ctx, op, id, level, !x.Final && c.Random.IntN(4) == 0)
+	answer, read, err := c.sendLookup(ctx, op, id, level, single)
 	if err != nil {
 		a, _ := classifyError(op, err) // a lookup changes nothing
 		c.Journal.Record(history.Event{Fail: &a})
@@ -274,7 +286,10 @@ func (c *Caller) awaitDone(ctx context.Context, first *apiv1.Retry, call func(co
 
 // Remove removes the placement of id. At random, it names either the latest epoch that the caller
 // has seen or no epoch. It records the removed epoch if that is known.
-func (c *Caller) Remove(ctx context.Context, id placement.Identity) {
+func (c *Caller) Remove(ctx context.Context, id placement.Identity) { c.TryRemove(ctx, id) }
+
+// TryRemove is like Remove, and reports whether the placement is known to have ended.
+func (c *Caller) TryRemove(ctx context.Context, id placement.Identity) bool {
 	epoch := uint64(0)
 	if c.Random.IntN(2) == 0 {
 		epoch = c.seen[id]
@@ -302,6 +317,7 @@ func (c *Caller) Remove(ctx context.Context, id placement.Identity) {
 	default:
 		c.recordError(op, err, open)
 	}
+	return err == nil || gone
 }
 
 // Move moves id to the member named to.

@@ -25,6 +25,8 @@ type LockerConfig struct {
 	// Each keeps its own lock until it loses it, and briefly acquires those of the others. A holder
 	// of one of these locks writes without checking that it still holds it.
 	Careless []string
+	// Pinned is like Careless, but the holders check their locks. Careless takes precedence.
+	Pinned []string
 	// TTL is the TTL of the lock sessions.
 	TTL time.Duration
 	// Seed determines the process's random choices.
@@ -62,10 +64,15 @@ func RunLocker(ctx context.Context, c LockerConfig, ready func()) (err error) {
 		case <-ended:
 		}
 	}()
-	for i := range len(c.Locks) + len(c.Careless) {
+	keepers := c.Pinned
+	if len(c.Careless) > 0 {
+		keepers = c.Careless
+	}
+	for i := range len(c.Locks) + len(keepers) {
 		h := &holder{config: c, rec: file.Recorder, writer: writer}
 		if n := i - len(c.Locks); n >= 0 {
-			h.careless, h.keeps = pinnedKey(c.Careless[n]), c.Careless[n] == c.Name
+			h.pinned, h.keeps = pinnedKey(keepers[n]), keepers[n] == c.Name
+			h.careless = len(c.Careless) > 0
 		}
 		name := fmt.Sprintf("%s.%d", c.Name, i+1)
 		h.Contender = Contender{
@@ -73,9 +80,12 @@ func RunLocker(ctx context.Context, c LockerConfig, ready func()) (err error) {
 			Client: client, Session: lookupclient.SessionConfig{Holder: name, TTL: c.TTL}, Opened: func() { once.Do(ready) },
 			Want: h.nextRequest, Use: h.useLock, Rest: h.sleepBetweenLocks,
 		}
+		if h.pinned != "" && !h.careless {
+			h.wait = pinnedWait
+		}
 		group.Go(func() { h.Run(ctx) })
 	}
-	breaker := &Caller{Name: fmt.Sprintf("%s.%d", c.Name, len(c.Locks)+len(c.Careless)+1), Journal: file.Recorder, Random: rand.New(rand.NewPCG(c.Seed, breakerSeed))}
+	breaker := &Caller{Name: fmt.Sprintf("%s.%d", c.Name, len(c.Locks)+len(keepers)+1), Journal: file.Recorder, Random: rand.New(rand.NewPCG(c.Seed, breakerSeed))}
 	group.Go(func() { breaker.breakLoop(ctx, apiv1.NewLocksClient(client.Conn())) })
 	group.Wait()
 	close(ended)
@@ -85,6 +95,9 @@ func RunLocker(ctx context.Context, c LockerConfig, ready func()) (err error) {
 const (
 	// breakIntervalMax is the longest time between two lock breaks.
 	breakIntervalMax = 2 * time.Second
+	// pinnedWait is how long a holder waits for a pinned lock. Each timeout has an unknown outcome, and
+	// many of those would slow down the linearizability check.
+	pinnedWait = 5 * time.Minute
 	// breakerSeed separates the breaker's random stream from those of the holders.
 	breakerSeed = 1 << 32
 )
@@ -107,16 +120,16 @@ type holder struct {
 	config LockerConfig
 	rec    *history.Recorder
 	writer *Writer
-	// careless, if set, is the only lock that the holder acquires, and it writes without checking
-	// that lock. If keeps is true, it holds the lock until it loses it.
-	careless string
-	keeps    bool
+	// pinned, if set, is the only lock that the holder acquires. If keeps is true, it holds the lock
+	// until it loses it. If careless is true, it writes without checking the lock.
+	pinned          string
+	keeps, careless bool
 }
 
 // nextRequest picks the next lock to acquire.
 func (h *holder) nextRequest() LockRequest {
-	if h.careless != "" {
-		return LockRequest{Name: h.careless, Mode: history.Exclusive}
+	if h.pinned != "" {
+		return LockRequest{Name: h.pinned, Mode: history.Exclusive}
 	}
 	return DrawLockRequest(h.Random, h.config.Locks, "")
 }
@@ -130,7 +143,7 @@ func (h *holder) holdContext(ctx context.Context, mode string) (context.Context,
 	}
 	length := h.randomDuration(60 * time.Millisecond)
 	switch {
-	case h.careless == "" && h.Random.IntN(longHoldOdds) == 0:
+	case h.pinned == "" && h.Random.IntN(longHoldOdds) == 0:
 		length = h.randomDuration(2 * h.config.TTL)
 	case mode != history.Exclusive:
 		length = h.randomDuration(200 * time.Millisecond)
@@ -145,7 +158,7 @@ func (h *holder) useLock(ctx context.Context, l *Holding) {
 	holdCtx, cancel := h.holdContext(l.Context(), l.Mode)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	ownerLoop(holdCtx, b, l.Check, h.careless != "", func() {
+	ownerLoop(holdCtx, b, l.Check, h.careless, func() {
 		if l.Mode == history.Exclusive { // concurrent holders have different tokens and would fence each other
 			_, _ = h.writer.Write(l.Wish.Name, l.By, uint64(l.Token))
 		}

@@ -112,6 +112,7 @@ type Contender struct {
 	Rest func(ctx context.Context)
 
 	timeout time.Duration // if set, it replaces acquireTimeout and releaseTimeout for locks
+	wait    time.Duration // if set, it replaces both timeout and acquireTimeout for acquiring a lock
 }
 
 // Timeouts for acquiring a lock, releasing it, and closing a session.
@@ -142,7 +143,7 @@ func (c *Contender) Run(ctx context.Context) {
 // holdOnce acquires, uses and releases one lock. It returns false if the session may still hold a
 // lock and must be closed: if Acquire failed with ErrLockHeld, or if Release failed.
 func (c *Contender) holdOnce(ctx context.Context, s *lookupclient.Session) bool {
-	callCtx, cancel := context.WithTimeout(ctx, cmp.Or(c.timeout, acquireTimeout))
+	callCtx, cancel := context.WithTimeout(ctx, cmp.Or(c.wait, c.timeout, acquireTimeout))
 	h, err := c.Acquire(callCtx, s, c.Want())
 	cancel()
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/jepsen-lite/internal/risk"
 )
 
 // pinInterval is how often a pinned identity is placed again. It is short so that the identity gets
@@ -12,7 +13,7 @@ import (
 const pinInterval = 150 * time.Millisecond
 
 // pinnedKey returns the key of the identity that is pinned to member.
-func pinnedKey(member string) string { return "kept-" + member }
+func pinnedKey(member string) string { return risk.PinnedPrefix + member }
 
 // keepPinned keeps an identity placed until ctx is done, and moves it to member whenever possible.
 // No client removes it, so every healthy member always owns something.

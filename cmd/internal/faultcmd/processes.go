@@ -68,6 +68,7 @@ func processCommands(a *cli.App) []*cobra.Command {
 	f := locker.Flags()
 	f.StringSliceVar(&l.Locks, "locks", nil, "locks to compete for")
 	f.StringSliceVar(&l.Careless, "careless", nil, "lock holders that each keep one contended lock and write without checking that they still hold it")
+	f.StringSliceVar(&l.Pinned, "pinned", nil, "lock holders that each keep one contended lock")
 	f.DurationVar(&l.TTL, "ttl", 2*time.Second, "session TTL")
 	f.Uint64Var(&l.Seed, "seed", 0, "seed for the workload")
 	f = clientProc.Flags()
