@@ -2,6 +2,9 @@
 // jepsen-lite/mutants and runs the simulation, a scenario or a test until one of the mutant's
 // checkers reports a violation. It then prints how each mutant was detected. It fails if a mutant
 // survives without a documented reason, or if a checker reports a violation in the unmodified code.
+//
+// With -runs, it measures instead how often scenarios on real processes detect their mutants.
+//
 // Run it in the module's root directory.
 package main
 
@@ -33,6 +36,8 @@ func main() {
 	only := flag.String("only", "", "comma-separated mutants to test; none is the unmodified code")
 	scenario := flag.String("scenario", "", "scenario to run, or sim; empty uses each mutant's own")
 	write := flag.String("write", "", "seed file to update with the seeds that detect the mutants")
+	flag.IntVar(&h.runs, "runs", 0, "measure detection rates on real processes, with this many new seeds for each mutant")
+	flag.IntVar(&h.atOnce, "at-once", 1, "number of concurrent runs, with -runs")
 	flag.Parse()
 	h.processes = canRunScenarios()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -42,7 +47,9 @@ func main() {
 		h.recordedSeeds, err = readSeeds(*table)
 	}
 	var rows []result
-	if err == nil {
+	if err == nil && h.runs != 0 {
+		err = h.measureRates(ctx, *only, *scenario)
+	} else if err == nil {
 		rows, err = h.runAll(ctx, *only, *scenario)
 		err = errors.Join(err, printTable(rows))
 	}
@@ -79,6 +86,7 @@ type search struct {
 	seeds, simulated uint64
 	recordedSeeds    map[string]uint64 // simulation seed to try first, by mutant name
 	sample           int               // maximum number of mutants to test; 0 for all
+	runs, atOnce     int               // for detection rates: the runs of each mutant, and how many at a time
 	processes        bool              // scenarios on real processes can run here
 	buildDir         string            // for binaries
 	dataDir          string            // for the simulated servers' files

@@ -24,10 +24,16 @@ func (h *search) runScenario(ctx context.Context, m *mutants.Mutant, binary stri
 	if scenario.Clocks() {
 		return f, fmt.Errorf("scenario %s builds its own binary with skewable clocks, and cannot run mutant %s", m.Scenario, m.Name)
 	}
+	duration := 10 * time.Second
+	for _, rated := range ratedScenarios {
+		if rated.scenario == m.Scenario {
+			duration = 0 // only a whole run is sure to put the guarantee at risk
+		}
+	}
 	var incomplete detection // the first aborted run
 	for f.seed = 1; f.seed <= h.seeds; f.seed++ {
 		report, err := runner.Run(ctx, runner.Config{
-			Scenario: scenario, Seed: f.seed, Duration: 10 * time.Second, Root: h.store, Binary: binary, Command: []string{"fault"}, Mutant: m.Name,
+			Scenario: scenario, Seed: f.seed, Duration: duration, Root: h.store, Binary: binary, Command: []string{"fault"}, Mutant: m.Name,
 		})
 		if ctx.Err() != nil || report == nil {
 			return f, errors.Join(err, context.Cause(ctx))
