@@ -24,11 +24,12 @@ nothing else behind, even if it is interrupted. A run that is killed leaves a di
 which the next run removes.
 
 Without --duration, a scenario passes only after it has injected each of its faults. The exceptions
-are everything and storm, which sample the faults of the others.
+are everything and storm, which sample the faults of the others. In the scenarios of partitions and
+pauses, a fault counts only if it has put a guarantee at risk, as the report shows.
 
-Tier 3 needs Linux, root and /dev/net/tun. Without /dev/net/tun, a kernel with bridge, veth and
-nf_tables supports all faults except slow and lossy links. Disks that lose power need root and
-/dev/fuse.
+Tier 3 needs Linux and /dev/net/tun. Without /dev/net/tun, a kernel with bridge, veth and nf_tables
+supports all faults except slow and lossy links. Disks that lose power need /dev/fuse. For both, an
+ordinary user's run enters a user namespace of its own. If the system forbids that, use sudo.
 
 The exit status is 8 if a run failed. If a scenario cannot be run, it is reported, the others still
 run, and the exit status is 1. That includes the clock scenarios if --all is combined with --binary,
@@ -39,7 +40,7 @@ also 1 if a run missed a time limit while the machine was too slow to judge it.`
 	f.Uint64Var(&run.config.Seed, "seed", 0, "seed for all random choices (default: random, and printed)")
 	f.IntVar(&run.config.Tier, "tier", 0, "2: processes on the loopback interface; 3: each process in its own network namespace (default: the lowest that the scenario supports)")
 	cli.SetEnum(f, "tier", "2", "3")
-	f.StringVar((*string)(&run.config.Network), "network", "", "tier 3 network: tap supports all link faults, veth only partitions (default: tap if /dev/net/tun exists)")
+	f.StringVar((*string)(&run.config.Network), "network", "", "tier 3 network: tap supports all link faults, veth only partitions (default: tap if /dev/net/tun can be opened)")
 	cli.SetEnum(f, "network", "tap", "veth")
 	f.StringSliceVar(&run.where.sites, "site", nil, "run in each of these networks, with TLS and DNS names: zone (round trips of 1ms), region (20ms), regions (80ms), short-lease (1ms, with a member lease of 2s)")
 	cli.SetSyntax(f, cli.Words, "site")

@@ -100,6 +100,11 @@ func (f *runCmd) run(ctx context.Context, names []string) error {
 	if f.config.Seed == 0 {
 		f.config.Seed = 1 + rand.Uint64N(seedsMax)
 	}
+	if slices.ContainsFunc(scenarios, f.needsNamespaces) {
+		if entered, err := f.runInUserNamespace(ctx); entered || err != nil {
+			return err
+		}
+	}
 	scenarios, results := f.skipUnsupported(scenarios)
 	for _, s := range scenarios {
 		if err := f.configFor(s).Validate(); err != nil {
@@ -277,7 +282,7 @@ func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 	case ctx.Err() != nil && judged == nil:
 		r.Verdict, r.Why = verdictInterrupted, "interrupted"
 	case errors.As(err, &missing):
-		r.Verdict, r.Why = verdictUnavailable, missing.Err.Error()
+		r.Verdict, r.Why = verdictUnavailable, f.explainUnavailable(c, missing.Err)
 	case errors.As(err, &space):
 		r.Verdict, r.Why = verdictNoSpace, space.Error()
 	case judged != nil && judged.TooSlow:
