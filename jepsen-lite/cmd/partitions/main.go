@@ -1,6 +1,9 @@
 // Command partitions runs the partition test that this machine allows: berth fault run partitions, or
 // else the simulator's partitions. Both print the path of a report. Run it in the module's root
 // directory.
+//
+// It falls back only if the scenario cannot be run here. A run on real processes that fails, or that is
+// too slow to judge, fails the command.
 package main
 
 import (

@@ -1,4 +1,7 @@
 // Package faultrun runs berth fault run as a subprocess, and reads its result.
+//
+// Unlike a call of package runner, that tests what a user runs. It can also enter a user namespace, and
+// several runs can proceed at once, because each counts only its own goroutines as leaks.
 package faultrun
 
 import (
