@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"sync"
 	"testing"
 )
 
@@ -46,11 +45,10 @@ func isLong() bool { return os.Getenv("TEST_LONG") != "" }
 func TestCompat(t *testing.T) {
 	releases, tree := loadVersions(t)
 	// Build everything first, so that the compiler does not starve clusters that hold leases.
-	var builds sync.WaitGroup
+	// One version at a time, or each would compile the dependencies that they share.
 	for _, v := range append(releases, tree) {
-		builds.Go(func() { t.Run("build/"+v.name, v.build) })
+		t.Run("build/"+v.name, v.build)
 	}
-	builds.Wait()
 	if t.Failed() {
 		return
 	}
