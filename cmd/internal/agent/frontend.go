@@ -63,9 +63,7 @@ func newFrontend(c *Config, table *routes.Table, client *lookupclient.Client, tr
 	f.keys = keys.NewTable(keys.Config{
 		Client: client, Capacity: capacity, RotationRoom: rotationReserve(table, capacity), Released: report.released,
 		IdleTimeout: c.IdleTimeout, CreatedIdleTimeout: c.CreatedIdleTimeout,
-		// If the activate hook has accepted a key, a 404 concerns something inside the key. Only
-		// --create needs the key to be free regardless.
-		KeepsNotFound: c.Hooks != "" && len(c.Create) == 0,
+		NotFoundMax: c.notFoundMax(),
 	})
 	f.pollsEnded, f.endPolls = context.WithCancel(context.Background())
 	f.gets = &getMover{grace: c.RepeatGetAfter, peers: f.peers, keys: f.keys}

@@ -126,7 +126,11 @@ func (h *hooks) run(a *lookupclient.Activation) {
 		return
 	}
 	// A rejected key waits here, because in deactivate it would occupy one of the member's slots.
-	if h.drop(key, true, priorityRejected) == nil { // otherwise deactivate gets the error
+	p := priorityRejected
+	if h.keys.IsNotFound(a) {
+		p = priorityNotFound
+	}
+	if h.drop(key, true, p) == nil { // otherwise deactivate gets the error
 		h.keys.Set(a, keys.Dropped)
 	}
 }
@@ -189,7 +193,7 @@ func (h *hooks) deactivateInTurn(key *loadedKey, save bool, p priority) error {
 	running, cancel := context.WithCancel(h.service.Context)
 	defer cancel()
 	defer context.AfterFunc(h.exited, cancel)()
-	finish, err := h.turns.await(running, key.Identity.Kind, p)
+	finish, err := h.turns.await(running, key.Identity.Kind, p, h.keys.Awaited(key.Activation))
 	if err != nil {
 		return err
 	}

@@ -216,3 +216,46 @@ func TestRejected_SavesUseSpareTime(t *testing.T) {
 		})
 	}
 }
+
+// There are more keys than a stop could save, and other rejected keys compete with them.
+func TestRejected_NotFoundLosesNoSave(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.MaxHooks = 1
+		a.handle = func(ctx context.Context, what, key string) int {
+			if what == "GET" && strings.HasPrefix(key, "denied") {
+				return http.StatusUnauthorized
+			}
+			return rejectStrangers(404, 900*time.Millisecond)(ctx, what, key)
+		}
+		a.start().placeStrangers(30, 404)
+		for key := range 10 {
+			a.want(401, "GET", fmt.Sprint("/docs/denied", key))
+		}
+		time.Sleep(15 * time.Second)
+		l.wantCount("a1 deactivate x", 13)
+		a.stop()
+		l.wantCount("a1 deactivate x", 30)
+		l.wantCount("a1 deactivate denied", 2)
+	})
+}
+
+func TestRejected_AwaitedKeyIsSavedFirst(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.MaxHooks, a.config.LeaveTimeout, a.config.LeaveTimeoutIsSet = 1, 30*time.Second, true
+		a.handle = rejectStrangers(401, 400*time.Millisecond)
+		a.start().placeStrangers(40, 401)
+		other := l.newAgent("a2").start()
+		a.shutDown()
+		time.Sleep(500 * time.Millisecond)
+		for key := 0; key < 40; key += 8 {
+			begin := time.Now()
+			other.want(200, "PUT", fmt.Sprint("/docs/x", key))
+			if took := time.Since(begin); took > 2*time.Second {
+				l.Errorf("the request for x%d took %v, want at most 2s", key, took)
+			}
+		}
+		a.stop()
+	})
+}

@@ -13,6 +13,24 @@ import (
 // known to have more time.
 const rejectedSaveTimeDefault = time.Second
 
+// notFoundLimit bounds notFoundMax, because a service may not run many hooks in parallel.
+const notFoundLimit = 1000
+
+// spareTimeEnd returns the point of a stop from which the service's exit and the release need the
+// time: 17s by default.
+func (c *Config) spareTimeEnd() time.Duration { return c.leaveTime() - c.StopTimeout - releaseTime }
+
+// notFoundMax returns how many keys of a kind stay although they have only had status 404 or 410. If
+// the activate hook has accepted a key, that status concerns something inside the key. Only --create
+// needs the key to be free regardless. No more stay than a stop can save with hooks of a second.
+func (c *Config) notFoundMax() int {
+	if c.Hooks == "" || len(c.Create) > 0 {
+		return 0
+	}
+	rounds := max(1, int(c.spareTimeEnd()/time.Second))
+	return min(rounds*c.MaxHooks, notFoundLimit)
+}
+
 // postponeRejectedKeys stops the rejected keys before the member does, so that they use neither its
 // slots for Deactivate nor its --leave-rate. Their hooks wait for saveRejectedKeys.
 func (r *run) postponeRejectedKeys() {
@@ -35,6 +53,10 @@ func (r *run) saveRejectedKeys() {
 		return
 	}
 	r.hooks.turns.pauseRejected(false)
+	if r.config.notFoundMax() > 0 {
+		notFoundSaved := func() bool { return r.keys.Counts().NotFound == 0 }
+		r.wait(r.until(min(r.config.spareTimeEnd(), r.plan.LastSave)), notFoundSaved)
+	}
 	r.wait(min(r.rejectedSaveTime(), r.until(r.plan.LastSave)), allSaved)
 	r.hooks.turns.pauseRejected(true)
 	r.wait(min(r.plan.Step, r.until(r.plan.LastSave)), r.hooks.turns.isIdle)
@@ -42,13 +64,12 @@ func (r *run) saveRejectedKeys() {
 
 // rejectedSaveTime returns how long the hooks of rejected keys may begin from now. Only a
 // --leave-timeout that the user has set shows that the grace period allows more than the default.
-// The service's exit and the release keep their time, so with 30s the hooks begin until 17s.
 func (r *run) rejectedSaveTime() time.Duration {
 	isRestart := r.shutdown.Err() == nil // the other keys may be waiting for the next run
 	if isRestart || !r.config.LeaveTimeoutIsSet {
 		return rejectedSaveTimeDefault
 	}
-	spare := r.until(r.config.LeaveTimeout - r.plan.Step - releaseTime)
+	spare := r.until(r.config.spareTimeEnd())
 	return max(rejectedSaveTimeDefault, spare)
 }
 

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"slices"
 	"sync"
 )
 
@@ -10,7 +11,9 @@ type priority int
 
 const (
 	priorityNormal   priority = iota
-	priorityRejected          // the key has only had rejections
+	priorityAwaited           // a rejected key that a request waits for
+	priorityNotFound          // a rejected key that has only had status 404 or 410
+	priorityRejected          // any other key that has only had rejections
 )
 
 // turns limits the concurrent deactivate hooks of each kind to --max-hooks. The member has the same
@@ -32,8 +35,9 @@ type kindTurns struct {
 func newTurns(limit int) *turns { return &turns{limit: limit, kinds: map[string]*kindTurns{}} }
 
 // await waits for a turn, which the caller must end with finish. ctx must last as long as the service,
-// because a caller that gives up loses its turn for all.
-func (t *turns) await(ctx context.Context, kind string, p priority) (finish func(), err error) {
+// because a caller that gives up loses its turn for all. If awaited closes, a rejected key goes ahead
+// of the other rejected keys.
+func (t *turns) await(ctx context.Context, kind string, p priority, awaited <-chan struct{}) (finish func(), err error) {
 	granted := make(chan struct{})
 	var k *kindTurns
 	t.update(func() {
@@ -43,11 +47,16 @@ func (t *turns) await(ctx context.Context, kind string, p priority) (finish func
 		k = t.kinds[kind]
 		k.waiting[p] = append(k.waiting[p], granted)
 	})
-	select {
-	case <-granted:
-		return func() { t.update(func() { k.running-- }) }, nil
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	for {
+		select {
+		case <-awaited:
+			awaited = nil
+			t.update(func() { k.promote(granted, p) })
+		case <-granted:
+			return func() { t.update(func() { k.running-- }) }, nil
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
 	}
 }
 
@@ -71,7 +80,9 @@ func (t *turns) waitingRejected() (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, k := range t.kinds {
-		n += len(k.waiting[priorityRejected])
+		for _, queue := range k.waiting[priorityAwaited:] {
+			n += len(queue)
+		}
 	}
 	return n
 }
@@ -84,8 +95,18 @@ func (t *turns) update(change func()) {
 	for _, k := range t.kinds {
 		k.grant(priorityNormal, t.limit)
 		if !t.paused {
+			k.grant(priorityAwaited, t.limit)
+			k.grant(priorityNotFound, t.limit)
 			k.grant(priorityRejected, t.limit)
 		}
+	}
+}
+
+// promote raises a hook to priorityAwaited, if it still waits with a lower priority.
+func (k *kindTurns) promote(granted chan struct{}, from priority) {
+	if i := slices.Index(k.waiting[from], granted); i >= 0 && from > priorityAwaited {
+		k.waiting[from] = slices.Delete(k.waiting[from], i, i+1)
+		k.waiting[priorityAwaited] = append(k.waiting[priorityAwaited], granted)
 	}
 }
 

@@ -49,6 +49,9 @@ type usage struct {
 // isRejected reports whether the service has rejected all requests for the key.
 func (u *usage) isRejected() bool { return u.requested && !u.hasState }
 
+// isNotFound reports whether all those rejections had status 404 or 410.
+func (u *usage) isNotFound() bool { return u.isRejected() && u.missing && !u.denied }
+
 // decide returns why a key is released, and when. The time may have passed. inUse indicates a request,
 // an open socket or an always-on key.
 func decide(c *Config, u *usage, inUse bool, lastUsed time.Time) (reason, time.Time) {
@@ -66,7 +69,7 @@ func decide(c *Config, u *usage, inUse bool, lastUsed time.Time) (reason, time.T
 		return expired, u.cookie.End
 	case canIdle:
 		return idle, idleAt
-	case u.isRejected() && u.missing && !u.denied && !c.KeepsNotFound:
+	case u.isNotFound() && c.NotFoundMax == 0:
 		return notFound, lastUsed
 	case u.isRejected():
 		return rejected, lastUsed
@@ -136,6 +139,9 @@ func (t *Table) settle(id placement.Identity, e *entry) {
 		go t.checkRejected(a)
 	case why == rejected:
 		e.inRejected = e.kind.rejected.PushBack(e)
+		if e.isNotFound() {
+			e.inNotFound = e.kind.notFound.PushBack(e)
+		}
 		t.Notify() // a linger does not wait for it
 	case time.Until(at) > 0:
 		e.timer = time.AfterFunc(time.Until(at), func() { t.update(a, func(*record) {}) })
@@ -161,7 +167,10 @@ func (t *Table) unschedule(r *record) {
 	if r.inRejected != nil {
 		r.kind.rejected.Remove(r.inRejected)
 	}
-	r.timer, r.inRejected = nil, nil
+	if r.inNotFound != nil {
+		r.kind.notFound.Remove(r.inNotFound)
+	}
+	r.timer, r.inRejected, r.inNotFound = nil, nil, nil
 }
 
 func (t *Table) release(r *record, why reason) {

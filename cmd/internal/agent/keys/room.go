@@ -18,6 +18,7 @@ const rejectedMax = 10_000
 type kindRoom struct {
 	staying, capacity int
 	rejected          list.List // of each *entry that may make room, the least recently used first
+	notFound          list.List // those of them that have only had status 404 or 410
 }
 
 // Purpose is what room is reserved for.
@@ -128,12 +129,19 @@ func (t *Table) signalRoom() {
 // makeRoom releases rejected keys while their room is needed. The caller holds mu.
 func (t *Table) makeRoom() {
 	for _, k := range t.kinds {
-		for k.rejected.Len() > 0 && t.needsRoom(k) {
-			oldest := k.rejected.Front().Value.(*entry)
-			if why, _ := t.reconsider(oldest); why == rejected {
-				t.release(oldest.record, why)
-			}
+		for k.notFound.Len() > t.config.NotFoundMax {
+			t.releaseOldest(&k.notFound)
 		}
+		for k.rejected.Len() > 0 && t.needsRoom(k) {
+			t.releaseOldest(&k.rejected)
+		}
+	}
+}
+
+func (t *Table) releaseOldest(entries *list.List) {
+	oldest := entries.Front().Value.(*entry)
+	if why, _ := t.reconsider(oldest); why == rejected {
+		t.release(oldest.record, why)
 	}
 }
 

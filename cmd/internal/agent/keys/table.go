@@ -38,8 +38,8 @@ type Config struct {
 
 	IdleTimeout, CreatedIdleTimeout time.Duration
 
-	// KeepsNotFound makes the statuses 404 and 410 count as any other rejection.
-	KeepsNotFound bool
+	// NotFoundMax is how many keys of a kind stay although they have only had status 404 or 410.
+	NotFoundMax int
 }
 
 func (c *Config) newKeysMax() int { return c.Capacity - c.RotationRoom }
@@ -80,13 +80,16 @@ type record struct {
 	checked, released bool
 	timer             *time.Timer
 	inRejected        *list.Element
-	waitBegan         time.Time // the first request after it began to stop
+	inNotFound        *list.Element
+	awaited           chan struct{} // closed when waitBegan is set
+	waitBegan         time.Time     // the first request after it began to stop
 }
 
 // Counts has the numbers of records and reservations.
 type Counts struct {
 	InState   [Dropped]int
 	Creations int // reservations ForRequest
+	NotFound  int // postponed keys that have only had status 404 or 410
 
 	placements int // reservations ForPlacement
 	waiters    int // callers of Reserve
@@ -110,6 +113,9 @@ func (c *Counts) add(r *record, n int) {
 	}
 	if r.isRejected() {
 		c.rejected += n
+	}
+	if r.state == Postponed && r.isNotFound() {
+		c.NotFound += n
 	}
 	if r.state <= Serving && !r.released {
 		c.staying += n
@@ -178,6 +184,14 @@ func (t *Table) Postpone(a *lookupclient.Activation) (postponed bool) {
 	return postponed
 }
 
+// IsNotFound reports whether a key has only had status 404 or 410.
+func (t *Table) IsNotFound(a *lookupclient.Activation) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.entries[a.Identity]
+	return e != nil && e.record != nil && e.isNotFound()
+}
+
 // StopRejected stops the rejected keys that have no request.
 func (t *Table) StopRejected() {
 	t.mu.Lock()
@@ -207,7 +221,7 @@ func (t *Table) update(a *lookupclient.Activation, change func(*record)) {
 	}
 	if !isKnown {
 		t.kinds[a.Identity.Kind] = cmp.Or(t.kinds[a.Identity.Kind], &kindRoom{})
-		e.record = &record{activation: a, state: Serving, kind: t.kinds[a.Identity.Kind]}
+		e.record = &record{activation: a, state: Serving, kind: t.kinds[a.Identity.Kind], awaited: make(chan struct{})}
 	}
 	if change(e.record); e.state == Dropped {
 		e.record = nil

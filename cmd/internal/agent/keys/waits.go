@@ -26,9 +26,21 @@ func (t *Table) recordArrival(e *entry) {
 	case <-e.activation.Stopping():
 		if e.waitBegan.IsZero() {
 			e.waitBegan = time.Now()
+			close(e.awaited)
 		}
 	default:
 	}
+}
+
+// Awaited returns a channel that is closed once a request waits for the stop of a key. It returns nil
+// for a key that has been dropped.
+func (t *Table) Awaited(a *lookupclient.Activation) <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries[a.Identity]; e != nil && e.record != nil {
+		return e.awaited
+	}
+	return nil
 }
 
 // Arrivals returns a number that grows with each request for id, and for any held key.
