@@ -164,6 +164,12 @@ func (a *App) printRetryableError(reason apiv1.Reason, message string, metadata 
 // mentionsTLS matches the messages of connection failures that the TLS flags may have caused.
 var mentionsTLS = regexp.MustCompile(`tls: |TLS|certificate`)
 
+// IsTLSFailure reports whether err is a connection failure that the TLS flags may have caused.
+func IsTLSFailure(err error) bool {
+	e, ok := errors.AsType[*lookupclient.Error](err)
+	return ok && e.Reason == apiv1.ReasonUnreachable && mentionsTLS.MatchString(e.Message)
+}
+
 // hintFor returns what the user should do about the error of a call.
 func hintFor(e *lookupclient.Error) string {
 	info, ok := e.Reason.Info()
@@ -172,7 +178,7 @@ func hintFor(e *lookupclient.Error) string {
 	}
 	fix := info.Fix
 	switch permits := e.Metadata["permits"]; {
-	case e.Reason == apiv1.ReasonUnreachable && mentionsTLS.MatchString(e.Message):
+	case IsTLSFailure(e):
 		fix = "Check --server, --tls-cert, --tls-key and --tls-ca: either both sides have certificates from a CA that the other trusts, or neither uses TLS."
 	case e.Reason == apiv1.ReasonLockHeld && permits == "0":
 		fix = "Omit --permits, or use another lock. This lock can become a semaphore only when it has no holders or waiters."

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -25,8 +26,9 @@ type lockWaiter struct {
 	client  *lookupclient.Client
 	options lookupclient.LockOptions
 
-	deadline time.Time             // the end of --wait
-	session  *lookupclient.Session // nil unless one has to be closed
+	deadline   time.Time             // the end of --wait
+	session    *lookupclient.Session // nil unless one has to be closed
+	hadSession bool
 }
 
 // wait returns the lock, which belongs to w.session. If it fails, it closes that session.
@@ -36,8 +38,10 @@ func (w *lockWaiter) wait(ctx context.Context) (lock *lookupclient.Lock, err err
 		w.deadline = time.Now().Add(w.flags.wait) // connecting must not use up a short --wait
 		lock, err = w.acquire(ctx)
 	}
-	for isOutage(err) && ctx.Err() == nil && time.Now().Before(w.deadline) {
-		w.logProgress("still waiting for lock %s, although the cluster is unavailable: %v", w.name, err)
+	for w.canOutlast(err) && ctx.Err() == nil && time.Now().Before(w.deadline) {
+		if w.Printer.Format == output.Table { // programs parse a JSON error
+			w.Logf("still waiting for lock %s, although the cluster is unavailable: %v", w.name, err)
+		}
 		if err = w.outlast(ctx, err); err == nil {
 			lock, err = w.acquire(ctx)
 		}
@@ -48,13 +52,18 @@ func (w *lockWaiter) wait(ctx context.Context) (lock *lookupclient.Lock, err err
 	return lock, err
 }
 
+// canOutlast reports whether waiting may cure err. Only a session proves that the TLS flags are right.
+func (w *lockWaiter) canOutlast(err error) bool {
+	return isOutage(err) && (w.hadSession || !cli.IsTLSFailure(err))
+}
+
 // outlast retries until it has a new session. If --wait ends first, it returns outage, which says
 // more than the error of an attempt that was interrupted.
 func (w *lockWaiter) outlast(ctx context.Context, outage error) error {
 	ctx, cancel := context.WithDeadline(ctx, w.deadline)
 	defer cancel()
 	for ctxtime.Wait(ctx, outageBackoff) {
-		if err := w.replaceSession(ctx); !isOutage(err) && ctx.Err() == nil {
+		if err := w.replaceSession(ctx); !w.canOutlast(err) && ctx.Err() == nil {
 			return err
 		}
 	}
@@ -73,6 +82,7 @@ func (w *lockWaiter) replaceSession(ctx context.Context) (err error) {
 	}
 	config := lookupclient.SessionConfig{Holder: w.flags.holder, TTL: w.flags.ttl, Owner: "berth lock run"}
 	w.session, err = w.client.OpenSession(ctx, config)
+	w.hadSession = w.hadSession || err == nil
 	return err
 }
 
