@@ -1,12 +1,15 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/proctest"
 )
 
 // However a job is stopped, its trap runs once and to its end, as under flock. The grace is longer
@@ -61,5 +64,28 @@ func TestLockRun_Cleanup(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// A worker that the first signal does not stop gets SIGTERM without a delay.
+func TestLockRun_WorkerMissesSignal(t *testing.T) {
+	for name, stop := range map[string]func(*lockJob){
+		"interrupt to the group": func(j *lockJob) { _ = syscall.Kill(-j.cmd.Process.Pid, syscall.SIGINT) },
+		"berth and its children": func(j *lockJob) {
+			for _, pid := range proctest.Marked(j.mark) {
+				if strings.Contains(readProcStatus(pid), fmt.Sprintf("\nPPid:\t%d\n", j.cmd.Process.Pid)) {
+					_ = syscall.Kill(pid, syscall.SIGTERM)
+				}
+			}
+			j.signal(syscall.SIGTERM)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			j := newLockJob(t, "exec berth lock run outer --grace 1m sh -c './work & wait'")
+			j.start().await("berth has its witness", func() bool { return j.count("cat") == 1 })
+			stop(j)
+			j.await("berth has exited", j.hasExited)
+		})
 	}
 }

@@ -168,8 +168,20 @@ func (r *Runner) groupSignal(ctx context.Context) syscall.Signal {
 	return r.job.StopWitness(since)
 }
 
+// newTermination chooses the processes that get SIGTERM. After a signal to the group, the cleanup
+// has begun, and a second signal would end it.
+func (r *Runner) newTermination(left []proctree.Process, groupSignal syscall.Signal, signaledAt time.Time) *proctree.Termination {
+	switch groupSignal {
+	case syscall.SIGTERM:
+		return proctree.NewTermination(r.job.MissedByGroupSignal(left, signaledAt))
+	case syscall.SIGINT, syscall.SIGHUP:
+		return proctree.NewTermination(r.job.LeftByGroupInterrupt(left, groupSignal, signaledAt))
+	}
+	return proctree.NewTreeTermination(left)
+}
+
 // stop sends SIGTERM to the processes that the job has now, and SIGKILL to all after the grace. If
-// the job has had an interrupt or a hangup, it first gets the grace to exit by itself. stop returns
+// the terminal has signaled the job, it first gets the grace to exit by itself. stop returns
 // when no process is left. It gives up only if the lock is lost, because berth renews the lock while
 // it waits.
 //
@@ -180,8 +192,9 @@ func (r *Runner) stop(ctx context.Context) error {
 	fromTerminal := sentByTerminal(ctx)
 	groupSignal := r.groupSignal(ctx)
 	var termAt time.Time // zero: in the first round
-	if fromTerminal || groupSignal == syscall.SIGINT || groupSignal == syscall.SIGHUP {
+	if fromTerminal {
 		termAt = time.Now().Add(r.Grace)
+		groupSignal = 0 // by then, its cleanup has had the grace
 	}
 	var termination *proctree.Termination
 	noted := false
@@ -200,11 +213,7 @@ func (r *Runner) stop(ctx context.Context) error {
 			proctree.SignalAll(left, syscall.SIGKILL)
 		case elapsed >= 0:
 			if termination == nil {
-				targets := left
-				if groupSignal == syscall.SIGTERM { // the cleanup has begun, and a second signal would end it
-					targets = r.job.MissedByGroupSignal(left, signaledAt)
-				}
-				termination = proctree.NewTermination(targets)
+				termination = r.newTermination(left, groupSignal, signaledAt)
 			}
 			termination.Signal(left)
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -53,6 +55,7 @@ const (
 	statThreads = 17
 	statStart   = 19
 	statIgnored = 30
+	statCaught  = 31
 )
 
 // readStat returns the fields of /proc/PID/stat after the name, which may contain any character.
@@ -60,7 +63,7 @@ const (
 func readStat(pid int) []string {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if err != nil || len(fields) <= statIgnored {
+	if err != nil || len(fields) <= statCaught {
 		return nil
 	}
 	return fields
@@ -75,10 +78,32 @@ func parseProcess(pid int) (p Process, ok bool) {
 	p.parent, _ = strconv.Atoi(fields[statParent])
 	p.group, _ = strconv.Atoi(fields[statGroup])
 	p.start, _ = strconv.ParseUint(fields[statStart], 10, 64)
+	p.ignored, p.caught = parseSignalSet(fields[statIgnored]), parseSignalSet(fields[statCaught])
 	// The state is also Z if only the main thread has exited.
 	state := fields[statState]
 	p.Idle = state == "T" || state == "t" || state == "Z" && fields[statThreads] == "1"
 	return p, true
+}
+
+func parseSignalSet(field string) signalSet {
+	mask, _ := strconv.ParseUint(field, 10, 64)
+	return signalSet(mask)
+}
+
+var shells = []string{"sh", "ash", "bash", "busybox", "dash", "ksh", "ksh93", "mksh", "zsh"}
+
+// isShell reports whether p runs a shell. The name in its stat file may be that of a script.
+func isShell(p Process) bool {
+	program, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", p.pid))
+	return slices.Contains(shells, filepath.Base(strings.TrimSuffix(program, " (deleted)")))
+}
+
+// lastPID returns the pid that the system has assigned most recently, or 0 if that is unknown.
+func lastPID() int {
+	b, _ := os.ReadFile("/proc/loadavg")
+	lastField := b[bytes.LastIndexByte(b, ' ')+1:]
+	pid, _ := strconv.Atoi(string(bytes.TrimSpace(lastField)))
+	return pid
 }
 
 // clockTick is the unit of the times in /proc.
@@ -105,8 +130,7 @@ func hasEnv(pid int, entry string) bool {
 // that for the suspend signals, which a shell ignores in a command substitution.
 func IgnoredByParent(sig syscall.Signal) bool {
 	if fields := readStat(os.Getpid()); fields != nil && procIsOwn() {
-		mask, _ := strconv.ParseUint(fields[statIgnored], 10, 64)
-		return mask&(1<<(sig-1)) != 0
+		return parseSignalSet(fields[statIgnored]).has(sig)
 	}
 	return signal.Ignored(sig)
 }

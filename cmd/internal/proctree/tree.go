@@ -22,7 +22,14 @@ type Process struct {
 	parent int
 	group  int
 	Idle   bool // suspended, or exited and not yet reaped
+
+	ignored, caught signalSet
 }
+
+// signalSet is a mask of signals, as in /proc.
+type signalSet uint64
+
+func (s signalSet) has(sig syscall.Signal) bool { return s&(1<<(sig-1)) != 0 }
 
 // Signal signals p. It ignores errors: the process may have exited, and callers check what is left.
 func (p Process) Signal(sig syscall.Signal) { _ = syscall.Kill(p.pid, sig) }

@@ -129,14 +129,18 @@ func TestWitness(t *testing.T) {
 	}{
 		"no signal":        {0, 0, -time.Hour},
 		"signal":           {syscall.SIGTERM, syscall.SIGTERM, -time.Hour},
+		"suspended":        {syscall.SIGSTOP, 0, -time.Hour},
 		"old signal":       {syscall.SIGTERM, 0, time.Hour},
 		"forwarded signal": {syscall.SIGUSR1, 0, -time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tree := startScript(t, "exec sleep 600")
 			tree.StartWitness()
-			awaitProgram(t, tree.witness.pid, "cat")
-			if err := syscall.Kill(tree.witness.pid, tt.sent); err != nil {
+			await(t, "the witness's child", func() bool { return len(tree.witness.processes()) == 2 })
+			both := tree.witness.processes()
+			cat := both[slices.IndexFunc(both, func(p Process) bool { return p.pid != tree.witness.pid })]
+			awaitProgram(t, cat.pid, "cat")
+			if err := syscall.Kill(cat.pid, tt.sent); err != nil {
 				t.Fatal(err)
 			}
 			if got := tree.StopWitness(time.Now().Add(tt.since)); got != tt.want {
@@ -145,6 +149,22 @@ func TestWitness(t *testing.T) {
 			if got := PIDs(tree.List()); !slices.Equal(got, []int{tree.pid}) {
 				t.Errorf("got %v, want only the command %d", got, tree.pid)
 			}
+		})
+	}
+}
+
+func TestTreeTermination_ChildMissingFromList(t *testing.T) {
+	for _, trap := range []string{"", "trap 'exit 143' TERM; "} {
+		tree := startScript(t, trap+"sleep 600 & wait")
+		await(t, "the child", func() bool { return len(tree.List()) == 2 })
+		list := tree.List()
+		child := slices.IndexFunc(list, func(p Process) bool { return p.pid != tree.pid })
+		awaitProgram(t, list[child].pid, "sleep")
+		termination := NewTreeTermination(Roots(list))
+		await(t, "the exit of both", func() bool {
+			left, running := tree.Remaining()
+			termination.Signal(left)
+			return !running
 		})
 	}
 }

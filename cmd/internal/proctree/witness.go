@@ -1,22 +1,26 @@
 package proctree
 
 import (
-	"errors"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"time"
 )
 
 // This file finds out whether a signal has reached only berth, or its whole process group, as from
-// timeout(1) or systemd. The kernel does not tell the receiver. So an idle child waits in that
-// group, and its exit status names the signal.
+// timeout(1) or systemd. The kernel does not tell the receiver. So an idle process waits in that
+// group, and its exit status names the signal. It is berth's grandchild, because scripts also signal
+// just berth and its children. It is no orphan, because the first process of a container may reap none.
 
 // witnessScript waits until its input closes. It ignores the signals that a job commonly survives,
 // and SIGQUIT, whose core dump could replace that of the job.
-const witnessScript = `trap "" USR1 USR2 ALRM QUIT; exec cat`
+const witnessScript = `trap "" USR1 USR2 ALRM QUIT; trap : HUP INT TERM; cat; exit $?`
 
-// witness is that child. The zero value is a witness that has not started.
+// witnessPollInterval is how often berth checks whether the witness has exited.
+const witnessPollInterval = 2 * time.Millisecond
+
+// witness is the shell that runs witnessScript. The zero value is a witness that has not started.
 type witness struct {
 	pid      int      // zero unless it has yet to be reaped
 	input    *os.File // also closes if berth is killed
@@ -55,27 +59,34 @@ func (t *Tree) StopWitness(since time.Time) syscall.Signal {
 	return w.signal
 }
 
-// stop kills and reaps the witness. If a fatal signal was sent earlier, Linux reports that signal,
-// even if the witness has not run since.
+// stop ends and reaps the witness. If a fatal signal was sent earlier, cat dies of that signal,
+// even if it has not run since.
 func (w *witness) stop() {
 	if w.pid == 0 {
 		return
 	}
-	_ = syscall.Kill(w.pid, syscall.SIGKILL) // cannot fail for a child of the same user
-	var status syscall.WaitStatus
+	_ = w.input.Close()
 	for {
-		if _, err := syscall.Wait4(w.pid, &status, 0, nil); !errors.Is(err, syscall.EINTR) {
-			break
+		time.Sleep(witnessPollInterval)
+		var status syscall.WaitStatus
+		if pid, err := syscall.Wait4(w.pid, &status, syscall.WNOHANG, nil); pid != 0 || err != nil {
+			w.recordExit(status)
+			return
 		}
+		SignalAll(w.processes(), syscall.SIGCONT) // they may have been suspended with the job
 	}
-	w.recordExit(status)
+}
+
+// processes returns the shell and its child.
+func (w *witness) processes() []Process {
+	return slices.DeleteFunc(listProcesses(), func(p Process) bool { return p.pid != w.pid && p.parent != w.pid })
 }
 
 func (w *witness) recordExit(status syscall.WaitStatus) {
-	_ = w.input.Close()
+	_ = w.input.Close() // stop may have closed it
 	w.pid, w.exitedAt = 0, time.Now()
-	if status.Signaled() && status.Signal() != syscall.SIGKILL {
-		w.signal = status.Signal()
+	if status.ExitStatus() > 128 {
+		w.signal = syscall.Signal(status.ExitStatus() - 128)
 	}
 }
 
@@ -90,4 +101,27 @@ func (t *Tree) MissedByGroupSignal(list []Process, sentAt time.Time) (missed []P
 		}
 	}
 	return missed
+}
+
+// LeftByGroupInterrupt returns the processes of a list that need SIGTERM after berth's process group
+// has received sig, which is SIGINT or SIGHUP. It omits the shells that run a trap, and their new commands.
+func (t *Tree) LeftByGroupInterrupt(list []Process, sig syscall.Signal, sentAt time.Time) (left []Process) {
+	isNew := func(p Process) bool {
+		isAbandoned := p.parent == os.Getpid() && p.ignored.has(sig) // no trap waits for it
+		return p.pid != t.pid && !isAbandoned && startedAfter(p, sentAt)
+	}
+	hasNewChild := map[int]bool{}
+	for _, p := range list {
+		hasNewChild[p.parent] = hasNewChild[p.parent] || isNew(p)
+	}
+	for _, p := range list {
+		gotSignal := p.group == syscall.Getpgrp() && !p.ignored.has(sig)
+		// A shell catches SIGINT even without a trap, so that shows nothing.
+		showsTrap := p.caught.has(syscall.SIGTERM) || hasNewChild[p.pid]
+		runsTrap := gotSignal && showsTrap && isShell(p)
+		if !isNew(p) && !runsTrap {
+			left = append(left, p)
+		}
+	}
+	return left
 }
