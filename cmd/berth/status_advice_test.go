@@ -127,8 +127,6 @@ func TestStatusAdvice_OldServerMissedPromotion(t *testing.T) {
 		denies.Store(true)
 		l.Servers[2].Start()
 		time.Sleep(5 * time.Second)
-		for _, servers := range []string{"s3:7420,s4:7420", "s4:7420"} {
-			l.expect("status --server "+servers, 4, "NO LEADER", "start s1, or upgrade s3", "!restore")
-		}
+		l.expect("status --server s4:7420", 4, "NO LEADER", "missed a change; start s1", "!restore")
 	})
 }

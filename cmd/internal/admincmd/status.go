@@ -155,11 +155,8 @@ func (cmd *statusCmd) reportNoLeader(ctx context.Context, polled serverPoll, cau
 		return cause
 	}
 	resp := polled.status()
-	switch {
-	case !separate && polled.hasUnawareMajority():
-		resp.Healthy = true
-	case e.Reason == apiv1.ReasonNoQuorum || separate:
-		// a restarted server may not know its peers yet, so the poll may have counted only that server
+	// a restarted server may not know its peers yet, so the poll may have counted only that server
+	if e.Reason == apiv1.ReasonNoQuorum || separate {
 		resp.Healthy = false
 	}
 	resp.Health = polled.health(resp.Healthy)

@@ -68,23 +68,40 @@ func (p serverPoll) unawareOf(candidate polledServer) (names []string) {
 }
 
 // hasUnawareMajority reports whether a server reaches a majority, of which some do not count it as a
-// voter. Their NO_QUORUM is no reason to restore.
+// voter. That server may have been removed, so this affects only the advice, and not the verdict.
 func (p serverPoll) hasUnawareMajority() bool {
 	return slices.ContainsFunc(p, func(s polledServer) bool { return s.reachesMajority() && len(p.unawareOf(s)) > 0 })
+}
+
+// unknownAddresses has advice for each voter that has moved, and does not know the candidate. Neither
+// of the two can dial the other.
+func (p serverPoll) unknownAddresses(candidate polledServer) (list []string) {
+	unaware := p.unawareOf(candidate)
+	for _, voter := range candidate.voters() {
+		hasMoved := slices.ContainsFunc(p, func(s polledServer) bool {
+			return s.status.GetName() == voter.Name && s.status.GetRaftAddress() != voter.RaftAddress
+		})
+		if hasMoved && !voter.Reachable && slices.Contains(unaware, voter.Name) {
+			list = append(list, fmt.Sprintf("%s does not know the new address of %s; restart %[2]s with --join %s",
+				candidate.status.Name, voter.Name, candidate.status.RaftAddress))
+		}
+	}
+	return list
 }
 
 // electionProblems names the servers that must return before there can be a leader.
 func (p serverPoll) electionProblems() (list []string) {
 	majorityRuns := p.hasUnawareMajority()
 	for _, s := range p {
+		list = append(list, p.unknownAddresses(s)...)
 		name, voters, unaware := s.status.GetName(), s.voters(), p.unawareOf(s)
 		switch down := voters.unreachable(); {
 		case s.reachesMajority() && len(unaware) > 0:
 			// The lists do not show whether the others missed its promotion, or it missed its removal.
 			others := english.WordSeries(unaware, "and")
-			next := "upgrade " + others + " if the version is 0.6.0 or older"
+			next := "unless " + name + " was removed, upgrade any server that runs 0.6.0 or older"
 			if len(down) > 0 {
-				next = "start " + english.WordSeries(down, "and") + ", or " + next
+				next = "start " + english.WordSeries(down, "and")
 			}
 			list = append(list, fmt.Sprintf("%s is no voter according to %s, because a server has missed a change; %s", name, others, next))
 		case s.reachesMajority() && len(down) > 0 && slices.ContainsFunc(p, s.missedRemovalOf):

@@ -1,9 +1,13 @@
 package admincmd
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -47,5 +51,41 @@ func TestServerPoll_InterruptedRemoval(t *testing.T) {
 	}
 	if got := p.electionProblems(); len(got) != 1 || !strings.HasSuffix(got[0], "start s1") {
 		t.Errorf("got %q, want the advice to start s1", got)
+	}
+}
+
+func TestServerPoll_MovedAfterMissedReplacement(t *testing.T) {
+	before := []*apiv1.ServerInfo{{Name: "s1"}, {Name: "s2"}, {Name: "s3", Reachable: true}}
+	after := []*apiv1.ServerInfo{{Name: "s1"}, {Name: "s3", RaftAddress: "old:1"}, {Name: "s4", Reachable: true}}
+	for address, want := range map[string]bool{"old:1": false, "new:1": true} {
+		p := serverPoll{
+			{status: &apiv1.ServerStatusResponse{Name: "s3", RaftAddress: address, Servers: before}},
+			{status: &apiv1.ServerStatusResponse{Name: "s4", RaftAddress: "s4:1", Servers: after}},
+		}
+		if got := strings.Join(p.electionProblems(), "\n"); strings.Contains(got, "restart s3 with --join s4:1") != want {
+			t.Errorf("at %s: got %q; want the advice to join: %t", address, got, want)
+		}
+	}
+}
+
+// s2 has missed its own removal, so it seems to form a majority with s3.
+func TestServerPoll_RemovedServerMakesNoMajority(t *testing.T) {
+	servers := []*apiv1.ServerInfo{{Name: "s1"}, {Name: "s3", Reachable: true}, {Name: "s2", Reachable: true}}
+	p := serverPoll{
+		{status: &apiv1.ServerStatusResponse{Name: "s2", Cluster: "c", Servers: servers}},
+		{status: &apiv1.ServerStatusResponse{Name: "s3", Cluster: "c", Servers: servers[:2]}},
+	}
+	cmd := &statusCmd{App: &cli.App{Err: t.Output()}}
+	var got *apiv1.StatusResponse
+	show := func(resp *apiv1.StatusResponse, _ func(*output.Rows)) error {
+		got = resp
+		return nil
+	}
+	err := cmd.reportNoLeader(t.Context(), p, &lookupclient.Error{Reason: apiv1.ReasonNoQuorum}, show)
+	if exit, ok := errors.AsType[*cli.ExitError](err); !ok || exit.Status != cli.ExitCheckFailed || got.Healthy {
+		t.Errorf("got %#v and healthy: %t, want a failed check", err, got.Healthy)
+	}
+	if advice := p.electionProblems(); len(advice) != 1 || !strings.HasSuffix(advice[0], "start s1") {
+		t.Errorf("got %q, want only the advice to start s1", advice)
 	}
 }
