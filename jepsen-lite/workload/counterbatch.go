@@ -56,19 +56,24 @@ func (h *CounterHost) storeBatch(ctx context.Context, id placement.Identity, epo
 
 // incrementTogether sends concurrent requests to one counter.
 func (h *CounterHost) incrementTogether(ctx context.Context, m *lookupclient.Member, target *lookupclient.Activation, latency time.Duration) {
+	// The handlers interleave, and holds must not overlap. So a hold is only the moment of the response.
+	handler := func(ctx context.Context, a *lookupclient.Activation) error {
+		count, err := h.writeBatched(ctx, a, latency/2) // the requests need two writes
+		if hold := h.holdOf(a); err == nil && hold.observe(a.Check) == nil {
+			hold.hold.Why = fmt.Sprint(history.RespondedWith, count)
+			hold.record()
+		}
+		return nil // the history has the outcome
+	}
 	var requests sync.WaitGroup
 	for range batchRequests {
-		requests.Go(func() { h.request(ctx, m, target, latency/2) }) // they need two writes
+		requests.Go(func() { _ = m.Do(ctx, target.Identity, target.Epoch, handler) })
 	}
 	requests.Wait()
 }
 
-// writeBatched adds one, and records the response.
-func (h *CounterHost) writeBatched(ctx context.Context, a *lookupclient.Activation, latency time.Duration) {
+// writeBatched adds one, and returns the new count.
+func (h *CounterHost) writeBatched(ctx context.Context, a *lookupclient.Activation, latency time.Duration) (uint64, error) {
 	ctx = context.WithValue(ctx, counterWriteKey{}, counterWrite{a, latency})
-	count, err := h.batched.Batch(ctx, a, func(n *uint64) error { *n++; return nil })
-	if hold := h.holdOf(a); err == nil && hold.observe(a.Check) == nil {
-		hold.hold.Why = fmt.Sprint(history.RespondedWith, count)
-		hold.record()
-	}
+	return h.batched.Batch(ctx, a, func(n *uint64) error { *n++; return nil })
 }

@@ -184,7 +184,7 @@ func (h *CounterHost) incrementUnclaimed(ctx context.Context, m *lookupclient.Me
 // write stores the next value, with the given latency on the way to the database.
 func (h *CounterHost) write(ctx context.Context, a *lookupclient.Activation, latency time.Duration) {
 	if h.isBatched(a) {
-		h.writeBatched(ctx, a, latency)
+		_, _ = h.writeBatched(ctx, a, latency) // the State stops a after a failure
 		return
 	}
 	c := a.Value.(*counter)
