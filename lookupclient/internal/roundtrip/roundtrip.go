@@ -1,4 +1,8 @@
 // Package roundtrip compares a value that a State has written with what JSON has made of it.
+//
+// Package sqlstate keeps the decoded value after a write, so that the owner has what the next owner
+// will load. This package finds the data that such a write drops, and restores the little that cannot
+// be a stale cache. It also tells State.Batch which types need decoding between two changes.
 package roundtrip
 
 import (
