@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
 	"syscall"
 
@@ -36,6 +37,7 @@ func (f *runCmd) runInUserNamespace(ctx context.Context) (entered bool, err erro
 	p.SysProcAttr.Cloneflags = syscall.CLONE_NEWUSER
 	p.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Geteuid(), Size: 1}}
 	p.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}}
+	signal.Ignore(syscall.SIGTTOU) // it inherits that, and can then write to the terminal despite stty tostop
 	if err := p.Start(); err != nil {
 		f.Logf("cannot enter a user namespace: %v", err)
 		return false, ctx.Err()
@@ -45,8 +47,8 @@ func (f *runCmd) runInUserNamespace(ctx context.Context) (entered bool, err erro
 	switch status := p.ProcessState.ExitCode(); {
 	case status == 0:
 		return true, nil
-	case status > 0:
-		return true, &cli.ExitError{Status: status}
+	case status > 0: // it has reported the cause, also of an interruption
+		return true, cli.DuringShutdown(&cli.ExitError{Status: status})
 	case ctx.Err() != nil: // the signal came before the subprocess could handle it
 		return true, ctx.Err()
 	}
