@@ -13,10 +13,15 @@ import (
 )
 
 // timeForEveryFault returns the shortest duration whose plan has each fault that a timed step must inject.
-func (c *Config) timeForEveryFault() (d time.Duration) {
+func (c *Config) timeForEveryFault() time.Duration {
 	if !c.everyFault || c.Scenario.inRounds() { // a plan in rounds has them for any duration
 		return 0
 	}
+	return c.timeForTimedFaults()
+}
+
+// timeForTimedFaults returns when the timed steps have had each fault of their menu.
+func (c *Config) timeForTimedFaults() (d time.Duration) {
 	long := nemesis.Plan(c.timedFaults(), c.Scenario.Together, c.Seed, DurationMax) // a shorter plan is a prefix of it
 	for _, s := range firstSteps(long) {
 		d = max(d, s.At+s.Lasts)

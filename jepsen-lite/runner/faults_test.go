@@ -78,10 +78,21 @@ func TestPlan_HasEveryFault(t *testing.T) {
 	t.Logf("the fault phases of all scenarios take %v on average", (total / seeds).Round(time.Second))
 }
 
+func TestPlan_WitnessedStepsDisplaceNoFault(t *testing.T) {
+	s, _ := Find("partitions")
+	for seed := range uint64(50) {
+		c := Config{Scenario: s, Duration: 30 * time.Second, Seed: seed}
+		want := len(firstSteps(nemesis.Plan(s.Faults, false, seed, c.Duration)))
+		if got := len(firstSteps(c.plan())); got < want {
+			t.Errorf("seed %d: got %d different faults, want %d", seed, got, want)
+		}
+	}
+}
+
 // A fixed duration has the witnessed steps that fit, and the shortest ones stay valid.
 func TestPlan_WitnessedWithinDuration(t *testing.T) {
 	s, _ := Find("partitions")
-	for duration, want := range map[time.Duration]int{3800 * ms: 0, 20 * time.Second: 0, 30 * time.Second: 2, 5 * time.Minute: 7} {
+	for duration, want := range map[time.Duration]int{3800 * ms: 0, 20 * time.Second: 0, 5 * time.Minute: 7} {
 		c := Config{Scenario: s, Duration: duration, Root: "runs", Binary: "berth", pinnedLocks: true}
 		c.withDefaults()
 		if err := c.Validate(); err != nil || c.requiresRisk() {

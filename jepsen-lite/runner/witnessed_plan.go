@@ -27,7 +27,7 @@ func goalOf(f nemesis.Fault) risk.Goal { return risk.GoalOf(f.String()) }
 func overlapsLeaders(f nemesis.Fault) bool { return goalOf(f) == risk.DeposedLookup }
 
 // witnessedFaults returns the faults of the witnessed steps, in their order. With a fixed duration,
-// those are the ones that fit after defaultDuration.
+// those are the ones that fit after the timed steps have had each fault.
 func (c *Config) witnessedFaults() []nemesis.Fault {
 	if !c.Scenario.witnessed {
 		return nil
@@ -37,7 +37,8 @@ func (c *Config) witnessedFaults() []nemesis.Fault {
 	if c.everyFault {
 		return faults
 	}
-	fit := max(0, int((c.Duration-defaultDuration)/witnessedBudget))
+	timed := max(defaultDuration, c.timeForTimedFaults())
+	fit := max(0, int((c.Duration-timed)/witnessedBudget))
 	return faults[:min(fit, len(faults))]
 }
 
