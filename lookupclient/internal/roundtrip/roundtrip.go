@@ -31,7 +31,9 @@ func isStored(f reflect.StructField) bool {
 // isOpaque reports whether the fields of t say nothing about its data, because it encodes itself or
 // is generated.
 func isOpaque(t reflect.Type) bool {
-	return implementsAny(t, reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[proto.Message]())
+	encodesItself := implementsAny(t, reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]())
+	isGenerated := implementsAny(t, reflect.TypeFor[proto.Message]())
+	return encodesItself || isGenerated
 }
 
 func implementsAny(t reflect.Type, interfaces ...reflect.Type) bool {
