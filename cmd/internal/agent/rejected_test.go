@@ -217,27 +217,41 @@ func TestRejected_SavesUseSpareTime(t *testing.T) {
 	}
 }
 
-// There are more keys than a stop could save, and other rejected keys compete with them.
+// There are more keys than a stop could save, and other rejected keys compete with them. Those keep
+// their second, and the service's own save begins well before docker stop would kill it.
 func TestRejected_NotFoundLosesNoSave(t *testing.T) {
-	runLab(t, func(l *lab) {
-		a := l.newAgent("a1")
-		a.config.MaxHooks = 1
-		a.handle = func(ctx context.Context, what, key string) int {
-			if what == "GET" && strings.HasPrefix(key, "denied") {
-				return http.StatusUnauthorized
-			}
-			return rejectStrangers(404, 900*time.Millisecond)(ctx, what, key)
-		}
-		a.start().placeStrangers(30, 404)
-		for key := range 10 {
-			a.want(401, "GET", fmt.Sprint("/docs/denied", key))
-		}
-		time.Sleep(15 * time.Second)
-		l.wantCount("a1 deactivate x", 13)
-		a.stop()
-		l.wantCount("a1 deactivate x", 30)
-		l.wantCount("a1 deactivate denied", 2)
-	})
+	for name, edit := range map[string]func(*labAgent){
+		"defaults":            func(*labAgent) {},
+		"short leave timeout": func(a *labAgent) { a.config.LeaveTimeout, a.config.LeaveTimeoutIsSet = 8*time.Second, true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, func(l *lab) {
+				a := l.newAgent("a1")
+				a.config.MaxHooks = 1
+				edit(a)
+				a.handle = func(ctx context.Context, what, key string) int {
+					if what == "GET" && strings.HasPrefix(key, "denied") {
+						return http.StatusUnauthorized
+					}
+					return rejectStrangers(404, 900*time.Millisecond)(ctx, what, key)
+				}
+				a.start().placeStrangers(30, 404)
+				for key := range 10 {
+					a.want(401, "GET", fmt.Sprint("/docs/denied", key))
+				}
+				time.Sleep(30 * time.Second)
+				l.wantCount("a1 deactivate x", 29)
+
+				begin := time.Now()
+				a.stop()
+				if took := time.Since(begin); took > 4*time.Second {
+					l.Errorf("the stop took %v, want at most 4s", took)
+				}
+				l.wantCount("a1 deactivate x", 30)
+				l.wantCount("a1 deactivate denied", 2)
+			})
+		})
+	}
 }
 
 func TestRejected_AwaitedKeyIsSavedFirst(t *testing.T) {

@@ -13,22 +13,19 @@ import (
 // known to have more time.
 const rejectedSaveTimeDefault = time.Second
 
-// notFoundLimit bounds notFoundMax, because a service may not run many hooks in parallel.
-const notFoundLimit = 1000
-
 // spareTimeEnd returns the point of a stop from which the service's exit and the release need the
 // time: 17s by default.
 func (c *Config) spareTimeEnd() time.Duration { return c.leaveTime() - c.StopTimeout - releaseTime }
 
 // notFoundMax returns how many keys of a kind stay although they have only had status 404 or 410. If
 // the activate hook has accepted a key, that status concerns something inside the key. Only --create
-// needs the key to be free regardless. No more stay than a stop can save with hooks of a second.
+// needs the key to be free regardless. Each must be saved, so no more stay than one round of hooks
+// covers: more could delay the service's own save beyond the grace period.
 func (c *Config) notFoundMax() int {
 	if c.Hooks == "" || len(c.Create) > 0 {
 		return 0
 	}
-	rounds := max(1, int(c.spareTimeEnd()/time.Second))
-	return min(rounds*c.MaxHooks, notFoundLimit)
+	return c.MaxHooks
 }
 
 // postponeRejectedKeys stops the rejected keys before the member does, so that they use neither its
@@ -55,7 +52,7 @@ func (r *run) saveRejectedKeys() {
 	r.hooks.turns.pauseRejected(false)
 	if r.config.notFoundMax() > 0 {
 		notFoundSaved := func() bool { return r.keys.Counts().NotFound == 0 }
-		r.wait(r.until(min(r.config.spareTimeEnd(), r.plan.LastSave)), notFoundSaved)
+		r.wait(min(r.plan.Step, r.until(r.plan.LastSave)), notFoundSaved)
 	}
 	r.wait(min(r.rejectedSaveTime(), r.until(r.plan.LastSave)), allSaved)
 	r.hooks.turns.pauseRejected(true)
