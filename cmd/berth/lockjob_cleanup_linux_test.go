@@ -12,27 +12,24 @@ import (
 	"github.com/berth/berth/internal/proctest"
 )
 
-// However a job is stopped, its trap runs once and to its end, as under flock. The grace is longer
+// Whoever sends a job SIGTERM, its trap runs once and to its end, as under flock. The grace is longer
 // than the test waits, so the trap must also begin without a delay.
 func TestLockRun_Cleanup(t *testing.T) {
 	const berth = "berth lock run outer --grace 1m "
 	// timeout runs its command in another process group.
 	const cleanup = `echo begin >>log; timeout 60 sleep 0.3 && sleep 0.1 && echo end >>log`
 	toBerth := func(j *lockJob) { j.signal(syscall.SIGTERM) }
-	toGroup := func(sig syscall.Signal) func(*lockJob) {
-		return func(j *lockJob) { _ = syscall.Kill(-j.cmd.Process.Pid, sig) }
-	}
+	toGroup := func(j *lockJob) { _ = syscall.Kill(-j.cmd.Process.Pid, syscall.SIGTERM) }
 	for name, tt := range map[string]struct {
 		wrapper string
 		stop    func(*lockJob)
 	}{
-		"flock":                  {"flock file", toGroup(syscall.SIGTERM)},
-		"signal":                 {berth, toBerth},
-		"signal to the group":    {berth, toGroup(syscall.SIGTERM)},
-		"interrupt to the group": {berth, toGroup(syscall.SIGINT)},
-		"job outside the group":  {berth + "setsid", toGroup(syscall.SIGTERM)},
-		"nested":                 {berth + berth, toBerth},
-		"lost":                   {berth + "--ttl 4s", func(j *lockJob) { j.broken.Store(true) }},
+		"flock":                 {"flock file", toGroup},
+		"signal":                {berth, toBerth},
+		"signal to the group":   {berth, toGroup},
+		"job outside the group": {berth + "setsid", toGroup},
+		"nested":                {berth + berth, toBerth},
+		"lost":                  {berth + "--ttl 4s", func(j *lockJob) { j.broken.Store(true) }},
 	} {
 		for event, trap := range map[string]string{
 			"EXIT": `trap "` + cleanup + `" EXIT`,
@@ -85,6 +82,28 @@ func TestLockRun_WorkerMissesSignal(t *testing.T) {
 			j := newLockJob(t, "exec berth lock run outer --grace 1m sh -c './work & wait'")
 			j.start().await("berth has its witness", func() bool { return j.count("cat") == 1 })
 			stop(j)
+			j.await("berth has exited", j.hasExited)
+		})
+	}
+}
+
+// If a command exits normally after SIGINT, bash runs the next one. Only SIGTERM stops the script.
+func TestLockRun_InterruptStopsScript(t *testing.T) {
+	if _, err := exec.LookPath("bash"); err != nil {
+		t.Skip("needs bash")
+	}
+	for name, trap := range map[string]string{"no trap": "", "EXIT": "trap true EXIT", "TERM": "trap exit TERM"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			j := newLockJob(t, "exec berth lock run outer --grace 1m bash job")
+			script := trap + `
+				sh -c 'trap "exit 1" INT; ./work'
+				while [ -e worker ]; do sleep 0.2; done`
+			if err := os.WriteFile(j.path("job"), []byte(script), 0o644); err != nil {
+				t.Fatal(err)
+			}
+			j.start().await("berth has its witness", func() bool { return j.count("cat") == 1 })
+			_ = syscall.Kill(-j.cmd.Process.Pid, syscall.SIGINT)
 			j.await("berth has exited", j.hasExited)
 		})
 	}

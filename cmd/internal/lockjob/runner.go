@@ -157,25 +157,25 @@ func (r *Runner) sleep(d time.Duration) {
 	}
 }
 
-// groupSignal returns the signal that berth has received together with its process group, or 0.
-func (r *Runner) groupSignal(ctx context.Context) syscall.Signal {
+// groupWasTerminated reports whether berth has received SIGTERM together with its process group.
+//
+// SIGINT to the group does not count. If a command handles that signal and exits, bash runs the next
+// one, and berth cannot tell that from a cleanup.
+func (r *Runner) groupWasTerminated(ctx context.Context) bool {
 	since := time.Now().Add(-groupSignalAgeMax)
-	if ctx.Err() == nil { // berth has received none
+	if !canceledBy(ctx, syscall.SIGTERM) {
 		r.job.StopWitness(since)
-		return 0
+		return false
 	}
 	r.sleep(groupLatency)
-	return r.job.StopWitness(since)
+	return r.job.StopWitness(since) == syscall.SIGTERM
 }
 
-// newTermination chooses the processes that get SIGTERM. After a signal to the group, the cleanup
-// has begun, and a second signal would end it.
-func (r *Runner) newTermination(left []proctree.Process, groupSignal syscall.Signal, signaledAt time.Time) *proctree.Termination {
-	switch groupSignal {
-	case syscall.SIGTERM:
+// newTermination chooses the processes that get SIGTERM. If the group has had it, the cleanup has
+// begun, and a second signal would end it.
+func (r *Runner) newTermination(left []proctree.Process, groupTerminated bool, signaledAt time.Time) *proctree.Termination {
+	if groupTerminated {
 		return proctree.NewTermination(r.job.MissedByGroupSignal(left, signaledAt))
-	case syscall.SIGINT, syscall.SIGHUP:
-		return proctree.NewTermination(r.job.LeftByGroupInterrupt(left, groupSignal, signaledAt))
 	}
 	return proctree.NewTreeTermination(left)
 }
@@ -190,11 +190,10 @@ func (r *Runner) newTermination(left []proctree.Process, groupSignal syscall.Sig
 func (r *Runner) stop(ctx context.Context) error {
 	signaledAt := time.Now().Add(-signalLatency) // at the earliest
 	fromTerminal := sentByTerminal(ctx)
-	groupSignal := r.groupSignal(ctx)
+	groupTerminated := r.groupWasTerminated(ctx)
 	var termAt time.Time // zero: in the first round
 	if fromTerminal {
 		termAt = time.Now().Add(r.Grace)
-		groupSignal = 0 // by then, its cleanup has had the grace
 	}
 	var termination *proctree.Termination
 	noted := false
@@ -213,7 +212,7 @@ func (r *Runner) stop(ctx context.Context) error {
 			proctree.SignalAll(left, syscall.SIGKILL)
 		case elapsed >= 0:
 			if termination == nil {
-				termination = r.newTermination(left, groupSignal, signaledAt)
+				termination = r.newTermination(left, groupTerminated, signaledAt)
 			}
 			termination.Signal(left)
 		}

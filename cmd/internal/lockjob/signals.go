@@ -63,18 +63,20 @@ func catchSignals(ctx context.Context) (context.Context, chan os.Signal) {
 // of these signals, and a handler for SIGTTOU would make a write to the terminal retry forever.
 func ignoreSuspendSignals() { signal.Ignore(suspendSignals...) }
 
+// canceledBy reports whether a signal has canceled ctx.
+func canceledBy(ctx context.Context, sig os.Signal) bool {
+	return ctx.Err() != nil && strings.HasPrefix(context.Cause(ctx).Error(), sig.String())
+}
+
 // sentByTerminal reports whether ctx was canceled by a signal that the terminal has also sent to
 // the command: Ctrl-C, Ctrl-\ or a hangup.
 func sentByTerminal(ctx context.Context) bool {
-	canceledBy := func(sig os.Signal) bool {
-		return ctx.Err() != nil && strings.HasPrefix(context.Cause(ctx).Error(), sig.String())
-	}
-	if canceledBy(syscall.SIGHUP) {
+	if canceledBy(ctx, syscall.SIGHUP) {
 		// A shell signals the whole job. Without a shell, only the session leader gets the signal.
 		session, err := unix.Getsid(0)
 		return err == nil && session != os.Getpid()
 	}
-	if !canceledBy(syscall.SIGINT) && !canceledBy(syscall.SIGQUIT) {
+	if !canceledBy(ctx, syscall.SIGINT) && !canceledBy(ctx, syscall.SIGQUIT) {
 		return false
 	}
 	tty, err := os.Open("/dev/tty")

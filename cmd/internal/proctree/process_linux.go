@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -88,14 +86,6 @@ func parseProcess(pid int) (p Process, ok bool) {
 func parseSignalSet(field string) signalSet {
 	mask, _ := strconv.ParseUint(field, 10, 64)
 	return signalSet(mask)
-}
-
-var shells = []string{"sh", "ash", "bash", "busybox", "dash", "ksh", "ksh93", "mksh", "zsh"}
-
-// isShell reports whether p runs a shell. The name in its stat file may be that of a script.
-func isShell(p Process) bool {
-	program, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", p.pid))
-	return slices.Contains(shells, filepath.Base(strings.TrimSuffix(program, " (deleted)")))
 }
 
 // lastPID returns the pid that the system has assigned most recently, or 0 if that is unknown.

@@ -19,7 +19,6 @@ func listProcesses() []Process { return nil }
 func isListed(int) bool        { return false }
 func hasEnv(int, string) bool  { return false }
 
-func isShell(Process) bool                 { return false }
 func lastPID() int                         { return 0 }
 func startedAfter(Process, time.Time) bool { return false }
 

@@ -102,26 +102,3 @@ func (t *Tree) MissedByGroupSignal(list []Process, sentAt time.Time) (missed []P
 	}
 	return missed
 }
-
-// LeftByGroupInterrupt returns the processes of a list that need SIGTERM after berth's process group
-// has received sig, which is SIGINT or SIGHUP. It omits the shells that run a trap, and their new commands.
-func (t *Tree) LeftByGroupInterrupt(list []Process, sig syscall.Signal, sentAt time.Time) (left []Process) {
-	isNew := func(p Process) bool {
-		isAbandoned := p.parent == os.Getpid() && p.ignored.has(sig) // no trap waits for it
-		return p.pid != t.pid && !isAbandoned && startedAfter(p, sentAt)
-	}
-	hasNewChild := map[int]bool{}
-	for _, p := range list {
-		hasNewChild[p.parent] = hasNewChild[p.parent] || isNew(p)
-	}
-	for _, p := range list {
-		gotSignal := p.group == syscall.Getpgrp() && !p.ignored.has(sig)
-		// A shell catches SIGINT even without a trap, so that shows nothing.
-		showsTrap := p.caught.has(syscall.SIGTERM) || hasNewChild[p.pid]
-		runsTrap := gotSignal && showsTrap && isShell(p)
-		if !isNew(p) && !runsTrap {
-			left = append(left, p)
-		}
-	}
-	return left
-}
