@@ -95,7 +95,16 @@ func (r *run) awaitRecovery(ctx context.Context, when string) error {
 	if r.config.Scenario.Available {
 		return r.awaitRedundancy(ctx)
 	}
-	return r.awaitReady(ctx, healTimeout, when+" the cluster did not recover")
+	return r.awaitReady(ctx, r.config.Scenario.stepRecoveryTimeout(), when+" the cluster did not recover")
+}
+
+// stepRecoveryTimeout returns how long the cluster may take to recover between two faults. With the
+// timing "wan", elections take four times as long, and an isolated leader can cause several.
+func (s *Scenario) stepRecoveryTimeout() time.Duration {
+	if s.witnessed && s.Site.Timing == "wan" {
+		return 4 * healTimeout
+	}
+	return healTimeout
 }
 
 // retrySteps repeats each planned fault until injected has its name, at most faultRetries times. The
