@@ -185,7 +185,6 @@ func TestFailover_SlowDisks(t *testing.T) {
 	}
 }
 
-// The call is already waiting at the old leader, and the member's stream is idle.
 // Writes outlast the election timeout, and other requests arrive between the heartbeats.
 func TestFailover_EquallySlowDisksKeepLeader(t *testing.T) {
 	for _, write := range []time.Duration{600 * time.Millisecond, 800 * time.Millisecond, 1100 * time.Millisecond} {
@@ -201,6 +200,7 @@ func TestFailover_EquallySlowDisksKeepLeader(t *testing.T) {
 	}
 }
 
+// The call is already waiting at the old leader, and the member's stream is idle.
 func TestFailover_SilentLeader(t *testing.T) {
 	for _, servers := range []int{3, 5} {
 		withFailoverCluster(t, servers, func(c *failoverCluster) {
