@@ -74,23 +74,40 @@ func acquireLimitOf(pool reflect.Value) chan struct{} {
 // acquirePgx returns a *pgxpool.Conn.
 func (db *database) acquirePgx(ctx context.Context, pool reflect.Value, acquiring chan struct{}) (reflect.Value, error) {
 	begin := time.Now()
-	// Without an idle connection, no ping can hang. The statement must then wait in the pool's own queue,
-	// or the application's queries would overtake it.
-	stat := result(pool.MethodByName("Stat"))
-	if result(stat.MethodByName("IdleConns")).Int() > 0 {
-		select {
-		case acquiring <- struct{}{}:
-			defer func() { <-acquiring }()
-		case <-ctx.Done():
-			return reflect.Value{}, ctx.Err()
-		}
+	finish, err := awaitAcquireTurn(ctx, pool, acquiring)
+	if err != nil {
+		return reflect.Value{}, err
 	}
+	defer finish()
 	results := pool.MethodByName("Acquire").Call([]reflect.Value{reflect.ValueOf(ctx)})
-	err, _ := results[1].Interface().(error)
+	err, _ = results[1].Interface().(error)
 	if err != nil && hasStalled(ctx, begin) {
 		db.discardIdle(begin) // before the next caller pings one of them
 	}
 	return results[0], err
+}
+
+// awaitAcquireTurn takes the semaphore if Acquire may ping an idle connection. Otherwise the statement
+// must wait in the pool's own queue, or the application's queries would overtake it.
+func awaitAcquireTurn(ctx context.Context, pool reflect.Value, acquiring chan struct{}) (finish func(), err error) {
+	if !hasIdleConnection(pool) {
+		return func() {}, nil
+	}
+	select {
+	case acquiring <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if !hasIdleConnection(pool) { // the pool has filled during the wait
+		<-acquiring
+		return func() {}, nil
+	}
+	return func() { <-acquiring }, nil
+}
+
+func hasIdleConnection(pool reflect.Value) bool {
+	stat := result(pool.MethodByName("Stat"))
+	return result(stat.MethodByName("IdleConns")).Int() > 0
 }
 
 // releasePgx returns a *pgxpool.Conn to its pool. If pgx is closing the connection and the server does

@@ -123,15 +123,21 @@ func BenchmarkDefaultPool(b *testing.B) {
 // acquireCounter counts the calls of a pgx pool's Acquire.
 type acquireCounter struct {
 	*multitracer.Tracer
-	calls atomic.Int64
+	calls      atomic.Int64
+	blocksNext atomic.Bool // the next call waits until its context is done
 }
 
 func (c *acquireCounter) TraceAcquireStart(ctx context.Context, _ *pgxpool.Pool, _ pgxpool.TraceAcquireStartData) context.Context {
+	if c.blocksNext.Swap(false) {
+		<-ctx.Done()
+		return ctx
+	}
 	c.calls.Add(1)
 	return ctx
 }
 
-// All statements wait in the queue of a full pgx pool, so that the application's queries cannot starve them.
+// All statements wait in the queue of a full pgx pool, so that the application's queries cannot starve
+// them. That includes those that arrived while the pool still had an idle connection.
 func TestStore_QueuesInAFullPgxPool(t *testing.T) {
 	t.Parallel()
 	config, err := pgxpool.ParseConfig(newSite(t, subject{driver: "pgx"}).machine(t).source + "&pool_max_conns=1")
@@ -145,13 +151,26 @@ func TestStore_QueuesInAFullPgxPool(t *testing.T) {
 	check(t, err)
 	var claims sync.WaitGroup
 	defer claims.Wait()
+	startClaims := func(ctx context.Context, keys ...int) {
+		for _, key := range keys {
+			claims.Go(func() { _, _ = s.Claim(ctx, cart(key), 1) })
+		}
+	}
+
+	first, cancelFirst := context.WithCancel(t.Context())
+	defer cancelFirst()
+	acquires.calls.Store(0)
+	acquires.blocksNext.Store(true)
+	startClaims(first, 0)
+	proctest.Await(t, "the first statement", func() bool { return !acquires.blocksNext.Load() })
+	startClaims(t.Context(), 1, 2, 3)
+	time.Sleep(100 * time.Millisecond) // nothing shows that they wait behind the first
+
 	held, err := pool.Acquire(t.Context())
 	check(t, err)
 	defer held.Release()
-
-	acquires.calls.Store(0)
-	for key := range 5 {
-		claims.Go(func() { _, _ = s.Claim(t.Context(), cart(key), 1) })
-	}
-	proctest.Await(t, "five waiting statements", func() bool { return acquires.calls.Load() == 5 })
+	startClaims(t.Context(), 4, 5)
+	proctest.Await(t, "the test's call and the two late statements", func() bool { return acquires.calls.Load() >= 3 })
+	cancelFirst()
+	proctest.Await(t, "the three early statements", func() bool { return acquires.calls.Load() == 6 })
 }
