@@ -273,3 +273,27 @@ func TestRejected_AwaitedKeyIsSavedFirst(t *testing.T) {
 		a.stop()
 	})
 }
+
+// The service saves one key at a time, although --max-hooks allows more.
+func TestRejected_NotFoundWithSerialSaves(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.MaxHooks = 64
+		saving := make(chan struct{}, 1)
+		a.handle = func(ctx context.Context, what, key string) int {
+			if what == "deactivate" {
+				saving <- struct{}{}
+				defer func() { <-saving }()
+			}
+			return rejectStrangers(404, 200*time.Millisecond)(ctx, what, key)
+		}
+		a.start().placeStrangers(40, 404)
+		time.Sleep(10 * time.Second)
+		begin := time.Now()
+		a.stop()
+		if took := time.Since(begin); took > 4*time.Second {
+			l.Errorf("the stop took %v, want at most 4s", took)
+		}
+		l.wantCount("a1 deactivate x", 40)
+	})
+}
