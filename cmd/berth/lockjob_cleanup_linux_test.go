@@ -12,7 +12,7 @@ import (
 	"github.com/berth/berth/internal/proctest"
 )
 
-// Whoever sends a job SIGTERM, its trap runs once and to its end, as under flock. The grace is longer
+// If a job gets SIGTERM, its trap runs once and to its end, as under flock. The grace is longer
 // than the test waits, so the trap must also begin without a delay.
 func TestLockRun_Cleanup(t *testing.T) {
 	const berth = "berth lock run outer --grace 1m "
