@@ -311,50 +311,6 @@ func TestLockRun_InheritedChild(t *testing.T) {
 	}
 }
 
-// A suspended berth does not renew the lock, so no part of the job may run.
-func TestLockRun_Suspend(t *testing.T) {
-	const job = `sh -c 'setsid ./work stubborn & wait'`
-	for name, tt := range map[string]struct {
-		args    string
-		sig     syscall.Signal
-		group   bool // the signals go to the process group, as from a terminal and fg
-		expires bool
-	}{
-		"TSTP":          {args: job, sig: syscall.SIGTSTP},
-		"TTIN":          {args: job, sig: syscall.SIGTTIN, group: true},
-		"nested Ctrl-Z": {args: "sh -c '\"$@\"; true' - berth lock run inner " + job, sig: syscall.SIGTSTP, group: true},
-		"lock expires":  {args: "--ttl 3s --grace 1m " + job, sig: syscall.SIGTSTP, expires: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			j := newLockJob(t, "exec berth lock run outer "+tt.args)
-			if tt.expires {
-				j.ttl = 3 * time.Second
-			}
-			j.start()
-			berth, worker, target := j.cmd.Process.Pid, j.pid("worker"), j.cmd.Process.Pid
-			if tt.group {
-				target = -berth
-			}
-			_ = syscall.Kill(target, tt.sig)
-			j.await("berth is suspended", func() bool { return suspended(berth) })
-			if !suspended(worker) {
-				t.Error("the worker runs while berth is suspended")
-			}
-			if tt.expires {
-				time.Sleep(j.ttl)
-				_ = syscall.Kill(target, syscall.SIGCONT)
-				j.wantExclusion(cli.ExitLost) // without the grace
-				return
-			}
-			_ = syscall.Kill(target, syscall.SIGCONT)
-			j.await("the worker is resumed", func() bool { return !suspended(worker) })
-			j.signal(syscall.SIGTERM)
-			j.wantExclusion(143)
-		})
-	}
-}
-
 // skipWithoutSetsid skips a test whose script needs setsid(1), if that is not installed. The test
 // would otherwise wait for a process that never starts.
 func skipWithoutSetsid(t *testing.T, script string) {

@@ -39,7 +39,8 @@ func (r *Runner) suspend(ctx context.Context) {
 			return
 		}
 		listed := time.Now()
-		active := slices.DeleteFunc(r.job.List(), func(p proctree.Process) bool { return p.Idle })
+		list := r.job.List()
+		active := slices.DeleteFunc(slices.Clone(list), func(p proctree.Process) bool { return p.Idle })
 		if len(active) == 0 && time.Since(listed) < listAgeMax && len(r.signals) == 0 {
 			if r.job.CommandHidden() && r.job.SignalCommand(syscall.SIGSTOP) != nil {
 				break
@@ -47,13 +48,18 @@ func (r *Runner) suspend(ctx context.Context) {
 			_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP) // a process may always signal itself
 			return
 		}
+		graceOver := time.Since(begin) >= suspendGrace
 		for _, p := range active {
-			if time.Since(begin) >= suspendGrace {
+			if graceOver {
 				p.Signal(syscall.SIGSTOP)
 			} else if !asked[p.ID] {
 				asked[p.ID] = true
 				p.Signal(syscall.SIGTSTP)
 			}
+		}
+		if graceOver {
+			// Let these release their parents. The next round suspends them again.
+			proctree.SignalAll(proctree.SuspendedInVfork(list), syscall.SIGCONT)
 		}
 	}
 	r.resumeJob()

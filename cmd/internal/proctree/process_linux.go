@@ -50,11 +50,15 @@ const (
 	statState   = 0
 	statParent  = 1
 	statGroup   = 2
+	statFlags   = 6
 	statThreads = 17
 	statStart   = 19
 	statIgnored = 30
 	statCaught  = 31
 )
+
+// flagForkNoExec is the kernel's PF_FORKNOEXEC, a bit of the field statFlags.
+const flagForkNoExec = 0x40
 
 // readStat returns the fields of /proc/PID/stat after the name, which may contain any character.
 // It returns nil if the process has exited or is hidden.
@@ -80,6 +84,9 @@ func parseProcess(pid int) (p Process, ok bool) {
 	// The state is also Z if only the main thread has exited.
 	state := fields[statState]
 	p.Idle = state == "T" || state == "t" || state == "Z" && fields[statThreads] == "1"
+	p.uninterruptible = state == "D"
+	flags, _ := strconv.ParseUint(fields[statFlags], 10, 64)
+	p.beforeExec = flags&flagForkNoExec != 0
 	return p, true
 }
 

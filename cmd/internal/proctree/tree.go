@@ -23,6 +23,8 @@ type Process struct {
 	group  int
 	Idle   bool // suspended, or exited and not yet reaped
 
+	uninterruptible bool // it waits in the kernel, where no signal can suspend it
+	beforeExec      bool // it has not called exec since it was forked
 	ignored, caught signalSet
 }
 
@@ -53,6 +55,22 @@ func PIDs(list []Process) (pids []int) {
 func Roots(list []Process) []Process {
 	pids := PIDs(list)
 	return slices.DeleteFunc(slices.Clone(list), func(p Process) bool { return slices.Contains(pids, p.parent) })
+}
+
+// SuspendedInVfork returns the idle processes of a list that may keep their parents from being
+// suspended. After vfork, which dash and posix_spawn use, the parent waits in the kernel until
+// the child has called exec.
+func SuspendedInVfork(list []Process) (children []Process) {
+	waiting := map[int]bool{}
+	for _, p := range list {
+		waiting[p.pid] = p.uninterruptible
+	}
+	for _, p := range list {
+		if p.Idle && p.beforeExec && waiting[p.parent] {
+			children = append(children, p)
+		}
+	}
+	return children
 }
 
 // Tree is a command and the processes that it has started, directly or not.
