@@ -81,3 +81,15 @@ func TestLockRun_SuspendWhileJobForks(t *testing.T) {
 	j.signal(syscall.SIGTERM)
 	j.wantExclusion(143)
 }
+
+// If a background job reads from the terminal, its group gets SIGTTIN while berth is still starting
+// its second child. The command here repeats the signal to hit that moment.
+func TestLockRun_SuspendAtStart(t *testing.T) {
+	for range 10 {
+		j := newLockJob(t, `exec berth lock run outer -- sh -c '
+			trap "" TTIN
+			echo $$ >worker
+			while :; do kill -TTIN 0; done'`).start()
+		j.awaitSuspension()
+	}
+}

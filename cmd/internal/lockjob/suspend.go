@@ -50,7 +50,7 @@ func (r *Runner) suspend(ctx context.Context) {
 		}
 		graceOver := time.Since(begin) >= suspendGrace
 		for _, p := range active {
-			if graceOver {
+			if graceOver || r.job.IsWitness(p) {
 				p.Signal(syscall.SIGSTOP)
 			} else if !asked[p.ID] {
 				asked[p.ID] = true

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -19,6 +21,20 @@ func killWithParent(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }
 // adoptOrphans makes berth the parent of any descendant whose own parent exits. If the system
 // rejects that, Tree still finds the orphans that have kept their environment.
 func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+
+// startWithSuspendBlocked starts cmd with the terminal's suspend signals blocked. Go uses vfork, so
+// Start would hang if a signal to the process group suspended the child before its exec.
+func startWithSuspendBlocked(cmd *exec.Cmd) error {
+	runtime.LockOSThread() // the child inherits the mask of the thread
+	defer runtime.UnlockOSThread()
+	var blocked, previous unix.Sigset_t
+	blocked.Val[0] = 1<<(syscall.SIGTSTP-1) | 1<<(syscall.SIGTTIN-1) | 1<<(syscall.SIGTTOU-1)
+	if err := unix.PthreadSigmask(unix.SIG_BLOCK, &blocked, &previous); err != nil {
+		return err
+	}
+	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &previous, nil) }()
+	return cmd.Start()
+}
 
 // listProcesses returns the processes that /proc shows. It returns none if /proc is missing, or
 // belongs to another PID namespace and so has other numbers for them.

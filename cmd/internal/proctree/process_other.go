@@ -4,6 +4,7 @@ package proctree
 
 import (
 	"net"
+	"os/exec"
 	"os/signal"
 	"syscall"
 	"time"
@@ -21,6 +22,8 @@ func hasEnv(int, string) bool  { return false }
 
 func lastPID() int                         { return 0 }
 func startedAfter(Process, time.Time) bool { return false }
+
+func startWithSuspendBlocked(cmd *exec.Cmd) error { return cmd.Start() }
 
 // Servers returns nil, because it needs Linux.
 func Servers(net.Addr) []int { return nil }

@@ -41,13 +41,16 @@ func (t *Tree) StartWitness() {
 	defer func() { _ = reader.Close() }()
 	cmd := exec.Command("/bin/sh", "-c", witnessScript)
 	cmd.Stdin = reader
-	if err := cmd.Start(); err != nil {
+	if err := startWithSuspendBlocked(cmd); err != nil {
 		_ = writer.Close()
 		return
 	}
 	t.witness = witness{pid: cmd.Process.Pid, input: writer}
 	_ = cmd.Process.Release() // closes a handle; the Tree collects the exit status
 }
+
+// IsWitness reports whether p belongs to the witness. Only SIGSTOP is sure to suspend it.
+func (t *Tree) IsWitness(p Process) bool { return t.witness.includes(p) }
 
 // StopWitness returns the signal that berth's process group has received since a point in time, or 0.
 func (t *Tree) StopWitness(since time.Time) syscall.Signal {
@@ -79,7 +82,11 @@ func (w *witness) stop() {
 
 // processes returns the shell and its child.
 func (w *witness) processes() []Process {
-	return slices.DeleteFunc(listProcesses(), func(p Process) bool { return p.pid != w.pid && p.parent != w.pid })
+	return slices.DeleteFunc(listProcesses(), func(p Process) bool { return !w.includes(p) })
+}
+
+func (w *witness) includes(p Process) bool {
+	return w.pid != 0 && (p.pid == w.pid || p.parent == w.pid)
 }
 
 func (w *witness) recordExit(status syscall.WaitStatus) {
