@@ -230,12 +230,14 @@ func (a *Activation) LeaseLeft() time.Duration {
 // Deactivation tells [Kind.Deactivate] why and how an activation ends.
 type Deactivation struct {
 	// Cause is the first reason for the stop: [ErrStopRequested], [ErrLeaving], [ErrIdle],
-	// [ErrEvicted], [ErrStopped], a [*PanicError], [ErrNotOwner], [ErrLeaseLost], or the reason why
-	// the member has stopped, such as [ErrClosed]. A panic replaces an earlier reason. A lease that
-	// is lost during a stop shows only in LeaseHeld, MaySave and Context.
+	// [ErrEvicted], [ErrStopped], a [*PanicError], [ErrHandlerTimeout], [ErrNotOwner],
+	// [ErrLeaseLost], or the reason why the member has stopped, such as [ErrClosed]. A panic or
+	// ErrHandlerTimeout replaces an earlier reason. A lease that is lost during a stop shows only in
+	// LeaseHeld, MaySave and Context.
 	Cause error
 	// MaySave reports whether Deactivate may save state: the lease is held, and no handler has
-	// panicked, which may have left a change half made. If not, it must only free resources.
+	// panicked or run past [Kind.HandlerTimeout], which may have left a change half made. If not, it
+	// must only free resources.
 	MaySave bool
 	// LeaseHeld reports whether this member still owned the identity when the call began. If so,
 	// [Activation.Check] succeeds until Context is done. If not, another member may own the

@@ -68,7 +68,7 @@ func (a *Activation) recoverAlarmInTurn(r *request) (at time.Time, err error) {
 }
 
 func (a *Activation) callAndSetAlarm(r *request) (at time.Time, _ error) {
-	switch nextMs, err := a.callAlarm(r); {
+	switch nextMs, err := a.callAlarmOnLoad(r); {
 	case err != nil:
 		a.host().warnings.callbackFailed("alarm failed", a.Identity, err)
 		at = time.Now() // the leader then retries, with its backoff
@@ -77,7 +77,14 @@ func (a *Activation) callAndSetAlarm(r *request) (at time.Time, _ error) {
 	default:
 		at = time.UnixMilli(nextMs)
 	}
-	return at, a.WakeBy(r, at)
+	return at, a.WakeBy(a.Context(), at) // Kind.HandlerTimeout may have canceled r
+}
+
+// callAlarmOnLoad applies Kind.HandlerTimeout, as serve does for the other calls of Kind.Alarm.
+func (a *Activation) callAlarmOnLoad(r *request) (nextMs int64, err error) {
+	r.timeout = startHandlerTimer(r)
+	defer r.timeout.stop()
+	return a.callAlarm(r)
 }
 
 // warnIfChanged logs, once for each kind, that the call on load has changed the value. That is expected

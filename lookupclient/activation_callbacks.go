@@ -152,7 +152,7 @@ func (a *Activation) callRun() {
 func (a *Activation) deactivate(ctx context.Context) {
 	defer a.crashOnPanic()
 	d := Deactivation{Cause: a.stopCause(), LeaseHeld: ctx.Err() == nil, ctx: ctx}
-	d.MaySave = d.LeaseHeld && !isPanic(d.Cause)
+	d.MaySave = d.LeaseHeld && !isCrash(d.Cause)
 	a.kind.Deactivate(a, d)
 }
 

@@ -60,9 +60,14 @@ func (g *requestGate) remove(r *request) {
 // admit returns nil once r may run. The caller must then call finish.
 func (a *Activation) admit(r *request) error {
 	turn, err := a.enqueue(r)
-	if turn == nil {
+	if err != nil {
+		a.warnIfBusy(r, 0, err)
 		return err
 	}
+	if turn == nil {
+		return nil
+	}
+	queuedAt := time.Now()
 	if o, ok := r.Parent.(routing.Observer); ok {
 		o.Queued()
 	}
@@ -72,6 +77,7 @@ func (a *Activation) admit(r *request) error {
 	}
 	if err != nil {
 		a.finish(r)
+		a.warnIfBusy(r, time.Since(queuedAt), err)
 	}
 	return err
 }
@@ -142,10 +148,12 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 		return nil, goneError(a.host().name, a.Identity, cause)
 	case cause != nil:
 		// The stop waits for a handler that waits for r, so r must not wait for the next owner.
-		if a.kind.Serial || r.mode == modeSubscriber || isPanic(cause) {
+		if a.kind.Serial || r.mode == modeSubscriber || isCrash(cause) {
 			return nil, fmt.Errorf("%w: %v: a call chain returned to it while it stops", ErrBusy, a.Identity)
 		}
-	case !takesTurn || a.gate.calls.first == nil:
+	case !takesTurn:
+	case a.gate.calls.first == nil:
+		r.turnBegan = time.Now()
 	case a.gate.calls.first == outer:
 		return nil, fmt.Errorf("%w: %v: a handler of a serial kind called its own identity", ErrDeadlock, a.Identity)
 	case int(a.gate.count) > a.kind.MaxQueued && !cleanup:
@@ -276,10 +284,12 @@ type request struct {
 	activation *Activation
 	mode       requestMode
 	turnID     atomic.Uint64 // zero until the handler makes a call
+	timeout    *handlerTimer // set before the handler starts; nil without Kind.HandlerTimeout
 
 	prev, next *request // nil outside a list
 	yieldState
-	turn chan struct{} // non-nil while the request waits; closed when it may run or is rejected
+	turn      chan struct{} // non-nil while the request waits; closed when it may run or is rejected
+	turnBegan time.Time     // of its latest turn
 }
 
 func newRequest(ctx context.Context, a *Activation, mode requestMode) *request {
@@ -338,6 +348,7 @@ func (r *request) Value(key any) any {
 // wake ends the wait of a request, if it is waiting.
 func (r *request) wake() {
 	if r.turn != nil {
+		r.turnBegan = time.Now()
 		close(r.turn)
 		r.turn = nil
 	}

@@ -48,18 +48,24 @@ func (a *Activation) turnOf(ctx context.Context) (_ *request, inTurn bool) {
 	return nil, mayBeHandler || a.state() == stateDeactivating
 }
 
+// mayYield reports whether r may let the waiting requests run before its change.
+func (a *Activation) mayYield(r *request) bool {
+	// If the caller of r holds a turn, a waiting request may call it, so yielding would create a cycle.
+	if len(routing.Turns(r.Parent)) > 0 {
+		return false
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return !r.keepsTurn
+}
+
 // yieldTurn moves r behind the waiting requests, and waits until r has the turn again. Nothing else
 // ends that wait, because the handler must not continue beside another. It reports false if the
 // handler has returned meanwhile, having left the call to another goroutine.
 func (a *Activation) yieldTurn(r *request) (hasTurn bool) {
-	// If the caller of r holds a turn, a waiting request may call it. That would be a cycle which no
-	// member reports, so r keeps its turn.
-	if len(routing.Turns(r.Parent)) > 0 {
-		return true
-	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.gate.calls.first == r && r.next != r && !r.keepsTurn {
+	if a.gate.calls.first == r && r.next != r {
 		turn := make(chan struct{})
 		r.turn = turn
 		if !r.hasYielded {

@@ -137,6 +137,8 @@ func (a *Activation) serve(ctx context.Context, mode requestMode, handler func(c
 		return err
 	}
 	defer a.finish(r)
+	r.timeout = startHandlerTimer(r)
+	defer r.timeout.stop()
 	defer func() {
 		x := recover()
 		if x != nil {
@@ -157,17 +159,25 @@ func (a *Activation) serve(ctx context.Context, mode requestMode, handler func(c
 // recovered the panic must call it, so that the stack is still that of the panic.
 func (a *Activation) crash(value any) error {
 	stack := debug.Stack()
-	var err error = &PanicError{Value: value, Stack: stack}
+	err := &PanicError{Value: value, Stack: stack}
+	a.stopAsCrash(err)
+	a.host().logPanic(a.Identity, err, stack)
+	return err
+}
+
+// stopAsCrash stops the activation for a cause that satisfies isCrash.
+func (a *Activation) stopAsCrash(err error) {
 	text := err.Error()
 	a.failure.CompareAndSwap(nil, &text)
 	a.requestStop(err)
 	a.closeGate(err) // requestStop does nothing once the lease has expired
 	if !isPanic(*a.closed.Load()) {
-		a.closed.Store(&err) // Deactivate must learn of a panic during a stop
+		a.closed.Store(&err) // Deactivate must learn of a crash during a stop
 	}
-	a.host().logPanic(a.Identity, err, stack)
-	return err
 }
+
+// isCrash reports whether the cause of a stop may have left a change half made.
+func isCrash(cause error) bool { return isPanic(cause) || errors.Is(cause, ErrHandlerTimeout) }
 
 func isPanic(cause error) bool {
 	_, ok := cause.(*PanicError)

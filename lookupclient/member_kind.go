@@ -72,6 +72,14 @@ type Kind struct {
 	// is how long each may wait. Past either limit, Do returns [ErrBusy]. Defaults: 1,000 and 10s.
 	MaxQueued    int
 	QueueTimeout time.Duration
+	// HandlerTimeout is how long a handler or a call of Alarm may hold its turn, or may run if the kind
+	// is not Serial. After it, the member cancels that context with [ErrHandlerTimeout], and stops the
+	// activation as a crash. Zero means no limit. Subscribers do not count, and neither does the wait
+	// inside [State.Batch], where each change has this limit for itself.
+	//
+	// If the handler still does not return, the member abandons it as StopTimeout describes. It may
+	// then continue beside the next owner, so only fenced writes, such as those of a [State], are safe.
+	HandlerTimeout time.Duration
 
 	// IdleTimeout stops an activation gracefully if it has had no request for this long. Calls of
 	// [Member.Do], [Member.Activation] and [Member.Activate] count as requests; Run does not. Zero
@@ -119,6 +127,7 @@ func (k *Kind) validate() error {
 		checkRange("MaxActivating", k.MaxActivating, 1, apiv1.ActivatingLimitMax),
 		checkRange("MaxQueued", k.MaxQueued, 1, 1_000_000),
 		checkRange("QueueTimeout", k.QueueTimeout, kindTimeoutMin, time.Hour),
+		checkRange("HandlerTimeout", k.HandlerTimeout, kindTimeoutMin, 24*time.Hour),
 		checkRange("IdleTimeout", k.IdleTimeout, kindTimeoutMin, 365*24*time.Hour),
 		checkRange("MaxResident", k.MaxResident, 1, 100_000_000),
 		checkRange("AlarmTimeout", k.AlarmTimeout, kindTimeoutMin, time.Hour),

@@ -43,11 +43,15 @@ func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) e
 		return s.Update(ctx, a, change)
 	}
 
+	yields := a.mayYield(r)
+	r.timeout.pause()
+	defer r.timeout.resume(yields)
+
 	// The change must not run yet. An Update could come before its write, or an alarm after its WakeBy.
-	own := &batchedChange[T]{apply: change, queuedAt: time.Now(), done: make(chan struct{})}
+	own := &batchedChange[T]{request: r, apply: change, queuedAt: time.Now(), done: make(chan struct{})}
 	cell.pending.push(own)
 	defer cell.pending.remove(own) // Write may panic in an earlier batch
-	mayWrite := a.yieldTurn(r)
+	mayWrite := !yields || a.yieldTurn(r)
 	for mayWrite && !own.isDone() {
 		mayWrite = cell.runBatch(ctx, a)
 	}
@@ -63,6 +67,7 @@ func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) e
 
 // batchedChange is one call of Batch.
 type batchedChange[T any] struct {
+	request  *request
 	apply    func(*T) error
 	queuedAt time.Time
 

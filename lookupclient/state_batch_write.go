@@ -76,7 +76,7 @@ func (b *batch[T]) add(ctx context.Context, c *batchedChange[T], isLast bool) bo
 		return false
 	}
 
-	kept, encodedSize, ok := b.cell.state.preview(b.activation, before, after)
+	kept, encodedSize, ok := b.preview(c, before, after)
 	if ok {
 		c.value = kept
 		b.bytes += size + encodedSize
@@ -115,7 +115,16 @@ func (b *batch[T]) call(c *batchedChange[T], v *T) {
 			c.err = errChangeNoReturn
 		}
 	}()
+	timeout := startHandlerTimer(c.request)
+	defer timeout.stop()
 	c.err = c.apply(v)
+}
+
+// preview applies Kind.HandlerTimeout to the application's JSON methods, which run in the turn.
+func (b *batch[T]) preview(c *batchedChange[T], before, after T) (kept T, size int, ok bool) {
+	timeout := startHandlerTimer(c.request)
+	defer timeout.stop()
+	return b.cell.state.preview(b.activation, before, after)
 }
 
 // write stores the result of the changes so far, if there are any, and finishes them.

@@ -26,6 +26,8 @@ type warningKey struct {
 	message string
 	reason  apiv1.Reason
 	kind    string // one that a member of the client hosts
+	// isLongTurn keeps the many rejections of a hot identity from hiding a stuck one.
+	isLongTurn bool
 }
 
 func newWarnings(logger *slog.Logger) *warnings {
@@ -48,6 +50,15 @@ func (w *warnings) activationFailed(id placement.Identity, err error) {
 func (w *warnings) callbackFailed(message string, id placement.Identity, err error) {
 	if suppressed, ok := w.limiter.AllowCount(warningKey{message: message, kind: id.Kind}); ok {
 		w.logger.Warn(message, "kind", id.Kind, "identity", id.String(), "error", err, "more", suppressed)
+	}
+}
+
+// identityBusy logs a request that has got no turn, as an example for its kind.
+func (w *warnings) identityBusy(id placement.Identity, queue queueStatus, err error) {
+	key := warningKey{message: "identity is busy", kind: id.Kind, isLongTurn: queue.turnAge >= longTurn}
+	if suppressed, ok := w.limiter.AllowCount(key); ok {
+		w.logger.Warn(key.message, "kind", id.Kind, "identity", id.String(),
+			"turn_age", queue.turnAge.Round(time.Millisecond), "waiting", queue.waiting, "error", err, "more", suppressed)
 	}
 }
 
