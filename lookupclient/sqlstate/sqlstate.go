@@ -47,6 +47,11 @@ type Options struct {
 	// overwrite them. Values with a lower number load as usual. A number above zero is stored before
 	// the JSON, as in v2:{"Sold":1}.
 	Schema int
+	// GroupCommit lets the claims, loads and writes of different identities share a statement, if they
+	// queue behind the previous one. That saves the database much of its work under load. Each row keeps
+	// its own fence and outcome. A shared statement has no values of its callers' contexts.
+	// GroupCommit has an effect only with PostgreSQL.
+	GroupCommit bool
 }
 
 // tableName matches the names that every database treats alike, with or without quotes.
@@ -107,36 +112,21 @@ func open[T any](ctx context.Context, db *database, options Options) (*lookupcli
 	if err := table.ensure(ctx, db); err != nil {
 		return nil, fmt.Errorf("create the table %s: %w", table.name, err)
 	}
-	s := &store[T]{db: db, table: table, schema: options.Schema}
+	single := &singleRows{db: db, table: table}
+	s := &store[T]{rows: single, table: table, schema: options.Schema}
+	if options.GroupCommit && d == &postgres {
+		s.rows = newGroupedRows(single)
+	}
 	state := &lookupclient.State[T]{Claim: s.claim, Write: s.write}
 	roundtrip.Attach(state, &roundtrip.Storage[T]{Claim: state.Claim, Write: state.Write, Preview: s.preview})
 	return state, nil
 }
 
 type store[T any] struct {
-	db     *database
+	rows   rowAccess
 	table  *table
 	schema int
 	warned sync.Map // has the kinds whose dropped fields were logged
-
-	mu sync.Mutex
-	// version is the largest that the store has read or used. One counter for all rows needs no
-	// record for each activation.
-	version int64
-}
-
-// nextVersion returns a version above floor and all earlier results.
-func (s *store[T]) nextVersion(floor int64) int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.version = max(s.version, floor) + 1
-	return s.version
-}
-
-// record is a row of the table.
-type record struct {
-	epoch, version int64
-	value          sql.NullString
 }
 
 // claim raises the row's epoch, after which no earlier owner can change the value, and then reads it.
@@ -145,20 +135,20 @@ func (s *store[T]) claim(ctx context.Context, id placement.Identity, epoch place
 	if err := checkOwner(id, epoch); err != nil {
 		return v, err
 	}
-	if err := s.db.exec(ctx, s.table.claim, id.String(), int64(epoch)); err != nil {
+	isEmpty, err := s.rows.claim(ctx, id, epoch)
+	if err != nil {
 		return v, fmt.Errorf("claim %v: %w", id, err)
 	}
-	r, err := run(ctx, s.db, func(c connection) (r record, err error) {
-		err = c.queryRow(ctx, s.table.load, id.String()).Scan(&r.epoch, &r.version, &r.value)
-		return r, err
-	})
+	if isEmpty {
+		return v, nil
+	}
+	r, err := s.rows.load(ctx, id)
 	if err != nil {
 		return v, fmt.Errorf("load %v: %w", id, err)
 	}
 	if r.epoch != int64(epoch) {
 		return v, &fence.StaleError{Resource: id.String(), Token: epoch, Newest: placement.Epoch(r.epoch)}
 	}
-	s.nextVersion(r.version)
 	if v, err = decode[T](r.value, s.schema); err != nil {
 		return v, fmt.Errorf("load %v from %s: %w", id, s.table.name, err)
 	}
@@ -194,20 +184,7 @@ func (s *store[T]) write(ctx context.Context, id placement.Identity, epoch place
 	if err != nil {
 		return notWritten(err)
 	}
-	_, err = run(ctx, s.db, func(c connection) (int64, error) {
-		// A retry has a new version, so it changes the row even if the first attempt was applied. Its
-		// own commit then waits for a synchronous standby, which reading the version would not.
-		version := s.nextVersion(0)
-		// After a timeout, the caller may have begun a write whose version is smaller.
-		if err := ctx.Err(); err != nil {
-			return 0, notWritten(err)
-		}
-		rows, err := c.exec(ctx, s.table.write, column, version, id.String(), int64(epoch), version)
-		if err != nil {
-			return 0, err
-		}
-		return rows, fence.CheckUpdate(id.String(), epoch, rows, nil)
-	})
+	err = s.rows.write(ctx, id, epoch, column)
 	if err == nil {
 		outcome.RecordStored(ctx, v, loaded)
 	}

@@ -53,7 +53,7 @@ func runCases(t *testing.T, subjects []subject, cases map[string]func(*testing.T
 
 // TestContract checks what every way to store state must guarantee.
 func TestContract(t *testing.T) {
-	runCases(t, slices.Concat(recipes, stores), map[string]func(*testing.T, *site){
+	runCases(t, slices.Concat(recipes, stores, groupStores), map[string]func(*testing.T, *site){
 		"stale owner":     testStaleOwner,
 		"unchanged value": testUnchangedValue,
 		"two spellings":   testTwoSpellings,

@@ -39,11 +39,16 @@ var readOnly = []string{"25006", "HY000 1290", "HY000 1836"}
 // IsReadOnly reports whether a connection leads to a server that accepts no writes, as after a switchover.
 func IsReadOnly(err error) bool { return hasCode(err, readOnly) }
 
+// IsLockTimeout reports whether PostgreSQL has stopped waiting for a lock.
+func IsLockTimeout(err error) bool { return hasCode(err, []string{"55P03"}) }
+
+// IsResponse reports whether err has come from a database, and not from its driver or the network.
+func IsResponse(err error) bool { return hasCode(err, []string{""}) }
+
 // IsDisconnect reports whether a statement may have failed only because its connection is broken.
 // Drivers share no error for that, so every error counts that is not a database's response.
 func IsDisconnect(err error) bool {
-	isResponse := hasCode(err, []string{""})
-	return err != nil && !IsRejection(err) && (!isResponse || hasCode(err, disconnects))
+	return err != nil && !IsRejection(err) && (!IsResponse(err) || hasCode(err, disconnects))
 }
 
 // IsConflict reports whether a statement was rejected only because of a concurrent one.

@@ -1,0 +1,159 @@
+// Package sharedcall lets the requests that queue behind a call share the next one. The number of
+// calls then depends on how fast their receiver is, and not on how many requests wait.
+package sharedcall
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Queue makes one call at a time, unless a call stalls. A request never waits for others to arrive.
+// An idle Queue has no goroutine. It is safe for concurrent use.
+type Queue[In, Out any] struct {
+	// Call returns one result for each request, or an error for all. Its context has no values of the
+	// callers, and ends when the contexts of all of them have ended.
+	Call func(ctx context.Context, requests []In) ([]Out, error)
+	// SizeMax limits the requests of one call.
+	SizeMax int
+	// StallAfter is how long a call may hold up the next one.
+	StallAfter time.Duration
+
+	mu       sync.Mutex
+	waiting  []*request[In, Out]
+	isBusy   bool // a call holds up the next one
+	isBypass bool // a call of Bypass has not finished
+}
+
+type request[In, Out any] struct {
+	ctx  context.Context
+	in   In
+	done chan struct{} // closed once out and err are set
+	out  Out
+	err  error
+}
+
+// Do returns the result for in, from a call that began after Do was called. If ctx is done first, Do
+// returns its error, and the call may still include in.
+func (q *Queue[In, Out]) Do(ctx context.Context, in In) (out Out, err error) {
+	r := &request[In, Out]{ctx: ctx, in: in, done: make(chan struct{})}
+	q.mu.Lock()
+	q.waiting = append(q.waiting, r)
+	if !q.isBusy {
+		q.startNextLocked()
+	}
+	q.mu.Unlock()
+
+	select {
+	case <-r.done:
+		return r.out, r.err
+	case <-ctx.Done():
+		return out, ctx.Err()
+	}
+}
+
+// Bypass lets the caller make its own call, if it would have no request to share one with. Later
+// requests queue behind that call until finish is called. Only one bypass is in flight at a time,
+// even if it stalls.
+func (q *Queue[In, Out]) Bypass() (finish func(), ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.isBusy || q.isBypass {
+		return nil, false
+	}
+	q.isBypass = true
+	release := q.holdLocked()
+	return func() {
+		q.mu.Lock()
+		q.isBypass = false
+		q.mu.Unlock()
+		release()
+	}, true
+}
+
+// holdLocked holds up the next call, until release is called or StallAfter has passed.
+func (q *Queue[In, Out]) holdLocked() (release func()) {
+	q.isBusy = true
+	stall := time.AfterFunc(q.StallAfter, q.startNext)
+	return func() {
+		if stall.Stop() {
+			q.startNext()
+		}
+	}
+}
+
+func (q *Queue[In, Out]) startNext() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.isBusy = false
+	q.startNextLocked()
+}
+
+func (q *Queue[In, Out]) startNextLocked() {
+	var group []*request[In, Out]
+	for len(q.waiting) > 0 && len(group) < q.SizeMax {
+		r := q.waiting[0]
+		q.waiting[0], q.waiting = nil, q.waiting[1:]
+		if r.ctx.Err() == nil {
+			group = append(group, r)
+		}
+	}
+	if len(group) > 0 {
+		go q.serve(group, q.holdLocked())
+	}
+}
+
+func (q *Queue[In, Out]) serve(group []*request[In, Out], release func()) {
+	results, err := q.call(group)
+	release()
+	for i, r := range group {
+		if r.err = err; err == nil {
+			r.out = results[i]
+		}
+		close(r.done)
+	}
+}
+
+func (q *Queue[In, Out]) call(group []*request[In, Out]) (_ []Out, err error) {
+	defer func() {
+		// An application's hook may panic, and no caller could recover that on this goroutine.
+		if value := recover(); value != nil {
+			err = fmt.Errorf("panic: %v", value)
+		}
+	}()
+	ins, contexts := make([]In, len(group)), make([]context.Context, len(group))
+	for i, r := range group {
+		ins[i], contexts[i] = r.in, r.ctx
+	}
+	ctx, cancel := withLatestDeadline(contexts)
+	defer cancel()
+
+	var callers atomic.Int64
+	callers.Store(int64(len(group)))
+	for _, c := range contexts {
+		stopWatch := context.AfterFunc(c, func() {
+			if callers.Add(-1) == 0 {
+				cancel()
+			}
+		})
+		defer stopWatch()
+	}
+	return q.Call(ctx, ins)
+}
+
+// withLatestDeadline returns a new context, which has a deadline only if all the given ones have.
+func withLatestDeadline(contexts []context.Context) (context.Context, context.CancelFunc) {
+	var latest time.Time
+	for _, c := range contexts {
+		deadline, ok := c.Deadline()
+		if !ok {
+			return context.WithCancel(context.Background())
+		}
+		if deadline.After(latest) {
+			latest = deadline
+		}
+	}
+	return context.WithDeadline(context.Background(), latest)
+}

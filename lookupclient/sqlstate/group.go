@@ -1,0 +1,107 @@
+package sqlstate
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/berth/berth/lookupclient/internal/sharedcall"
+	"github.com/berth/berth/placement"
+)
+
+const (
+	// groupRowsMax and groupValueBytesMax limit the values of one statement to 4 MiB. A larger value has
+	// a statement to itself.
+	groupRowsMax       = 256
+	groupValueBytesMax = 16 << 10
+	// groupStallAfter is how long a statement may hold up the next, as it does on a dead connection.
+	groupStallAfter = 250 * time.Millisecond
+)
+
+// groupedRows implements [Options.GroupCommit]. A group handles only the usual case. A row with any
+// other gets its own statement, and so the same result and error as without groups.
+type groupedRows struct {
+	single         *singleRows
+	claims, writes *changeQueue
+	loads          sharedcall.Queue[string, *groupRow]
+	loadStatement  string
+}
+
+func newGroupedRows(single *singleRows) *groupedRows {
+	rename := strings.NewReplacer(defaultTable, postgres.quote+single.table.name+postgres.quote).Replace
+	g := &groupedRows{
+		single:        single,
+		claims:        newChangeQueue(single, rename(groupClaim)),
+		writes:        newChangeQueue(single, rename(groupWrite)),
+		loadStatement: rename(groupLoad),
+	}
+	g.loads.Call, g.loads.SizeMax, g.loads.StallAfter = g.loadAll, groupRowsMax, groupStallAfter
+	return g
+}
+
+func (g *groupedRows) claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (isEmpty bool, err error) {
+	v, err := g.claims.apply(ctx, groupRow{Identity: id.String(), Epoch: int64(epoch)}, func() error {
+		_, err := g.single.claim(ctx, id, epoch)
+		return err
+	})
+	return v == verdictEmpty, err
+}
+
+func (g *groupedRows) write(ctx context.Context, id placement.Identity, epoch placement.Epoch, value sql.NullString) error {
+	alone := func() error { return g.single.write(ctx, id, epoch, value) }
+	// JSON would replace invalid UTF-8, and so store another value, or in another row.
+	isText := utf8.ValidString(value.String) && id.Validate() == nil
+	if !isText || len(value.String) > groupValueBytesMax {
+		return alone()
+	}
+	row := groupRow{Identity: id.String(), Epoch: int64(epoch)}
+	if value.Valid {
+		row.Value = &value.String
+	}
+	_, err := g.writes.apply(ctx, row, alone)
+	return err
+}
+
+func (g *groupedRows) load(ctx context.Context, id placement.Identity) (record, error) {
+	if finish, ok := g.loads.Bypass(); ok {
+		defer finish()
+		return g.single.load(ctx, id)
+	}
+	row, err := g.loads.Do(ctx, id.String())
+	if err != nil && !mayConcernOneRow(err) {
+		return record{}, err
+	}
+	if row == nil {
+		return g.single.load(ctx, id)
+	}
+	r := record{epoch: row.Epoch, version: row.Version}
+	if row.Value != nil {
+		r.value = sql.NullString{String: *row.Value, Valid: true}
+	}
+	g.single.nextVersion(r.version)
+	return r, nil
+}
+
+// loadAll returns nil for each row that must be loaded alone.
+func (g *groupedRows) loadAll(ctx context.Context, identities []string) ([]*groupRow, error) {
+	input, _ := json.Marshal(identities) // strings cannot fail
+	text, err := run(ctx, g.single.db, func(c connection) (text []byte, err error) {
+		err = c.queryRow(ctx, g.loadStatement, string(input), groupValueBytesMax).Scan(&text)
+		return text, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	var rows []*groupRow
+	if err := json.Unmarshal(text, &rows); err != nil {
+		return nil, err
+	}
+	if len(rows) != len(identities) {
+		return nil, fmt.Errorf("got %d results for %d rows", len(rows), len(identities))
+	}
+	return rows, nil
+}

@@ -1,0 +1,172 @@
+package sqlstate
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/outcome"
+	"github.com/berth/berth/lookupclient/internal/sharedcall"
+)
+
+// A locked row joins a later group after a backoff. If it waited in the database, a few such rows would
+// take all connections.
+const lockedBackoffFirst, lockedBackoffMax = 5 * time.Millisecond, 250 * time.Millisecond
+
+// changeQueue applies either claims or writes in groups, and keeps track of each row's outcome.
+type changeQueue struct {
+	single    *singleRows
+	statement string
+	queue     sharedcall.Queue[*rowChange, verdict]
+}
+
+// rowChange is a claim or a write of one row.
+type rowChange struct {
+	ctx context.Context
+	row groupRow
+	// unsettled counts the statements of groups that may have changed the row, or still may.
+	unsettled atomic.Int32
+}
+
+func newChangeQueue(single *singleRows, statement string) *changeQueue {
+	q := &changeQueue{single: single, statement: statement}
+	q.queue.Call, q.queue.SizeMax, q.queue.StallAfter = q.applyAll, groupRowsMax, groupStallAfter
+	return q
+}
+
+// apply changes a row, in a group or by calling alone. Its error wraps ErrNotWritten only if no
+// statement has changed the row.
+func (q *changeQueue) apply(ctx context.Context, row groupRow, alone func() error) (verdict, error) {
+	if finish, ok := q.queue.Bypass(); ok { // the statement for one row is cheaper
+		defer finish()
+		return verdictAlone, alone()
+	}
+	c := &rowChange{ctx: ctx, row: row}
+	v, err := q.applyWhenUnlocked(c)
+	mayHaveChanged := c.unsettled.Load() > 0
+	if v == verdictAlone {
+		err = alone()
+	} else if err != nil && !mayHaveChanged && !errors.Is(err, lookupclient.ErrNotWritten) {
+		err = notWritten(err)
+	}
+	if mayHaveChanged && errors.Is(err, lookupclient.ErrNotWritten) {
+		// err is not wrapped, because it does not cover the earlier statement.
+		err = fmt.Errorf("an earlier attempt may have been applied; after a retry: %v", err)
+	}
+	return v, err
+}
+
+func (q *changeQueue) applyWhenUnlocked(c *rowChange) (verdict, error) {
+	for backoff := lockedBackoffFirst; ; backoff = min(2*backoff, lockedBackoffMax) {
+		v, err := q.queue.Do(c.ctx, c)
+		if v == verdictSplit {
+			v, err = q.applyAsGroupOfOne(c)
+		}
+		if v != verdictLocked {
+			return v, err
+		}
+		// Rows that retry at the same instants share their statements.
+		if !ctxtime.Wait(c.ctx, time.Until(time.Now().Truncate(backoff).Add(backoff))) {
+			return v, fmt.Errorf("another transaction has locked the row: %w", c.ctx.Err())
+		}
+	}
+}
+
+// applyAsGroupOfOne skips a locked row, which the statement for one row would wait for.
+func (q *changeQueue) applyAsGroupOfOne(c *rowChange) (verdict, error) {
+	verdicts, err := q.applyAll(c.ctx, []*rowChange{c})
+	if err != nil {
+		return 0, err
+	}
+	return verdicts[0], nil
+}
+
+// errGroupRejected replaces the error of a group that must not be retried as a whole.
+var errGroupRejected = notWritten(errors.New("the database has rejected a group"))
+
+func (q *changeQueue) applyAll(ctx context.Context, group []*rowChange) ([]verdict, error) {
+	var rejection atomic.Pointer[error]
+	verdicts, err := run(ctx, q.single.db, func(c connection) ([]verdict, error) {
+		verdicts, err := q.send(ctx, c, group)
+		if mayConcernOneRow(err) {
+			rejection.Store(&err)
+			return nil, errGroupRejected
+		}
+		return verdicts, err
+	})
+	switch cause := rejection.Load(); {
+	case cause == nil:
+		return verdicts, err
+	case len(group) > 1:
+		return slices.Repeat([]verdict{verdictSplit}, len(group)), nil
+	case outcome.IsLockTimeout(*cause):
+		return []verdict{verdictLocked}, nil
+	}
+	return []verdict{verdictAlone}, nil
+}
+
+// send runs the statement once.
+func (q *changeQueue) send(ctx context.Context, conn connection, group []*rowChange) ([]verdict, error) {
+	rows, positions := q.admit(ctx, group)
+	if len(rows) == 0 { // all callers have given up
+		return nil, notWritten(cmp.Or(ctx.Err(), context.Canceled))
+	}
+	input, _ := json.Marshal(rows) // strings and numbers cannot fail
+	var letters string
+	err := conn.queryRow(ctx, q.statement, string(input)).Scan(&letters)
+	if outcome.IsRejection(err) {
+		for _, at := range positions {
+			group[at].unsettled.Add(-1)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(letters) != len(rows) {
+		return nil, fmt.Errorf("got %d results for %d rows", len(letters), len(rows))
+	}
+	verdicts := slices.Repeat([]verdict{verdictAlone}, len(group))
+	for i, at := range positions {
+		verdicts[at] = verdict(letters[i])
+		if verdicts[at] == verdictLocked || verdicts[at] == verdictAlone {
+			group[at].unsettled.Add(-1)
+		}
+	}
+	return verdicts, nil
+}
+
+// admit returns the rows to send with their positions in group, and counts them as unsettled.
+func (q *changeQueue) admit(ctx context.Context, group []*rowChange) (rows []groupRow, positions []int) {
+	// This precedes the checks of the contexts, so a caller that gives up has a larger version for its
+	// next write. See also singleRows.write.
+	version := q.single.nextVersion(0)
+	admitted := make(map[string]bool, len(group))
+	for at, c := range group {
+		if admitted[c.row.Identity] { // one statement can change a row only once
+			continue
+		}
+		// In this order, no row is sent after its caller has seen unsettled as zero.
+		c.unsettled.Add(1)
+		if c.ctx.Err() != nil || ctx.Err() != nil {
+			c.unsettled.Add(-1)
+			continue
+		}
+		admitted[c.row.Identity] = true
+		row := c.row
+		row.Version = version
+		rows, positions = append(rows, row), append(positions, at)
+	}
+	return rows, positions
+}
+
+// mayConcernOneRow reports whether err is a response that the other rows of a group may not get.
+func mayConcernOneRow(err error) bool {
+	return outcome.IsResponse(err) && !outcome.IsDisconnect(err) && !outcome.IsReadOnly(err)
+}

@@ -1,0 +1,85 @@
+package sqlstate
+
+// This file has PostgreSQL's statements for groups. Each takes a JSON array as text, and returns one
+// text, which every driver and pooler treats alike.
+//
+// They reach the table only through subqueries for one identity. With a plain join, PostgreSQL would
+// plan a scan of the whole table while that is small, and keep the plan while it grows.
+//
+// No two of them can deadlock. They skip the rows that are locked. Only an insert waits, for another
+// insert of the same identity. Inserts come first, and all processes make them in the same order.
+// lock_timeout limits that wait, and any that an application's trigger or index adds.
+
+// groupInput starts the statements that change rows. n is a row's position in the array.
+const groupInput = `WITH input AS (
+	SELECT * FROM ROWS FROM (json_to_recordset($1::text::json) AS (identity text, epoch bigint, version bigint, value text))
+		WITH ORDINALITY AS t (identity, epoch, version, value, n)
+	WHERE (SELECT set_config('lock_timeout', '50ms', true)) IS NOT NULL
+)`
+
+const (
+	// lockRow returns the row of input.identity, unless another transaction has locked it.
+	lockRow = `(SELECT epoch, version FROM berth_state WHERE identity = input.identity FOR NO KEY UPDATE SKIP LOCKED)`
+	// rowExists is true or NULL.
+	rowExists = `(SELECT true FROM berth_state WHERE identity = input.identity)`
+)
+
+// groupWrite returns a verdict for each row.
+const groupWrite = groupInput + `, locked AS (
+	SELECT input.*, (stored.epoch = input.epoch AND stored.version < input.version)::int AS passes
+	FROM input, LATERAL ` + lockRow + ` AS stored
+), changed AS (
+	UPDATE berth_state AS target SET value = locked.value, version = locked.version
+	FROM locked WHERE locked.passes = 1 AND target.identity = locked.identity
+	RETURNING locked.n
+)
+SELECT string_agg(CASE` + groupVerdicts
+
+// groupClaim returns a verdict for each row. The first WHEN runs all inserts, before a row is locked.
+const groupClaim = groupInput + `, inserted AS (
+	INSERT INTO berth_state (identity, epoch, version)
+	SELECT identity, epoch, 0 FROM input WHERE ` + rowExists + ` IS NULL ORDER BY identity COLLATE "C"
+	ON CONFLICT (identity) DO NOTHING
+	RETURNING identity, value IS NULL AND version = 0 AS is_empty
+), locked AS (
+	SELECT input.*, (stored.epoch < input.epoch)::int AS passes
+	FROM input, LATERAL ` + lockRow + ` AS stored
+), changed AS (
+	UPDATE berth_state AS target SET epoch = locked.epoch
+	FROM locked WHERE locked.passes = 1 AND target.identity = locked.identity
+	RETURNING locked.n
+)
+SELECT string_agg(CASE
+	WHEN identity = ANY (ARRAY(SELECT identity FROM inserted WHERE is_empty)) THEN 'e'` + groupVerdicts
+
+const groupVerdicts = `
+	WHEN n IN (SELECT n FROM changed) THEN 'c'
+	WHEN n NOT IN (SELECT n FROM locked) AND ` + rowExists + ` THEN 'l'
+	ELSE 'a'
+END, '' ORDER BY n) FROM input`
+
+// verdict is what a group's statement has done with one row.
+type verdict byte
+
+const (
+	verdictChanged verdict = 'c'
+	verdictEmpty   verdict = 'e' // a claim has inserted the row, so there is nothing to load
+	verdictLocked  verdict = 'l' // nothing, because another transaction has locked the row
+	verdictAlone   verdict = 'a' // nothing: a statement for only this row must find out why
+	verdictSplit   verdict = 's' // the database has rejected the group, perhaps for another row
+)
+
+// groupLoad also takes the size of the largest value. It returns a JSON array, which has null for a
+// row that is missing or larger.
+const groupLoad = `SELECT json_agg((
+	SELECT json_build_object('epoch', epoch, 'version', version, 'value', value::text) FROM berth_state
+	WHERE identity = input.identity AND coalesce(octet_length(value::text), 0) <= $2
+) ORDER BY n)::text FROM json_array_elements_text($1::text::json) WITH ORDINALITY AS input (identity, n)`
+
+// groupRow is an element of these statements' JSON arrays.
+type groupRow struct {
+	Identity string  `json:"identity"`
+	Epoch    int64   `json:"epoch"`
+	Version  int64   `json:"version,omitempty"`
+	Value    *string `json:"value,omitempty"`
+}
