@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/healthcheck"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/lookupclient/internal/reports"
@@ -22,6 +23,8 @@ type activationTable struct {
 	kinds       map[string]*hostedKind  // never changes
 	incarnation *leaseclock.Lease       // owns new activations; nil while the member is not joined
 	stoppingAll bool                    // a Leave is stopping everything, so no activation may start
+
+	admit func(healthcheck.Placement) error // nil without a health check
 
 	// activations are those of incarnation, in any state. The loop holds mu to change the map, and
 	// other goroutines to read it.
@@ -198,6 +201,9 @@ func (t *activationTable) start(h *apiv1.Held, settled bool) {
 	kind, ok := t.kinds[h.Kind]
 	if !ok {
 		t.reject(p, fmt.Errorf("kind %s is not registered on this member", h.Kind))
+		return
+	}
+	if t.failIfSick(p, kind) {
 		return
 	}
 	a := &Activation{Identity: id, Epoch: epoch, scope: leaseclock.Scope{Lease: t.incarnation}, kind: kind}

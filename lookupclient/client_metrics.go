@@ -10,6 +10,8 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	routing "github.com/berth/berth/lookupclient/internal/route"
+	"github.com/berth/berth/placement"
 )
 
 // The attributes of the metrics. None holds a key, or a kind that only a caller has named, so each
@@ -21,6 +23,7 @@ const (
 	attrMember  = attribute.Key("member")
 	attrKind    = attribute.Key("kind")
 	attrCause   = attribute.Key("cause")
+	attrStatus  = attribute.Key("status")
 )
 
 // instruments creates the instruments of a meter, and collects the errors. A description ends with
@@ -60,6 +63,8 @@ type clientMetrics struct {
 	meter              metric.Meter
 	resolves, calls    metric.Float64Histogram
 	cacheHits, retries metric.Int64Counter
+	routerErrors       metric.Int64Counter
+	healthChecks       metric.Int64Counter
 	// The outcomes of a successful resolution.
 	cached, found, placed, lastKnown metric.MeasurementOption
 }
@@ -80,6 +85,10 @@ func newClientMetrics(p metric.MeterProvider) (*clientMetrics, error) {
 		placed:    withAttributes(attrOutcome.String("placed")),
 		lastKnown: withAttributes(attrOutcome.String("last_known")),
 	}
+	m.routerErrors = b.counter("berth.client.router.errors", "{request}",
+		"Requests that an HTTP router failed because no owner responded. Attributes: status (502 or 503).")
+	m.healthChecks = b.counter("berth.member.health.checks", "{check}",
+		"Health checks of a service that has a HealthCheck. Attributes: member, outcome (ok or error).")
 	return m, b.err
 }
 
@@ -136,6 +145,26 @@ func (m *clientMetrics) resolved(ctx context.Context, begin time.Time, p *Placem
 		outcome = m.cached
 	}
 	m.resolves.Record(ctx, time.Since(begin).Seconds(), outcome)
+}
+
+func init() {
+	routing.CountRouterError = func(client any, status int) {
+		if c := client.(*Client); c != nil && c.metrics != nil {
+			c.metrics.routerErrors.Add(context.Background(), 1, withAttributes(attrStatus.Int(status)))
+		}
+	}
+}
+
+// checked records the result of a member's health check.
+func (m *clientMetrics) checked(member placement.MemberID, err error) {
+	if m == nil {
+		return
+	}
+	outcome := "ok"
+	if err != nil {
+		outcome = "error"
+	}
+	m.healthChecks.Add(context.Background(), 1, withAttributes(attrMember.String(string(member)), attrOutcome.String(outcome)))
 }
 
 // outcomeOf returns "ok", the reason of an error from the cluster, or "error".

@@ -35,11 +35,15 @@ func reject(w http.ResponseWriter, req *http.Request, attempt string, err error)
 
 // fail responds to a request that got no response from an owner.
 func (r *Router) fail(w http.ResponseWriter, req *http.Request, err error) {
+	status := Status(err)
+	// A request whose client has given up counts too: most clients do so before the router does.
+	if status == http.StatusBadGateway || status == http.StatusServiceUnavailable {
+		route.CountRouterError(r.Client, status)
+	}
 	if r.ErrorHandler != nil {
 		r.ErrorHandler(w, req, err)
 		return
 	}
-	status := Status(err)
 	if status >= http.StatusInternalServerError && req.Context().Err() == nil {
 		logError(req, err)
 	}

@@ -8,17 +8,19 @@ import (
 	"sync/atomic"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/healthcheck"
 )
 
 // health holds what decides whether the process should get requests.
 type health struct {
 	running context.Context                     // done once the service begins to stop
 	member  atomic.Pointer[lookupclient.Member] // nil until it has joined
+	monitor atomic.Pointer[healthcheck.Monitor] // nil without a HealthCheck
 }
 
 // ready returns why the process should get no requests, or nil.
 func (h *health) ready() error {
-	member := h.member.Load()
+	member, monitor := h.member.Load(), h.monitor.Load()
 	switch {
 	case h.running.Err() != nil:
 		return errors.New("the service is shutting down")
@@ -26,6 +28,9 @@ func (h *health) ready() error {
 		return errors.New("the member has not joined the cluster")
 	case member.State().LeaseLeft <= 0:
 		return errors.New("the member has no lease")
+	case monitor != nil && monitor.Ready() != nil:
+		// The check's error may name the database and its user, and this port has no authentication.
+		return errors.New("the health check fails, and other processes take the identities; the log has the cause")
 	}
 	return nil
 }

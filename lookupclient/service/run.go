@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -73,7 +74,13 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 
 	health.member.Store(router.Member) // the ports already queue connections
+	monitor := s.newMonitor(router.Member, trust)
 	s.serveRequests(running, ports, trust)
+	var checking sync.WaitGroup
+	if monitor != nil {
+		health.monitor.Store(monitor)
+		checking.Go(func() { monitor.Run(running) })
+	}
 	peerURL := router.Scheme + "://" + router.Member.Address()
 	if s.PeerListen == "" {
 		config.Logger.Info("serving", "member", string(memberConfig.Name), "url", peerURL)
@@ -89,6 +96,7 @@ func (s *Service) Run(ctx context.Context) error {
 	case <-router.Member.Done():
 	}
 	stopRunning()
+	checking.Wait()
 	return errors.Join(err, s.stop(context.WithoutCancel(ctx), ports, delay))
 }
 

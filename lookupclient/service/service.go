@@ -13,6 +13,7 @@
 package service
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"sync"
@@ -37,7 +38,7 @@ type Service struct {
 	// ignores routing headers. Without TLS, only the network protects this address.
 	PeerListen string
 	// AdminListen is the address for /livez, /readyz and /metrics, over plain HTTP. /readyz succeeds
-	// while the member has a lease, until the service begins to stop.
+	// while the member has a lease, until the service begins to stop. See also HealthCheck.
 	AdminListen string
 	// ShutdownDelay is how long a stopping process keeps forwarding requests after it has released its
 	// identities, so that load balancers can notice that /readyz fails. Default: 0; maximum: 1h.
@@ -45,6 +46,15 @@ type Service struct {
 	// Metrics records the metrics of the client and the member, and serves them at AdminListen,
 	// which it needs. Package prommetrics implements it.
 	Metrics Metrics
+	// HealthCheck returns an error if this process cannot serve its identities, for example without its
+	// database. Once a second, the process dials its own advertised address, and then calls HealthCheck.
+	// A check that panics or takes 3s has failed. It must not queue behind requests, so give it its own
+	// connection to the database.
+	//
+	// After three failures in a row, the process rejects new activations, and releases one identity. If
+	// another process starts that one, this process releases the rest, and fails /readyz. It keeps
+	// forwarding requests, and takes identities again when the check passes. Default: no check.
+	HealthCheck func(ctx context.Context) error
 
 	// Client configures the connection to the cluster. Cache defaults to 100,000, and Logger to
 	// [log/slog.Default]. Servers defaults to the comma-separated list in $BERTH_SERVER. If that list

@@ -1,0 +1,150 @@
+// Package healthcheck moves the identities of a sick member to the other members. A member is sick
+// if it keeps its lease, but fails the application's check.
+//
+//	event                                           effect
+//	three checks fail in a row                      the member is sick: new activations fail, and one identity is released
+//	another member starts it, and the check fails   the rest are released, and the member is not ready
+//	the others fail to start those                  the handover waits, and the member is ready
+//	a check passes                                  the handover pauses until three more have failed in a row
+//	a check passes, and no other member took over   the member is healthy
+//	ten checks pass in a row                        the member is healthy
+//
+// The servers know nothing of the check. They see failed activations, for which they try the next
+// candidate, and mark the member as unhealthy. A refusal would do less: it is no evidence against the
+// member, and callers would keep retrying if all members were sick.
+package healthcheck
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+)
+
+const (
+	checkInterval = time.Second
+	// sickAfter is how many checks must fail in a row.
+	sickAfter = 3
+	// stableAfter is how many checks must pass in a row if other members can do the work meanwhile.
+	// A check that flaps would otherwise attract identities, only to release them again.
+	stableAfter = 10
+	// logInterval is the minimum time between two warnings about failed checks.
+	logInterval = 10 * time.Second
+)
+
+// Monitor runs a member's check, and acts on the results.
+type Monitor struct {
+	member   Member
+	checker  checker
+	failures atomic.Int64             // in a row
+	sickness atomic.Pointer[sickness] // nil while the member is healthy
+
+	// Owned by Run.
+	passes   int // in a row
+	loggedAt time.Time
+}
+
+// sickness is the state of a sick member.
+type sickness struct {
+	cause    error // of the last failed check
+	handover *handover
+}
+
+// NewMonitor returns the monitor of a member, which starts as healthy.
+func NewMonitor(member Member, check func(context.Context) error) *Monitor {
+	m := &Monitor{member: member, checker: checker{check: check}}
+	member.SetAdmission(m.admit)
+	return m
+}
+
+// Ready returns an error if the member is sick, and other members are taking its identities.
+func (m *Monitor) Ready() error {
+	if s := m.sickness.Load(); s != nil && s.handover.replaced.Load() {
+		return s.cause
+	}
+	return nil
+}
+
+func (m *Monitor) admit(p Placement) error {
+	s := m.sickness.Load()
+	if s == nil {
+		return nil
+	}
+	s.handover.recordRejected(p)
+	return s.cause
+}
+
+// Run repeats the check until ctx is done.
+func (m *Monitor) Run(ctx context.Context) {
+	for {
+		began := time.Now()
+		err := m.checker.run(ctx)
+		if ctx.Err() != nil {
+			break
+		}
+		m.member.CountCheck(err)
+		if err != nil {
+			m.onFailure(ctx, err)
+		} else {
+			m.onPass()
+		}
+		if !ctxtime.Wait(ctx, checkInterval-time.Since(began)) {
+			break
+		}
+	}
+	if s := m.sickness.Load(); s != nil {
+		s.handover.pause()
+	}
+}
+
+func (m *Monitor) onFailure(ctx context.Context, err error) {
+	m.passes = 0
+	failures := m.failures.Add(1)
+	if time.Since(m.loggedAt) >= logInterval {
+		m.loggedAt = time.Now()
+		m.member.Logger().Warn("health check failed", "member", m.member.Name(), "in_a_row", failures, "error", err)
+	}
+	if failures < sickAfter {
+		return
+	}
+	next := &sickness{cause: fmt.Errorf("health check failed: %v", err)} // not %w: it must match no routing error
+	if s := m.sickness.Load(); s != nil {
+		next.handover = s.handover
+	} else {
+		next.handover = newHandover(m.member, m.awaitFailures)
+		m.member.Logger().Error("the process is sick, and rejects new activations", "member", m.member.Name(), "error", err)
+	}
+	m.sickness.Store(next)
+	if failures == sickAfter {
+		next.handover.resume(ctx)
+	}
+}
+
+func (m *Monitor) onPass() {
+	m.failures.Store(0)
+	m.passes++
+	s := m.sickness.Load()
+	if s == nil {
+		return
+	}
+	s.handover.pause()
+	if s.handover.hasSuccessor() && m.passes < stableAfter {
+		return
+	}
+	m.sickness.Store(nil)
+	m.member.Logger().Info("the process is healthy again", "member", m.member.Name())
+}
+
+// awaitFailures waits until n checks that begin after the call have failed. It returns false if
+// ctx is done first.
+func (m *Monitor) awaitFailures(ctx context.Context, n int64) bool {
+	target := m.failures.Load() + 1 + n // one check may be running already
+	for m.failures.Load() < target {
+		if !ctxtime.Wait(ctx, pollInterval) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,361 @@
+package healthcheck_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/scratch"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/healthcheck"
+	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/placement"
+)
+
+func TestMain(m *testing.M) { os.Exit(scratch.Tests(m)) }
+
+var errDatabase = errors.New("no database")
+
+// process is a member with a monitor. Its carts load from a database, and its rooms load nothing.
+type process struct {
+	*lookupclient.Member
+	*healthcheck.Monitor
+	down    atomic.Bool // its loads and its default check fail
+	check   atomic.Pointer[func(context.Context) error]
+	stopped atomic.Int64 // carts
+}
+
+func (p *process) useDatabase() error {
+	if p.down.Load() {
+		return errDatabase
+	}
+	return nil
+}
+
+func (p *process) setCheck(check func(context.Context) error) { p.check.Store(&check) }
+
+func (p *process) held() int { return p.State().Held }
+
+// world is a real cluster in virtual time.
+type world struct {
+	*testing.T
+	cluster   *lookuptest.Cluster
+	leaveRate uint32
+	loadTime  atomic.Int64
+	corrupt   sync.Map // of the identities that load nowhere
+	keys      int
+}
+
+func run(t *testing.T, test func(w *world)) {
+	synctest.Test(t, func(t *testing.T) {
+		test(&world{T: t, cluster: lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})})
+	})
+}
+
+func (w *world) start(name placement.MemberID) *process {
+	p := &process{}
+	p.setCheck(func(context.Context) error { return p.useDatabase() })
+	cart := lookupclient.Kind{
+		IdleTimeout: time.Hour,
+		Activate: func(ctx context.Context, a *lookupclient.Activation) error {
+			ctxtime.Sleep(ctx, time.Duration(w.loadTime.Load()))
+			if _, corrupt := w.corrupt.Load(a.Identity); corrupt {
+				return errors.New("corrupt value")
+			}
+			return p.useDatabase()
+		},
+		Deactivate: func(_ *lookupclient.Activation, d lookupclient.Deactivation) {
+			if d.MaySave && d.Cause == lookupclient.ErrStopRequested {
+				p.stopped.Add(1)
+			}
+		},
+	}
+	kinds := map[string]lookupclient.Kind{"cart": cart, "room": {}, "only-" + string(name): {}}
+	p.Member = w.cluster.Join(lookupclient.MemberConfig{Name: name, Address: string(name) + ":80", Kinds: kinds, LeaveRate: w.leaveRate})
+	p.Monitor = healthcheck.NewMonitor(healthcheck.MemberOf(p.Member), func(ctx context.Context) error { return (*p.check.Load())(ctx) })
+	var running sync.WaitGroup
+	running.Go(func() { p.Run(w.Context()) })
+	w.Cleanup(running.Wait)
+	time.Sleep(300 * time.Millisecond) // the checks of real processes are not in step either
+	return p
+}
+
+// place places n new identities.
+func (w *world) place(kind string, n int) (ids []placement.Identity) {
+	w.Helper()
+	for range n {
+		w.keys++
+		ids = append(ids, placement.Identity{Kind: kind, Key: fmt.Sprint(w.keys)})
+	}
+	w.wantPlaced(ids)
+	return ids
+}
+
+func (w *world) wantPlaced(ids []placement.Identity) {
+	w.Helper()
+	results, err := w.cluster.Client().PlaceAll(w.Context(), ids)
+	for _, r := range results {
+		err = errors.Join(err, r.Err)
+	}
+	if err != nil {
+		w.Fatal(err)
+	}
+	time.Sleep(100 * time.Millisecond)
+}
+
+// pair starts a process that has n carts, and one that has none.
+func (w *world) pair(n int) (a, b *process) {
+	a = w.start("a")
+	w.place("cart", n)
+	return a, w.start("b")
+}
+
+const ready, notReady = true, false
+
+func (w *world) want(p *process, held int, isReady bool) {
+	w.Helper()
+	if p.held() != held || (p.Ready() == nil) != isReady {
+		w.Fatalf("%s: got %d activations and Ready() = %v, want %d and ready = %v", p.Address(), p.held(), p.Ready(), held, isReady)
+	}
+}
+
+func TestSickMemberHandsOverAndReturns(t *testing.T) {
+	run(t, func(w *world) {
+		a := w.start("a")
+		w.place("cart", 100)
+		w.place("room", 10)
+		w.place("only-a", 3)
+		b := w.start("b")
+		a.down.Store(true)
+		time.Sleep(3200 * time.Millisecond)
+		w.want(a, 112, ready)
+		time.Sleep(7 * time.Second)
+		w.place("room", 20)
+		w.want(a, 3, notReady)
+		w.want(b, 130, ready)
+		if got := a.stopped.Load(); got != 100 {
+			w.Errorf("got %d graceful stops, want 100", got)
+		}
+
+		a.down.Store(false)
+		time.Sleep(15 * time.Second)
+		w.want(a, 3, ready)
+		if w.place("cart", 30); a.held() == 3 {
+			w.Error("the member got no identity after its recovery")
+		}
+	})
+}
+
+func TestSharedOutageCostsOneIdentityEach(t *testing.T) {
+	run(t, func(w *world) {
+		all := []*process{w.start("a"), w.start("b"), w.start("c")}
+		ids := append(w.place("cart", 30), w.place("room", 90)...)
+		held := map[*process]int{}
+		for _, p := range all {
+			held[p] = p.held()
+			p.down.Store(true)
+		}
+		time.Sleep(2 * time.Minute)
+		for _, p := range all {
+			w.want(p, held[p]-1, ready)
+		}
+
+		for _, p := range all { // the last recovers 5 s after the first
+			p.down.Store(false)
+			time.Sleep(2500 * time.Millisecond)
+		}
+		w.wantPlaced(ids)
+		time.Sleep(15 * time.Second)
+		for _, p := range all {
+			if got := p.stopped.Load(); got != 1 || p.Ready() != nil {
+				w.Errorf("%s: got %d stops and Ready() = %v, want 1 and nil", p.Address(), got, p.Ready())
+			}
+		}
+	})
+}
+
+func TestHandoverFollowsTheOthersHealth(t *testing.T) {
+	run(t, func(w *world) {
+		a, b := w.pair(50)
+		a.down.Store(true)
+		time.Sleep(3200 * time.Millisecond)
+		w.want(b, 1, ready)
+		b.down.Store(true)
+		time.Sleep(time.Minute)
+		w.want(a, 47, ready) // the canary and the first wave
+		b.down.Store(false)
+		time.Sleep(25 * time.Second)
+		w.want(a, 0, notReady)
+	})
+}
+
+func TestOnlyMemberKeepsEverything(t *testing.T) {
+	run(t, func(w *world) {
+		a := w.start("a")
+		w.place("cart", 10)
+		a.down.Store(true)
+		time.Sleep(5 * time.Second)
+		room := placement.Identity{Kind: "room", Key: "new"}
+		for range 60 {
+			if _, _, err := w.cluster.Client().Place(w.Context(), room); !strings.Contains(fmt.Sprint(err), "health check failed") {
+				w.Fatalf("Place: got %v, want the failed check", err)
+			}
+			time.Sleep(time.Second)
+		}
+		w.want(a, 10, ready)
+		a.down.Store(false)
+		time.Sleep(10 * time.Second)
+		w.wantPlaced([]placement.Identity{room})
+	})
+}
+
+func TestEmptyMemberIsNotReadyOnceOthersDoItsWork(t *testing.T) {
+	run(t, func(w *world) {
+		_, b := w.pair(1)
+		b.down.Store(true)
+		time.Sleep(10 * time.Second)
+		w.want(b, 0, ready)
+		w.place("cart", 20)
+		time.Sleep(5 * time.Second)
+		w.want(b, 0, notReady)
+	})
+}
+
+func TestFlappingCheck(t *testing.T) {
+	for pattern, wantMoved := range map[string]int64{"xx.": 0, "xxx.": 1, "xxxx.....": 1, "xxxxxxxx........": 20} {
+		t.Run(pattern, func(t *testing.T) {
+			run(t, func(w *world) {
+				a, _ := w.pair(20)
+				var calls atomic.Int64
+				a.setCheck(func(context.Context) error {
+					if pattern[int(calls.Add(1)-1)%len(pattern)] == 'x' {
+						return errDatabase
+					}
+					return nil
+				})
+				for range 20 {
+					time.Sleep(3 * time.Second)
+					w.place("cart", 4)
+				}
+				if got := a.stopped.Load(); got != wantMoved {
+					w.Errorf("got %d moves, want %d", got, wantMoved)
+				}
+			})
+		})
+	}
+}
+
+func TestBrokenCheckHasFailed(t *testing.T) {
+	for cause, check := range map[string]func(*world){
+		"panic: nil map":      func(*world) { panic("nil map") },
+		"ended its goroutine": func(*world) { runtime.Goexit() },
+		"no result within 3s": func(w *world) { <-w.Context().Done() },
+	} {
+		t.Run(cause, func(t *testing.T) {
+			run(t, func(w *world) {
+				a, _ := w.pair(5)
+				a.setCheck(func(context.Context) error { check(w); return nil })
+				time.Sleep(20 * time.Second)
+				w.want(a, 0, notReady)
+				if got := a.Ready().Error(); !strings.Contains(got, cause) {
+					w.Errorf("got %q, want %q", got, cause)
+				}
+				a.setCheck(func(context.Context) error { time.Sleep(2 * time.Second); return nil })
+				time.Sleep(25 * time.Second)
+				w.want(a, 0, ready)
+				time.Sleep(time.Second)
+				a.setCheck(func(context.Context) error { return nil })
+				time.Sleep(2 * time.Second) // no goroutine may sleep when the test ends
+			})
+		})
+	}
+}
+
+func TestHangingChecksAreLimited(t *testing.T) {
+	run(t, func(w *world) {
+		var calls atomic.Int64
+		w.start("a").setCheck(func(context.Context) error {
+			calls.Add(1)
+			<-w.Context().Done()
+			return nil
+		})
+		time.Sleep(90 * time.Second)
+		if got := calls.Load(); got != 16 {
+			w.Errorf("got %d calls, want 16", got)
+		}
+	})
+}
+
+func TestOthersSetThePace(t *testing.T) {
+	run(t, func(w *world) {
+		a, b := w.pair(400)
+		w.loadTime.Store(int64(500 * time.Millisecond))
+		a.down.Store(true)
+		for range 300 {
+			time.Sleep(100 * time.Millisecond)
+			if moving := 400 - a.held() - b.held(); moving > 64 {
+				w.Fatalf("got %d identities without an owner, want at most 64", moving)
+			}
+		}
+		w.want(b, 400, ready)
+	})
+}
+
+func TestLeaveRateLimitsThePace(t *testing.T) {
+	run(t, func(w *world) {
+		w.leaveRate = 5
+		a, b := w.pair(100)
+		a.down.Store(true)
+		time.Sleep(15 * time.Second)
+		if got := b.held(); got < 45 || got > 60 {
+			w.Errorf("got %d moves in about 10 s, want about 50", got)
+		}
+	})
+}
+
+func TestCorruptCanaryIsReplaced(t *testing.T) {
+	run(t, func(w *world) {
+		a := w.start("a")
+		oldest := w.place("cart", 1)[0]
+		w.corrupt.Store(oldest, true)
+		w.place("cart", 20)
+		w.start("b")
+		a.down.Store(true)
+		time.Sleep(20 * time.Second)
+		w.want(a, 20, ready)
+		for range 15 {
+			w.place("cart", 4)
+			time.Sleep(time.Second)
+		}
+		w.want(a, 0, notReady)
+	})
+}
+
+func TestKindThatSettlesOnPlacementIsNoCanary(t *testing.T) {
+	run(t, func(w *world) {
+		a := w.start("a")
+		w.place("cart", 20)
+		w.place("room", 2)
+		if _, err := w.cluster.Client().SetKind(w.Context(), "cart", lookupclient.KindUpdate{Settle: placement.SettleOnPlace}); err != nil {
+			w.Fatal(err)
+		}
+		b := w.start("b")
+		b.down.Store(true)
+		time.Sleep(3 * time.Second)
+		a.down.Store(true)
+		time.Sleep(20 * time.Second)
+		w.want(a, 21, ready)
+		b.down.Store(false)
+		time.Sleep(25 * time.Second)
+		w.want(a, 0, notReady)
+	})
+}

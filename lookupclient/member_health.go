@@ -1,0 +1,132 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/lookupclient/internal/healthcheck"
+	"github.com/berth/berth/lookupclient/internal/reports"
+	"github.com/berth/berth/placement"
+)
+
+func init() {
+	healthcheck.MemberOf = func(member any) healthcheck.Member { return checkedMember{member.(*Member)} }
+}
+
+// checkedMember implements [healthcheck.Member].
+type checkedMember struct{ m *Member }
+
+func (c checkedMember) Name() placement.MemberID { return c.m.config.Name }
+func (c checkedMember) Logger() *slog.Logger     { return c.m.client.conn.config.Logger }
+func (c checkedMember) LeaveRate() int           { return int(c.m.config.LeaveRate) }
+func (c checkedMember) CountCheck(err error)     { c.m.client.metrics.checked(c.Name(), err) }
+
+func (c checkedMember) SetAdmission(admit func(healthcheck.Placement) error) {
+	c.m.post(func() { c.m.table.admit = admit })
+}
+
+// failIfSick fails a new activation of a sick member, and reports whether it did. The failure does
+// not wait in the kind's queue, whose calls of Kind.Activate may all hang.
+func (t *activationTable) failIfSick(p reports.Key, kind *hostedKind) bool {
+	if t.admit == nil {
+		return false
+	}
+	err := t.admit(healthcheck.Placement{Identity: p.Identity, Epoch: p.Epoch})
+	if err == nil {
+		return false
+	}
+	t.notifyWaiters(p.Identity, activationResult{err: err})
+	kind.metrics.failed()
+	t.endEpoch(p, reports.Failed, err.Error())
+	return true
+}
+
+func (c checkedMember) SharedKinds(ctx context.Context) (shared []healthcheck.Kind, _ error) {
+	kinds, err := c.m.client.Kinds(ctx)
+	if err != nil {
+		return nil, err
+	}
+	activations := c.activationsByKind()
+	for _, k := range kinds {
+		if hosted := c.m.table.kinds[k.Name]; hosted != nil && k.Members > 1 {
+			shared = append(shared, healthcheck.Kind{
+				Name:        k.Name,
+				Confirms:    k.Settle != placement.SettleOnPlace,
+				Loads:       hosted.Activate != nil,
+				Activations: activations[k.Name],
+			})
+		}
+	}
+	return shared, nil
+}
+
+// activationsByKind returns the activations that admit requests, the most recently used first.
+func (c checkedMember) activationsByKind() map[string][]healthcheck.Activation {
+	c.m.table.mu.RLock()
+	all := slices.Collect(maps.Values(c.m.table.activations))
+	c.m.table.mu.RUnlock()
+
+	var active []*checkedActivation
+	for _, a := range all {
+		if a.state() == stateActive && a.stopCause() == nil {
+			active = append(active, &checkedActivation{a, a.lastUse()})
+		}
+	}
+	slices.SortFunc(active, func(x, y *checkedActivation) int { return y.lastUse.Compare(x.lastUse) })
+	byKind := map[string][]healthcheck.Activation{}
+	for _, x := range active {
+		kind := x.a.Identity.Kind
+		byKind[kind] = append(byKind[kind], x)
+	}
+	return byKind
+}
+
+// lastUse returns when a was last in use, or the zero time if its kind does not record that.
+func (a *Activation) lastUse() time.Time {
+	if a.Kept() || a.hasRequests() {
+		return time.Now()
+	}
+	entry := a.recency.Load()
+	if entry == nil {
+		return time.Time{}
+	}
+	a.kind.recent.mu.Lock()
+	defer a.kind.recent.mu.Unlock()
+	return entry.Value.(*recency).at
+}
+
+func (c checkedMember) AwaitSuccessor(ctx context.Context, p healthcheck.Placement) error {
+	next, err := c.m.client.ResolveAfter(ctx, p.Identity, p.Epoch)
+	switch {
+	case errors.Is(err, ErrNoSuchIdentity): // the result of another member's Kind.Activate
+		return nil
+	case err == nil && next.Member == c.Name():
+		return errors.New("the identity was placed on the same member again")
+	}
+	return err
+}
+
+// checkedActivation implements [healthcheck.Activation].
+type checkedActivation struct {
+	a       *Activation
+	lastUse time.Time
+}
+
+func (c *checkedActivation) Placement() healthcheck.Placement {
+	return healthcheck.Placement{Identity: c.a.Identity, Epoch: c.a.Epoch}
+}
+
+func (c *checkedActivation) HasStopped() bool { return c.a.state() == stateStopped }
+
+func (c *checkedActivation) Release() {
+	t := c.a.kind.table
+	t.host.post(func() {
+		if c.a.state() == stateActive {
+			t.scheduleStop(c.a, ErrStopRequested) // to the application, this is a move
+		}
+	})
+}

@@ -1,0 +1,44 @@
+package service
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/healthcheck"
+	"github.com/berth/berth/lookupclient/peertls"
+)
+
+// newMonitor returns the monitor for HealthCheck and the member's address, or nil without a HealthCheck.
+// Call it before the servers start, because they change their TLS settings.
+func (s *Service) newMonitor(member *lookupclient.Member, trust *peertls.Trust) *healthcheck.Monitor {
+	if s.HealthCheck == nil {
+		return nil
+	}
+	dial := s.peerDialer(trust)
+	return healthcheck.NewMonitor(healthcheck.MemberOf(member), func(ctx context.Context) error {
+		conn, err := dial(ctx, member.Address())
+		if err != nil {
+			return fmt.Errorf("the process cannot reach its own address %s: %w", member.Address(), err)
+		}
+		_ = conn.Close()
+		return s.HealthCheck(ctx)
+	})
+}
+
+// peerDialer returns a function that connects as the other processes do. It completes the TLS
+// handshake, because the server would otherwise log an error for each check.
+func (s *Service) peerDialer(trust *peertls.Trust) func(ctx context.Context, address string) (net.Conn, error) {
+	if trust != nil {
+		return trust.Dial
+	}
+	dial := new(net.Dialer).DialContext
+	if s.servesHTTPS() {
+		config := s.Server.TLSConfig.Clone()
+		config.NextProtos = nil // an HTTP/2 server would wait for the preface
+		dial = (&tls.Dialer{Config: config}).DialContext
+	}
+	return func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }
+}

@@ -1,0 +1,119 @@
+package service
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/lookupclient/peertls"
+	"github.com/berth/berth/lookupclient/prommetrics"
+)
+
+// awaitBody repeats a request until the body of the response matches a pattern.
+func awaitBody(t *testing.T, url, pattern string) {
+	t.Helper()
+	var body []byte
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		resp := must(http.Get(url))
+		body = must(io.ReadAll(resp.Body))
+		resp.Body.Close()
+		if regexp.MustCompile(pattern).Match(body) {
+			return
+		}
+	}
+	t.Fatalf("%s: got %q, want %q", url, body, pattern)
+}
+
+func TestHealthCheck_SickProcessForwards(t *testing.T) {
+	t.Parallel()
+	cluster := newCluster(t)
+	var down atomic.Bool
+	sick := newService(cluster, "sick")
+	sick.AdminListen, sick.Metrics = freeport.Address(t), prommetrics.New()
+	sick.HealthCheck = func(context.Context) error {
+		if down.Load() {
+			return errors.New("no database")
+		}
+		return nil
+	}
+	url, _ := start(t, sick)
+	admin := "http://" + sick.AdminListen
+	for key := range 5 {
+		expect(t, nil, fmt.Sprint(url, "/carts/", key), "sick")
+	}
+	_, stopOther := start(t, newService(cluster, "other"))
+
+	down.Store(true)
+	awaitBody(t, admin+"/readyz", "^the health check fails")
+	expect(t, nil, admin+"/livez", "ok")
+	for key := range 10 {
+		awaitBody(t, fmt.Sprint(url, "/carts/", key), "^other$")
+	}
+	awaitBody(t, admin+"/metrics", `berth_member_health_checks_total\{member=.*outcome="error"`)
+
+	if err := stopOther(); err != nil {
+		t.Fatal(err)
+	}
+	must(http.Get(url + "/carts/new")).Body.Close()
+	awaitBody(t, admin+"/metrics", `berth_client_router_errors_total\{.*status="503"\} 1\n`)
+}
+
+func TestHealthCheck_FailsAtAWrongAddress(t *testing.T) {
+	t.Parallel()
+	s := newService(newCluster(t), "lost")
+	s.AdminListen, s.Metrics = freeport.Address(t), prommetrics.New()
+	s.Member.Address = freeport.Address(t)
+	s.HealthCheck = func(context.Context) error { return nil }
+	start(t, s)
+	awaitBody(t, "http://"+s.AdminListen+"/metrics", `berth_member_health_checks_total\{.*outcome="error"`)
+}
+
+// lineCounter counts the lines of a log.
+type lineCounter struct{ atomic.Int64 }
+
+func (c *lineCounter) Write(line []byte) (int, error) {
+	c.Add(1)
+	return len(line), nil
+}
+
+func TestHealthCheck_DialsWithTLSAndLogsNothing(t *testing.T) {
+	t.Parallel()
+	ca, _, err := mtls.OpenAuthority(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := must(ca.IssueProfile("shop", time.Hour, mtls.Profile{Role: role.Member}))
+	web := httptest.NewTLSServer(nil) // for its certificate
+	defer web.Close()
+	roots := web.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
+	for name, configure := range map[string]func(*Service){
+		"Trust":     func(s *Service) { s.Trust = must(peertls.Open(peertls.Config{TLS: files})) },
+		"TLSConfig": func(s *Service) { s.Server.TLSConfig = &tls.Config{Certificates: web.TLS.Certificates, RootCAs: roots} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			var logged lineCounter
+			s := newService(newCluster(t), "shop")
+			s.AdminListen, s.Metrics = freeport.Address(t), prommetrics.New()
+			s.Server = &http.Server{ErrorLog: log.New(&logged, "", 0)}
+			s.HealthCheck = func(context.Context) error { return nil }
+			configure(s)
+			start(t, s)
+			awaitBody(t, "http://"+s.AdminListen+"/metrics", `berth_member_health_checks_total\{.*outcome="ok"\} [2-9]`)
+			if got := logged.Load(); got != 0 {
+				t.Errorf("got %d lines in the server's log, want 0", got)
+			}
+		})
+	}
+}
