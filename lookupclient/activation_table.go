@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/lookupclient/internal/healthcheck"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/lookupclient/internal/reports"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/berth/berth/lookupclient/internal/healthcheck"
+	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/lookupclient/internal/reports"
 	"github.com/berth/berth/placement"
 )

@@ -84,6 +84,9 @@ func (s *Stage) Write(_ context.Context, member, job string, epoch uint64) error
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.members[member].unreachable {
+		if s.incident.Kind == SickProcess {
+			return nil // the write is lost and the job keeps running, like a handler that responds with 500
+		}
 		return errUnreachable
 	}
 	accepted := epoch >= s.epochs[job]

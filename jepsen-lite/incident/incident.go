@@ -25,9 +25,13 @@ const (
 	ColdStart Kind = "cold-start"
 	// FatalIdentity adds a job that kills each member that loads it.
 	FatalIdentity Kind = "fatal-identity"
+	// SickProcess makes one member lose the database while its jobs keep running. Only its health
+	// check can move them to the others; see [StartHealthCheck].
+	SickProcess Kind = "sick-process"
 )
 
-// Kinds returns all kinds of incident.
+// Kinds returns the kinds of incident that need no health check. The simulator's seeds take them in
+// turn, so a longer list would change what a recorded seed stages.
 func Kinds() []Kind {
 	return []Kind{BadRelease, OutOfMemory, RollingKill, BrokenMember, DatabaseOutage, ColdStart, FatalIdentity}
 }
@@ -67,7 +71,7 @@ type Incident struct {
 
 	// Memory is how many loads a member survives in an OutOfMemory incident.
 	Memory int
-	// Symptom applies to BrokenMember and DatabaseOutage.
+	// Symptom applies to BrokenMember, DatabaseOutage and SickProcess.
 	Symptom Symptom
 	// Load is how long the database takes for one load.
 	Load time.Duration
@@ -104,7 +108,7 @@ func Draw(r *rand.Rand, kind Kind, length, ttl time.Duration, members int) Incid
 		x.Up, x.Memory = between(0, ttl/4), x.Jobs/members*(4+r.IntN(5))/10
 	case FatalIdentity:
 		x.Up, x.Culprit = time.Duration(r.IntN(2))*between(0, 2*ttl), true
-	case BrokenMember, DatabaseOutage:
+	case BrokenMember, DatabaseOutage, SickProcess:
 		x.Symptom = []Symptom{LoadsFail, LoadsHang, LoadsSucceed}[r.IntN(3)]
 	case ColdStart:
 		x.Down, x.Load = between(ttl*3/2, 2*ttl), between(150*time.Millisecond, 250*time.Millisecond)
@@ -113,6 +117,9 @@ func Draw(r *rand.Rand, kind Kind, length, ttl time.Duration, members int) Incid
 	}
 	return x
 }
+
+// hitsOneMember reports whether one member loses the database, and the others do not.
+func (x Incident) hitsOneMember() bool { return x.Kind == BrokenMember || x.Kind == SickProcess }
 
 // loading returns how long the database needs to load all jobs once.
 func (x Incident) loading() time.Duration {
@@ -129,7 +136,7 @@ func (x Incident) String() string {
 		s += ", and a culprit"
 	}
 	switch x.Kind {
-	case BrokenMember, DatabaseOutage:
+	case BrokenMember, DatabaseOutage, SickProcess:
 		return fmt.Sprintf("%s: writes fail, %s", s, x.Symptom)
 	case OutOfMemory:
 		s += fmt.Sprintf(", and room for %d on a member", x.Memory)

@@ -42,6 +42,8 @@ func (s *Stage) handle(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("unknown member %.40q", member)
 	case r.URL.Path == "/load":
 		err = s.Load(r.Context(), member, job)
+	case r.URL.Path == "/check":
+		err = s.check(r.Context(), member)
 	case err == nil:
 		err = s.Write(r.Context(), member, job, epoch)
 	}

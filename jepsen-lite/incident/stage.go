@@ -101,7 +101,8 @@ func (s *Stage) begin() {
 	s.begun = true
 	for i, name := range s.names {
 		m := s.members[name]
-		m.unreachable = x.Kind == DatabaseOutage || x.Kind == BrokenMember && uint64(i) == s.seed%uint64(len(s.names))
+		isVictim := x.hitsOneMember() && uint64(i) == s.seed%uint64(len(s.names))
+		m.unreachable = x.Kind == DatabaseOutage || isVictim
 		if x.Kind == OutOfMemory && m.loads > x.Memory {
 			m.doom()
 		}
@@ -133,7 +134,7 @@ func (s *Stage) sustain(ctx context.Context, p Processes) error {
 	x := &s.incident
 	lasting, cancel := context.WithTimeout(ctx, x.Length)
 	defer cancel()
-	if x.Kind == BrokenMember && len(s.names) > 1 {
+	if x.hitsOneMember() && len(s.names) > 1 {
 		s.expectWrites("one member broke") // the others can serve every job
 		s.awaitWrites(ctx)
 	}
@@ -200,7 +201,7 @@ func (s *Stage) expectWrites(after string) {
 	r := &history.Recovery{After: after, Loading: int64(s.incident.loading())}
 	reminders, _ := s.incident.reminders()
 	for _, job := range append(jobs(s.incident.Jobs), reminders...) {
-		if s.activeLocked() && strings.HasPrefix(job.Key, residentPrefix) {
+		if s.activeLocked() && s.incident.Kind != SickProcess && strings.HasPrefix(job.Key, residentPrefix) {
 			continue // on a broken member, its requests would fail too
 		}
 		r.Identities, s.waiting[job.String()] = append(r.Identities, job.String()), true

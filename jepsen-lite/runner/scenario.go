@@ -311,6 +311,7 @@ func Scenarios() []Scenario {
 		incidentScenario(incident.OutOfMemory, "members are killed before they have loaded their share, until they get more memory"),
 		incidentScenario(incident.RollingKill, "members are updated one at a time with SIGKILL"),
 		incidentScenario(incident.BrokenMember, "all activations fail on one member"),
+		incidentScenario(incident.SickProcess, "one member loses its database, and only its health check moves its activations"),
 		incidentScenario(incident.DatabaseOutage, "all activations fail on all members, until their database is back"),
 		incidentScenario(incident.ColdStart, "all members start together, and load from a slow database"),
 		{Name: "restores", About: "crashes, followed by a restore of an exported snapshot into a new cluster", Servers: 3, Faults: crashes, Restore: true, Timers: true},

@@ -21,6 +21,25 @@ func TestIncidents(t *testing.T) {
 	}
 }
 
+// The identities of a sick process are served in time, although none of them crashes.
+func TestIncidents_SickProcess(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	for n, symptom := range []incident.Symptom{incident.LoadsFail, incident.LoadsHang, incident.LoadsSucceed} {
+		t.Run(string(symptom), func(t *testing.T) {
+			p := PlanOf(IncidentSeed(uint64(n)))
+			p.Incident = incident.Draw(p.random("sick"), incident.SickProcess, 20*time.Second, ttl, p.Members)
+			p.Incident.Symptom, p.Incident.Reminders = symptom, true
+			p.Faults = []Fault{{Kind: Incident, At: 2 * time.Second, For: p.Incident.Length}}
+			p.Length = endOf(p.Faults)
+			for _, violation := range Run(t, p).Found {
+				t.Error(violation)
+			}
+		})
+	}
+}
+
 // Incidents take turns, are never shortened, and leave the seeds that mutants search unchanged.
 func TestPlanOf_Incidents(t *testing.T) {
 	kinds, n := incident.Kinds(), uint64(0)

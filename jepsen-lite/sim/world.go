@@ -275,6 +275,9 @@ func (w *world) join(name string) *member {
 		cancel()
 		if err == nil {
 			m.Member = x
+			if w.stage != nil {
+				incident.StartHealthCheck(context.Background(), x, w.stage)
+			}
 			return m
 		}
 		time.Sleep(time.Second)

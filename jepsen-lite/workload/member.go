@@ -116,6 +116,9 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 		stop := serveChats(chats, client, m)
 		defer stop()
 	}
+	if c.Jobs != "" {
+		incident.StartHealthCheck(ctx, m, incident.NewRemote(c.Jobs))
+	}
 	joined()
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"sync/atomic"
 
+	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/internal/healthcheck"
 )
 
 // health holds what decides whether the process should get requests.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/internal/healthcheck"
 	"github.com/berth/berth/lookupclient/peertls"
 )
 

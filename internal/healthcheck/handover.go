@@ -164,9 +164,12 @@ func (h *handover) verify(ctx context.Context, c *canary) bool {
 		h.onCanaryFailed(ctx, c, err)
 		return false
 	}
-	if c.failed {
+	switch {
+	case c.failed:
 		c.verified = h.awaitFailures(ctx, lagChecks)
-	} else {
+	case h.replaced.Load(): // the canary of another kind has waited
+		c.verified = true
+	default:
 		c.verified = h.awaitFailures(ctx, 1)
 	}
 	return c.verified

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/internal/healthcheck"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 )
