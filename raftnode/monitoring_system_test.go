@@ -8,7 +8,8 @@ import (
 )
 
 func TestSystemAlertRules(t *testing.T) {
-	if out, err := exec.Command("promtool", "test", "rules", "../deploy/monitoring/alerts_test.yml").CombinedOutput(); err != nil {
+	promtool := exec.Command("promtool", "test", "rules", "../deploy/monitoring/alerts_test.yml", "../deploy/monitoring/service-alerts_test.yml")
+	if out, err := promtool.CombinedOutput(); err != nil {
 		t.Fatalf("promtool, from the Debian package prometheus: %v\n%s", err, out)
 	}
 }

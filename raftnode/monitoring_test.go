@@ -132,7 +132,7 @@ func TestMonitoring_AlertsHaveSections(t *testing.T) {
 		}
 		return list
 	}
-	rules := repositoryFile(t, "deploy/monitoring/alerts.yml")
+	rules := repositoryFile(t, "deploy/monitoring/alerts.yml") + repositoryFile(t, "deploy/monitoring/service-alerts.yml")
 	alerts, links := names(`- alert: (\w+)`, rules), names(`runbook_url: \S+/alerts\.md#(\w+)`, rules)
 	sections := names(`(?m)^## (Berth\w+)$`, repositoryFile(t, "docs/alerts.md"))
 	if len(alerts) == 0 || !slices.Equal(alerts, links) || !slices.Equal(alerts, sections) {

@@ -3,12 +3,14 @@ package service
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"regexp"
 	"sync/atomic"
 	"testing"
@@ -17,8 +19,10 @@ import (
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/lookupclient/prommetrics"
+	"github.com/berth/berth/placement"
 )
 
 // awaitBody repeats a request until the body of the response matches a pattern.
@@ -63,11 +67,32 @@ func TestHealthCheck_SickProcessForwards(t *testing.T) {
 	}
 	awaitBody(t, admin+"/metrics", `berth_member_health_checks_total\{member=.*outcome="error"`)
 
+	// One attempt that finds no owner creates the metric of retries.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	_ = sick.Router().Client.Reach(ctx, placement.Identity{Kind: "cart", Key: "0"}, func(context.Context, lookupclient.Placement) error {
+		cancel()
+		return lookupclient.ErrGone
+	})
 	if err := stopOther(); err != nil {
 		t.Fatal(err)
 	}
 	must(http.Get(url + "/carts/new")).Body.Close()
 	awaitBody(t, admin+"/metrics", `berth_client_router_errors_total\{.*status="503"\} 1\n`)
+	wantMonitoredMetrics(t, admin+"/metrics")
+}
+
+// wantMonitoredMetrics checks that a process exports the metrics of the shipped alerts and dashboard.
+func wantMonitoredMetrics(t *testing.T, url string) {
+	rules := must(os.ReadFile("../../deploy/monitoring/service-alerts.yml"))
+	dashboard := must(os.ReadFile("../../deploy/monitoring/service-dashboard.json"))
+	names := regexp.MustCompile(`berth_\w+`).FindAllString(string(rules)+string(dashboard), -1)
+	if len(names) == 0 || !json.Valid(dashboard) {
+		t.Error("no metric is named, or the dashboard is not JSON")
+	}
+	for _, name := range names {
+		awaitBody(t, url, `\n`+name+`\{`)
+	}
 }
 
 func TestHealthCheck_FailsAtAWrongAddress(t *testing.T) {

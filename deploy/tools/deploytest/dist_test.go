@@ -86,6 +86,8 @@ func TestDist_Contents(t *testing.T) {
 	for _, tt := range []struct{ inArchive, inPackage, want string }{
 		{"monitoring/alerts.yml", "share/berth/alerts.yml", "BerthNoLeader"},
 		{"monitoring/dashboard.json", "share/berth/dashboard.json", "panels"},
+		{"monitoring/service-alerts.yml", "share/berth/service-alerts.yml", "BerthHandlersFailing"},
+		{"monitoring/service-dashboard.json", "share/berth/service-dashboard.json", "panels"},
 		{"completions/berth.bash", "share/bash-completion/completions/berth", "__start_berth"},
 		{"completions/berth.fish", "share/fish/vendor_completions.d/berth.fish", "complete -c berth"},
 		{"completions/berth.zsh", "share/zsh/vendor-completions/_berth", "#compdef berth"},

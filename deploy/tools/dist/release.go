@@ -42,7 +42,8 @@ func newRelease(source, scratch string, binaries []*binary) (_ *release, err err
 	if r.manPages, err = manPages(native, nil, summary); err != nil {
 		return nil, err
 	}
-	r.monitoring, err = readFiles(source, "", "deploy/monitoring/alerts.yml", "deploy/monitoring/dashboard.json")
+	r.monitoring, err = readFiles(source, "", "deploy/monitoring/alerts.yml", "deploy/monitoring/dashboard.json",
+		"deploy/monitoring/service-alerts.yml", "deploy/monitoring/service-dashboard.json")
 	return r, err
 }
 
