@@ -41,6 +41,19 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// The health check has its own connection, so that it does not queue behind requests.
+	checks, err := sql.Open("pgx", url)
+	if err != nil {
+		return err
+	}
+	defer checks.Close()
+	checks.SetMaxOpenConns(1)
+	checks.SetConnMaxLifetime(5 * time.Second)
+	s.HealthCheck = func(ctx context.Context) error {
+		_, err := checks.ExecContext(ctx, "UPDATE berth_state SET epoch = epoch WHERE false")
+		return err
+	}
 	return s.Run(ctx) // it takes the servers and the TLS files from BERTH_ variables
 }
 
@@ -60,7 +73,7 @@ func newService(ctx context.Context, db *sql.DB, secret string) (*service.Servic
 	s.Member.RunDir = os.Getenv("RUN_DIR")
 
 	b := &bank{service: s, wallets: wallets}
-	s.Host("wallet", wallets.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, Alarm: b.deliver}))
+	s.Host("wallet", wallets.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, HandlerTimeout: 30 * time.Second, Alarm: b.deliver}))
 	s.Handle("GET /wallets/{key}/balance", "wallet", b.serveBalance)
 	s.Handle("POST /wallets/{key}/payments", "wallet", withTransfer(b.pay))
 	s.HandlePeer("POST /credit/{key...}", "wallet", withTransfer(b.credit))
