@@ -20,6 +20,7 @@ type lookupCache struct {
 	// They serve only as last known owners.
 	unwatched *cache.Cache
 	watcher   *cacheWatcher
+	stale     *staleLookups
 	// Lookup and Reach do not share their calls, because they fail in different ways.
 	lookups, resolves cache.FlightGroup[Placement]
 
@@ -40,6 +41,7 @@ func newLookupCache(c *Client, limit int, onDrop func(Placement, Invalidation)) 
 	r.unwatched = cache.New(min(limit, unwatchedMax))
 	r.unwatched.Reset(0)
 	r.watcher = &cacheWatcher{client: c, cache: r.entries, unwatched: r.unwatched, start: time.Now(), bootStart: BootClock()}
+	r.stale = newStaleLookups(c, r.watcher.failing.Load)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }

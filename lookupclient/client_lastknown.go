@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
@@ -110,7 +109,7 @@ func (r *lookupCache) lastKnown(ctx context.Context, id placement.Identity) (p P
 	p, cached := r.get(id)
 	recent := r.watcher.syncedWithin(lastKnownAgeMax)
 	if !cached || !recent {
-		p, err = r.lookUpStale(ctx, id)
+		p, err = r.stale.lookUp(ctx, id)
 	}
 	if recent && errors.Is(err, ErrUnavailable) {
 		if e, ok := r.unwatched.Get(id); ok {
@@ -119,22 +118,6 @@ func (r *lookupCache) lastKnown(ctx context.Context, id placement.Identity) (p P
 	}
 	p.LastKnown = true
 	return p, err
-}
-
-// lookUpStale reads the state of any server. It does not cache the result.
-func (r *lookupCache) lookUpStale(ctx context.Context, id placement.Identity) (Placement, error) {
-	ctx, cancel := context.WithTimeout(withoutMetadata(ctx), lastKnownAfter)
-	defer cancel()
-	// Unlike Lookup, BatchLookup does not wait for a placement to settle.
-	req := &apiv1.BatchLookupRequest{Identities: identities([]placement.Identity{id}), Level: apiv1.Level_STALE}
-	resp, err := r.client.api.BatchLookup(ctx, req)
-	if err != nil {
-		return Placement{}, err
-	}
-	if len(resp.Results) != 1 || resp.Results[0].Error != nil {
-		return Placement{}, ErrNotPlaced
-	}
-	return placementOf(resp.Results[0].Placement, resp.Read), nil
 }
 
 // prepareRetry makes the next resolution query the cluster, after the owner of p was not reached.

@@ -96,13 +96,19 @@ func (q *Queue[In, Out]) startNextLocked() {
 	for len(q.waiting) > 0 && len(group) < q.SizeMax {
 		r := q.waiting[0]
 		q.waiting[0], q.waiting = nil, q.waiting[1:]
-		if r.ctx.Err() == nil {
+		if isLive(r.ctx) {
 			group = append(group, r)
 		}
 	}
 	if len(group) > 0 {
 		go q.serve(group, q.holdLocked())
 	}
+}
+
+// isLive also reads the clock, because the timer of a context fires late in a busy process.
+func isLive(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() == nil && (!ok || time.Now().Before(deadline))
 }
 
 func (q *Queue[In, Out]) serve(group []*request[In, Out], release func()) {

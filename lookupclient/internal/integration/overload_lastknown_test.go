@@ -1,0 +1,74 @@
+package integration_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// The lookups of last known owners depend on the time, and not on the number of waiting requests.
+func TestOverload_WaitingSharesLookups(t *testing.T) {
+	const requests, callsMax = 300, 60
+	for name, c := range map[string]struct {
+		prepare    func(t *testing.T, w *world)
+		latency    time.Duration // of a call
+		wantServed int64
+	}{
+		"slow activations": {func(_ *testing.T, w *world) {
+			w.memberWith("a", lookupclient.Kind{MaxActivating: requests, Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
+				ctxtime.Sleep(ctx, time.Second)
+				return nil
+			}})
+		}, 0, requests},
+		"no majority": {func(t *testing.T, w *world) {
+			w.member("a", nil)
+			must(w.client("placer").PlaceAll(t.Context(), carts(requests)))(t)
+			time.Sleep(time.Second) // the followers apply the placements
+			w.failServers("killed", 1)
+			time.Sleep(5 * time.Second) // the survivor's read lease expires
+		}, 10 * time.Millisecond, requests},
+		"no server": {func(_ *testing.T, w *world) { w.failServers("killed", 0) }, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbleWith(t, 3, withLongLease, func(t *testing.T, w *world) {
+				var calls, served atomic.Int64
+				client := w.syncedClient("client", func(config *lookupclient.Config) {
+					config.Hooks.Call = func(call lookupclient.Call) {
+						if call.Method == apiv1.Placements_BatchLookup_FullMethodName {
+							calls.Add(1)
+							time.Sleep(c.latency)
+						}
+					}
+				})
+				c.prepare(t, w)
+
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+				defer cancel()
+				var callers sync.WaitGroup
+				// An invalid key must not fail the lookups that it would share a call with.
+				for _, id := range append(carts(requests), placement.Identity{Kind: "cart", Key: "\xff"}) {
+					time.Sleep(time.Millisecond)
+					callers.Go(func() {
+						_ = client.Reach(ctx, id, func(_ context.Context, p lookupclient.Placement) error {
+							if p.Identity == id {
+								served.Add(1)
+							}
+							return nil
+						})
+					})
+				}
+				callers.Wait()
+				if served.Load() != c.wantServed || calls.Load() > callsMax {
+					t.Errorf("got %d requests served and %d calls, want %d and at most %d", served.Load(), calls.Load(), c.wantServed, callsMax)
+				}
+			})
+		})
+	}
+}
