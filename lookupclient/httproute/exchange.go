@@ -100,6 +100,7 @@ func (x *exchange) beginStream() {
 	if x.streamDone != nil || x.detached {
 		return
 	}
+	route.ReleaseAdmission(x.in.Context())
 	x.streamDone = make(chan struct{})
 	go func(done <-chan struct{}) {
 		if route.AwaitStreamEnd(x.activation, done, nil) {

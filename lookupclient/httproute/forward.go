@@ -128,6 +128,7 @@ func (f *forwarding) inspect(resp *http.Response) error {
 // beginStream makes the request end with the router, and not with the server's ReadTimeout.
 func (f *forwarding) beginStream() {
 	f.isStream = true
+	route.ReleaseAdmission(f.in.Context())
 	f.streams.add(f)
 	if f.ofServer != nil {
 		f.ofServer.add(f)

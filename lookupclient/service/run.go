@@ -136,11 +136,11 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 		p.serve(at, handler)
 	}
 	if s.PeerListen == "" {
-		serve(p.public, s.application(trust))
+		serve(p.public, s.limitInFlight(s.application(trust)))
 		return
 	}
 	handlers := s.newSplitHandlers(trust)
-	serve(p.public, handlers.public(s.OnArrival))
+	serve(p.public, s.limitInFlight(handlers.public(s.OnArrival)))
 	serve(p.peer, http.HandlerFunc(handlers.servePeer))
 }
 

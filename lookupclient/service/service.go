@@ -43,6 +43,10 @@ type Service struct {
 	// ShutdownDelay is how long a stopping process keeps forwarding requests after it has released its
 	// identities, so that load balancers can notice that /readyz fails. Default: 0; maximum: 1h.
 	ShutdownDelay time.Duration
+	// MaxInFlight limits the users' requests that have arrived at Listen and have not finished. Past
+	// it, a request gets status 503 with Retry-After, before any middleware. These do not count: streams,
+	// requests from other processes, and the paths /livez, /readyz and /healthz. Default: no limit.
+	MaxInFlight int
 	// Metrics records the metrics of the client and the member, and serves them at AdminListen,
 	// which it needs. Package prommetrics implements it.
 	Metrics Metrics

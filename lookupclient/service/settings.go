@@ -50,6 +50,9 @@ func (s *Service) validate() error {
 	if s.ShutdownDelay < 0 || s.ShutdownDelay > shutdownDelayMax {
 		invalid("invalid ShutdownDelay %v: must be between 0 and %v", s.ShutdownDelay, shutdownDelayMax)
 	}
+	if s.MaxInFlight < 0 {
+		invalid("invalid MaxInFlight %d: must not be negative", s.MaxInFlight)
+	}
 	if s.Metrics != nil && s.AdminListen == "" {
 		invalid("Metrics needs AdminListen")
 	}

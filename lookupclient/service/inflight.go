@@ -1,0 +1,51 @@
+package service
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	routing "github.com/berth/berth/lookupclient/internal/route"
+)
+
+// probePaths are where an application may serve its own health checks at Listen. If an overload failed
+// those, the load balancer would remove the process, and overload the others.
+var probePaths = []string{"/livez", "/readyz", "/healthz"}
+
+// limitInFlight applies MaxInFlight to the handler of Listen.
+func (s *Service) limitInFlight(next http.Handler) http.Handler {
+	if s.MaxInFlight == 0 {
+		return next
+	}
+	admission := routing.NewAdmission(s.MaxInFlight)
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		isFromPeer := s.PeerListen == "" && len(req.Header[headerRoute]) > 0
+		if isFromPeer || opensStream(req) || slices.Contains(probePaths, req.URL.Path) {
+			next.ServeHTTP(w, req)
+			return
+		}
+		ctx, ok := admission.Admit(req.Context())
+		if !ok {
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "the service is overloaded; the request was not handled", http.StatusServiceUnavailable)
+			return
+		}
+		defer routing.ReleaseAdmission(ctx)
+		admitted := req.WithContext(ctx)
+		defer func() {
+			if admitted.MultipartForm != nil {
+				_ = admitted.MultipartForm.RemoveAll() // net/http does so only for its own request
+			}
+		}()
+		next.ServeHTTP(w, admitted)
+	})
+}
+
+// opensStream reports whether a request announces a stream. The routers free the place of any other
+// request that turns out to be one.
+func opensStream(req *http.Request) bool {
+	protocol := req.Header.Get("Upgrade")
+	upgrades := protocol != "" && protocol != "h2c" // some clients offer HTTP/2 with every request
+	wantsEvents := strings.Contains(req.Header.Get("Accept"), "text/event-stream")
+	return req.Method == http.MethodGet && (upgrades || wantsEvents)
+}
