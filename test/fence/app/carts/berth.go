@@ -1,0 +1,46 @@
+package main
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/service"
+	"github.com/berth/berth/lookupclient/sqlstate"
+)
+
+func serveUpdate(p process) error {
+	carts, err := sqlstate.Open[cart](context.Background(), p.db)
+	if err != nil {
+		return err
+	}
+	return newService(p, carts, carts.Update).Run(context.Background())
+}
+
+func serveBatch(p process) error {
+	carts, err := sqlstate.Open[cart](context.Background(), p.db)
+	if err != nil {
+		return err
+	}
+	return newService(p, carts, carts.Batch).Run(context.Background())
+}
+
+// writeFunc is the method Update or Batch.
+type writeFunc func(context.Context, *lookupclient.Activation, func(*cart) error) (cart, error)
+
+func newService(p process, carts *lookupclient.State[cart], write writeFunc) *service.Service {
+	s := &service.Service{Listen: p.address, ShutdownDelay: time.Second}
+	s.Client.Servers = p.servers
+	s.Member.RunDir = *runDir
+	s.Host(*kind, carts.Kind(lookupclient.Kind{}))
+	s.Handle("POST /{key}", *kind, func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
+		c, err := write(r.Context(), a, func(c *cart) error { c.change(r); return nil })
+		respond(w, c, err)
+	})
+	s.Handle("GET /{key}", *kind, func(w http.ResponseWriter, _ *http.Request, a *lookupclient.Activation) {
+		c, err := carts.Get(a)
+		respond(w, c, err)
+	})
+	return s
+}

@@ -1,0 +1,140 @@
+package app
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+var roundLength = flag.Duration("for", time.Second, "how long each service gets requests in one round")
+
+// load is one row of the results.
+type load struct {
+	name                          string
+	keys                          int // zero means a new key for each request
+	callers, percentWrites, items int
+}
+
+var loads = []load{
+	{"one-key", 1, 64, 100, 5},
+	{"500-items", 1, 64, 100, 500},
+	{"mostly-reads", 1, 64, 10, 5},
+	{"only-reads", 1, 64, 0, 5},
+	{"one-caller", 1, 1, 100, 5},
+	warmKeys,
+	newKeys,
+}
+
+// These two also scale the open loop.
+var (
+	warmKeys = load{"1000-keys", 1000, 256, 100, 5}
+	newKeys  = load{"new-keys", 0, 256, 100, 5}
+)
+
+// ratios are the columns of the results.
+var ratios = [][2]variant{
+	{berthUpdate, rowLock},
+	{berthUpdate, baseline},
+	{berthBatch, rowLock},
+	{berthBatch, oneStatement},
+	{production, rowLock},
+	{production, baseline},
+}
+
+// BenchmarkApp reports the median rate of each service in closed loops, and berth's rates as multiples
+// of the others. In each iteration, the services take turns.
+func BenchmarkApp(b *testing.B) {
+	b.Run("2ms-syncs", func(b *testing.B) { compareAll(b, newSite(b, slowSyncs)) })
+	b.Run("fast-syncs", func(b *testing.B) { compareAll(b, newSite(b, fastSyncs)) })
+}
+
+func compareAll(b *testing.B, s *site) {
+	var services []*deployment
+	for _, v := range []variant{rowLock, oneStatement, baseline, berthUpdate, berthBatch, production} {
+		services = append(services, s.deploy(b, v))
+	}
+	for _, l := range loads {
+		b.Run(l.name, func(b *testing.B) { compare(b, services, l) })
+	}
+}
+
+func compare(b *testing.B, services []*deployment, l load) {
+	var all []*measurement
+	for _, d := range services {
+		all = append(all, newMeasurement(b, d, l))
+	}
+	for b.Loop() {
+		for _, m := range all {
+			m.rates = append(m.rates, m.rate(b, *roundLength))
+		}
+	}
+	medians := map[variant]float64{}
+	for _, m := range all {
+		if got, want := m.service.storedWrites(m.prefix), m.writes.Load(); got != want {
+			b.Errorf("%s: got %d stored writes, want the %d that it has acknowledged", m.service.name, got, want)
+		}
+		slices.Sort(m.rates)
+		medians[m.service.variant] = m.rates[len(m.rates)/2]
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(medians[rowLock], rowLock.name+"/s")
+	for _, pair := range ratios {
+		b.ReportMetric(medians[pair[0]]/medians[pair[1]], pair[0].name+"/"+pair[1].name)
+	}
+}
+
+// measurement is one load on one service.
+type measurement struct {
+	service *deployment
+	load    load
+	prefix  string // of its keys
+
+	writes atomic.Int64 // that the service has acknowledged
+	rates  []float64
+}
+
+// newMeasurement returns a measurement whose keys are active, and whose connections are open.
+func newMeasurement(b *testing.B, d *deployment, l load) *measurement {
+	m := &measurement{service: d, load: l, prefix: fmt.Sprint(rand.Int(), "-")}
+	forEachKey(l.keys, func(key int) { m.request(b, "POST", key) })
+	m.rate(b, *roundLength/2)
+	return m
+}
+
+// request sends a request to a random process.
+func (m *measurement) request(b *testing.B, method string, key int) {
+	if err := send(method, m.service.anyAddress(), fmt.Sprint(m.prefix, key), m.load.items); err != nil {
+		b.Errorf("%s: %v", m.service.name, err)
+	} else if method == "POST" {
+		m.writes.Add(1)
+	}
+}
+
+// rate runs closed loops, and returns the requests per second.
+func (m *measurement) rate(b *testing.B, length time.Duration) float64 {
+	var callers sync.WaitGroup
+	var requests atomic.Int64
+	begin := time.Now()
+	for range m.load.callers {
+		callers.Go(func() {
+			for time.Since(begin) < length && !b.Failed() {
+				method, key := "GET", rand.Int()
+				if rand.N(100) < m.load.percentWrites {
+					method = "POST"
+				}
+				if m.load.keys > 0 {
+					key %= m.load.keys
+				}
+				m.request(b, method, key)
+				requests.Add(1)
+			}
+		})
+	}
+	callers.Wait()
+	return float64(requests.Load()) / time.Since(begin).Seconds()
+}
