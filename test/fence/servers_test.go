@@ -85,19 +85,22 @@ func withServers(run func() int) (code int, err error) {
 	}
 	defer redis()
 	databasePaths["postgres"] = filepath.Join(dir, "postgres")
-	postgres, err := startPostgres(databasePaths["postgres"])
+	postgres, err := newPostgres(databasePaths["postgres"])
 	if err != nil {
 		return 1, err
 	}
 	servers["postgres"] = postgres
 	defer postgres.stop()
 	databasePaths["mysql"] = filepath.Join(dir, "mariadb", "socket")
-	mariadb, err := startMariaDB(databasePaths["mysql"])
+	mariadb, err := newMariaDB(databasePaths["mysql"])
 	if err != nil {
 		return 1, err
 	}
 	servers["mysql"] = mariadb
 	defer mariadb.stop()
+	if err := errors.Join(postgres.start(), mariadb.start()); err != nil {
+		return 1, err
+	}
 	for _, name := range []string{"redis", "postgres", "mysql"} {
 		if err := awaitDatabase(name); err != nil {
 			return 1, err
@@ -123,9 +126,9 @@ func start(c *exec.Cmd, stopSignal syscall.Signal) (stop func(), err error) {
 	}, nil
 }
 
-// startPostgres creates a database in dir and starts it as a non-root user, listening only on a
+// newPostgres creates a database in dir. Its server runs as a non-root user, and listens only on a
 // Unix socket. Its synchronous standby is down, but only a session with synchronous_commit=on waits for it.
-func startPostgres(dir string) (*server, error) {
+func newPostgres(dir string) (*server, error) {
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	initdb, err := exec.LookPath("initdb")
 	if err != nil && len(found) == 0 {
@@ -162,12 +165,12 @@ func startPostgres(dir string) (*server, error) {
 		c.SysProcAttr, c.Dir = as, dir
 		return c
 	}}
-	return s, s.start()
+	return s, nil
 }
 
-// startMariaDB starts a server without accounts in the directory of its socket. Its default
+// newMariaDB returns a server without accounts in the directory of its socket. Its default
 // collation ignores case, accents and trailing spaces, and its character set lacks most of Unicode.
-func startMariaDB(socket string) (*server, error) {
+func newMariaDB(socket string) (*server, error) {
 	dir := filepath.Dir(socket)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
@@ -180,7 +183,7 @@ func startMariaDB(socket string) (*server, error) {
 		return exec.Command(program, "--no-defaults", "--datadir="+dir, "--socket="+socket, "--skip-networking", "--skip-grant-tables",
 			"--user=root", "--character-set-server=latin1", "--innodb-log-file-size=16M", "--innodb-flush-log-at-trx-commit=0", "--max-connections=500")
 	}}
-	return s, s.start()
+	return s, nil
 }
 
 // ping returns nil if a database responds.
