@@ -64,8 +64,17 @@ func (h *splitHandlers) public(onArrival func(http.Handler) http.Handler) http.H
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		delete(req.Header, headerRoute) // no peer uses this port, so it can only be forged
-		next.ServeHTTP(w, routing.WithArrival(req))
+		req = routing.WithArrival(req)
+		defer removeUploads(req)
+		next.ServeHTTP(w, req)
 	})
+}
+
+// removeUploads deletes the temporary files of a request's copy. net/http does so only for the original.
+func removeUploads(req *http.Request) {
+	if req.MultipartForm != nil {
+		_ = req.MultipartForm.RemoveAll() // the handler may have moved them
+	}
 }
 
 // servePublic serves a request at Listen.
@@ -98,6 +107,7 @@ func (h *splitHandlers) servePeer(w http.ResponseWriter, req *http.Request) {
 	if h.userRemoteAddr && to.Client != "" && to.Client != routing.ClientUnknown {
 		req = req.WithContext(req.Context()) // a copy: the server owns the original
 		req.RemoteAddr = to.Client
+		defer removeUploads(req)
 	}
 	// A forwarded request still has its user's credentials, and the handler may need what the
 	// middleware makes of them.
