@@ -23,19 +23,19 @@ func checkType[T any]() error {
 	if k := t.Kind(); k == reflect.Pointer || k == reflect.Slice || k == reflect.Map {
 		t = t.Elem()
 	}
-	if isOpaque(t) && !hasMarshaler(t) {
-		return opaqueError(t)
+	if hasNoExportedField(t) && !hasMarshaler(t) {
+		return noExportedFieldError(t)
 	}
 	return nil
 }
 
-// isOpaque reports whether t is a struct whose fields are all unexported.
-func isOpaque(t reflect.Type) bool {
+// hasNoExportedField reports whether t is a struct whose fields are all unexported.
+func hasNoExportedField(t reflect.Type) bool {
 	hasFields := t.Kind() == reflect.Struct && t.NumField() > 0
 	return hasFields && !slices.ContainsFunc(reflect.VisibleFields(t), reflect.StructField.IsExported)
 }
 
-func opaqueError(t reflect.Type) error {
+func noExportedFieldError(t reflect.Type) error {
 	return fmt.Errorf("%w: type %v has no exported field, so JSON would store nothing", ErrValue, t)
 }
 
@@ -104,8 +104,8 @@ func checkNested(v reflect.Value) error {
 			}
 		}
 	case reflect.Struct:
-		if isOpaque(v.Type()) && !v.IsZero() && !holdsNoData(v.Type()) {
-			return fmt.Errorf(`%w; export its fields, or tag the field that holds it with json:"-"`, opaqueError(v.Type()))
+		if hasNoExportedField(v.Type()) && !v.IsZero() && !holdsNoData(v.Type()) {
+			return fmt.Errorf(`%w; export its fields, or tag the field that holds it with json:"-"`, noExportedFieldError(v.Type()))
 		}
 		return checkFields(v)
 	}

@@ -118,7 +118,8 @@ func open[T any](ctx context.Context, db *database, options Options) (*lookupcli
 		s.rows = newGroupedRows(single)
 	}
 	state := &lookupclient.State[T]{Claim: s.claim, Write: s.write}
-	roundtrip.Attach(state, &roundtrip.Storage[T]{Claim: state.Claim, Write: state.Write, Preview: s.preview})
+	s.storage = &roundtrip.Storage[T]{Claim: state.Claim, Write: state.Write, Preview: s.preview}
+	roundtrip.Attach(state, s.storage)
 	return state, nil
 }
 
@@ -127,11 +128,14 @@ type store[T any] struct {
 	table  *table
 	schema int
 	warned sync.Map // has the kinds whose dropped fields were logged
+
+	storage *roundtrip.Storage[T]
 }
 
 // claim raises the row's epoch, after which no earlier owner can change the value, and then reads it.
 // With RETURNING, the row would stay locked while a large value is sent.
 func (s *store[T]) claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (v T, err error) {
+	s.storage.Announce(ctx)
 	if err := checkOwner(id, epoch); err != nil {
 		return v, err
 	}

@@ -1,6 +1,10 @@
 package roundtrip
 
-import "reflect"
+import (
+	"context"
+	"reflect"
+	"sync/atomic"
+)
 
 // Storage describes what package sqlstate has put into a State, which the application may replace.
 type Storage[T any] struct {
@@ -13,6 +17,22 @@ type Storage[T any] struct {
 
 // Attach gives a *lookupclient.State[T] its *Storage[T]. Package lookupclient sets it.
 var Attach func(state, storage any)
+
+type storageKey[T any] struct{}
+
+// Discover returns the context for a call of Claim. Afterwards, found returns the storage that has
+// loaded the value, or nil. That works in a State that the application has built from another's functions.
+func Discover[T any](ctx context.Context) (_ context.Context, found func() *Storage[T]) {
+	var storage atomic.Pointer[Storage[T]]
+	return context.WithValue(ctx, storageKey[T]{}, &storage), storage.Load
+}
+
+// Announce reports s to the call of [Discover] that ctx comes from, if any.
+func (s *Storage[T]) Announce(ctx context.Context) {
+	if found, ok := ctx.Value(storageKey[T]{}).(*atomic.Pointer[Storage[T]]); ok {
+		found.Store(s)
+	}
+}
 
 // HasClaim reports whether f is the storage's own function, and no wrapper. s may be nil.
 func (s *Storage[T]) HasClaim(f any) bool { return s != nil && haveSameCode(s.Claim, f) }
