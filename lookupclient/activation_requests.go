@@ -118,7 +118,7 @@ func (a *Activation) turnAhead(r *request) uint64 {
 	if r.turn == nil || r.next == nil {
 		return 0
 	}
-	return a.gate.calls.first.turnID.Load()
+	return a.gate.acting().turnID.Load()
 }
 
 // isCleanup reports whether r comes from a subscriber that is still running after its stream has
@@ -154,7 +154,7 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 	case !takesTurn:
 	case a.gate.calls.first == nil:
 		r.turnBegan = time.Now()
-	case a.gate.calls.first == outer:
+	case a.gate.calls.first == outer || a.gate.acting() == outer:
 		return nil, fmt.Errorf("%w: %v: a handler of a serial kind called its own identity", ErrDeadlock, a.Identity)
 	case int(a.gate.count) > a.kind.MaxQueued && !cleanup:
 		return nil, fmt.Errorf("%w: %v: %d requests are waiting", ErrBusy, a.Identity, a.kind.MaxQueued)
@@ -340,7 +340,7 @@ func (r *request) Value(key any) any {
 		return routing.Turns(r.Parent)
 	case key == routing.TurnsKey{}:
 		r.turnID.CompareAndSwap(0, rand.Uint64()|1)
-		return append(slices.Clip(routing.Turns(r.Parent)), r.turnID.Load())
+		return append(slices.Clip(r.waitingTurns()), r.turnID.Load())
 	}
 	return r.Context.Value(key)
 }
@@ -349,6 +349,7 @@ func (r *request) Value(key any) any {
 func (r *request) wake() {
 	if r.turn != nil {
 		r.turnBegan = time.Now()
+		r.isReady = false
 		close(r.turn)
 		r.turn = nil
 	}
@@ -376,6 +377,13 @@ func (l *requestList) remove(r *request) {
 		l.first = r.next
 	}
 	r.prev, r.next = nil, nil
+}
+
+// moveBehind makes r follow ahead, which is another request of the list.
+func (l *requestList) moveBehind(r, ahead *request) {
+	l.remove(r)
+	r.prev, r.next = ahead, ahead.next
+	r.prev.next, r.next.prev = r, r
 }
 
 // all yields the requests, oldest first.

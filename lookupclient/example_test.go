@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/fence"
+	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 )
@@ -154,6 +156,67 @@ func ExampleMember_Do() {
 	// Output:
 	// serving cart/42
 	// not handled: the caller must look up the owner again
+}
+
+// Five buyers compete for three seats. Those that wait for the show at the same time share a write.
+func ExampleState_Batch() {
+	type Show struct{ Seats, Sold int }
+	errSoldOut := errors.New("sold out")
+	store := fence.NewStore[Show](1000) // in production, sqlstate.Open returns the State
+	shows := &lookupclient.State[Show]{
+		Claim: func(_ context.Context, id placement.Identity, epoch placement.Epoch) (Show, error) {
+			show, err := store.Claim(id.Key, epoch)
+			show.Seats = 3
+			return show, err
+		},
+		Write: func(_ context.Context, id placement.Identity, epoch placement.Epoch, show Show) error {
+			return store.Write(id.Key, epoch, show)
+		},
+	}
+	buy := func(ctx context.Context, a *lookupclient.Activation) error {
+		show, err := shows.Batch(ctx, a, func(s *Show) error {
+			if s.Sold >= s.Seats { // decide here, not before the call
+				return errSoldOut
+			}
+			s.Sold++
+			return nil
+		})
+		if err != nil {
+			fmt.Println(err)
+			return err
+		}
+		fmt.Println("seat", show.Sold) // handlers continue in the order of their changes
+		return nil
+	}
+
+	cluster, err := lookuptest.Open(lookuptest.Config{Servers: 1})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer cluster.Close()
+	member := cluster.Join(lookupclient.MemberConfig{
+		Name: "tickets-1", Kinds: map[string]lookupclient.Kind{"show": shows.Kind(lookupclient.Kind{})},
+	})
+	ctx := context.Background()
+	p, err := cluster.Client().Resolve(ctx, placement.Identity{Kind: "show", Key: "42"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	var buyers sync.WaitGroup
+	for range 5 {
+		buyers.Go(func() {
+			if err := member.Do(ctx, p.Identity, p.Epoch, buy); err != nil && !errors.Is(err, errSoldOut) {
+				log.Fatal(err)
+			}
+		})
+	}
+	buyers.Wait()
+	// Output:
+	// seat 1
+	// seat 2
+	// seat 3
+	// sold out
+	// sold out
 }
 
 // Background work checks the lease right before it writes to a resource, and sends its epoch with

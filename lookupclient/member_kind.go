@@ -99,6 +99,9 @@ type Kind struct {
 	// After it, their contexts are canceled with [ErrStopTimeout] and [Activation.Check] fails. If
 	// they still have not returned when the lease of that moment has expired, the member releases
 	// the identity without them, as a crash. It does not limit Run. Default: 10s.
+	//
+	// Handlers that have waited in [State.Batch] continue one by one, so the timeout starts again when
+	// each returns from Batch, up to four times for one handler.
 	StopTimeout time.Duration
 	// DeactivateTimeout, if not zero, replaces StopTimeout for Deactivate.
 	DeactivateTimeout time.Duration
@@ -156,7 +159,7 @@ type hostedKind struct {
 
 	stoppedOnLoad recentStops // only the member's loop uses it
 	// These warnings are logged once for each kind.
-	warnedOfDroppedData, warnedOfAlarmOnLoad atomic.Bool
+	warnedOfDroppedData, warnedOfSingleWrites, warnedOfAlarmOnLoad atomic.Bool
 
 	metrics *kindMetrics // nil without Config.MeterProvider
 }

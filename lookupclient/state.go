@@ -51,24 +51,33 @@ type State[T any] struct {
 	// each write resets them, and the member logs that once for each kind.
 	KeepWritten bool
 
-	storage *roundtrip.Storage[T] // nil unless package sqlstate has made the State
+	// storage is nil unless package sqlstate has made the State. A load finds the storage without it,
+	// unless a wrapper of Claim drops its context.
+	storage *roundtrip.Storage[T]
 }
 
 // stateCell holds the value of one activation.
 type stateCell[T any] struct {
 	state   *State[T]
-	value   atomic.Pointer[T] // nil after a failed write
+	storage *roundtrip.Storage[T] // nil unless package sqlstate has loaded the value
+	value   atomic.Pointer[T]     // nil after a failed write
 	writing atomic.Bool
-	pending changeQueue[T] // of State.Batch
+	pending changeQueue[T]          // of State.Batch
+	nested  atomic.Pointer[request] // see nestedCall
 }
 
 // anyStateCell is a stateCell of any type.
 type anyStateCell interface {
 	// current returns a pointer to the value. Each write replaces that pointer.
 	current() any
+	// nestedCall returns the call from a serial identity that is inside State.Batch, or nil. There is
+	// at most one, because no request starts before it has returned.
+	nestedCall() *request
 }
 
 func (c *stateCell[T]) current() any { return c.value.Load() }
+
+func (c *stateCell[T]) nestedCall() *request { return c.nested.Load() }
 
 // errStateUnknown is the error of Get and Set after a failed write.
 var errStateUnknown = errors.New("a write has failed, so the state in memory may be out of date")
@@ -102,6 +111,7 @@ func (s *State[T]) load(ctx context.Context, a *Activation) error {
 	if a.cell != nil {
 		return fmt.Errorf("%w: kind %s has more than one State", ErrInvalid, a.Identity.Kind)
 	}
+	ctx, foundStorage := roundtrip.Discover[T](ctx)
 	v, err := s.Claim(withLogger(ctx, a), a.Identity, a.Epoch)
 	if errors.As(err, new(*fence.StaleError)) {
 		return fmt.Errorf("%w; %s", err, staleClaimRemedy)
@@ -110,7 +120,7 @@ func (s *State[T]) load(ctx context.Context, a *Activation) error {
 		return err
 	}
 	a.mayHaveDeadline = !reflect.ValueOf(&v).Elem().IsZero()
-	cell := &stateCell[T]{state: s}
+	cell := &stateCell[T]{state: s, storage: cmp.Or(s.storage, foundStorage())}
 	cell.value.Store(&v)
 	a.cell = cell
 	return nil
@@ -240,7 +250,7 @@ func (c *stateCell[T]) commit(ctx context.Context, a *Activation, v T, intact bo
 	switch {
 	case err == nil:
 		if loaded != nil {
-			v = c.state.valueToKeep(a, *current, v, *loaded)
+			v = c.valueToKeep(a, *current, v, *loaded)
 		}
 		stored = &v
 		return v, nil

@@ -12,16 +12,32 @@ import (
 // Batch is like [State.Update], but shares one write with the other requests that call it. Use it for
 // an identity that gets more changes than the storage can write one by one.
 //
-// Batch lets the waiting requests take their turns, and returns in a turn of its own. So what the
-// handler has read before the call may have changed: decide inside change, and hold no lock. Pass the
-// handler's context. With another context, or in [Kind.Deactivate], Batch acts as Update. Outside a
-// turn, it returns [ErrInvalid]. Call [Activation.WakeBy] inside change: a handler that has already
-// called it writes without waiting. So does the handler of a call from a serial identity.
-//
+// Batch ends the handler's turn, lets the waiting requests take theirs, and returns in a new turn.
 // Changes run in the order of the calls, each at most once, and possibly on another caller's goroutine.
-// Only the later changes of its batch see a change before it is stored. Each caller gets the value
-// after its own change. Write gets the context values of one caller. As with Update, a canceled context
-// does not withdraw a change, and a graceful stop waits for it.
+// Only the later changes of its batch see a change before it is stored. After the write, the handlers
+// continue one by one in the same order, before any other request gets a turn. Each gets the value
+// after its own change.
+//
+// Unlike with Update, other requests change the value during the call, so:
+//   - Decide inside change, and hold no lock. What the handler has read before may have changed.
+//   - Inside change, read only v. [State.Get] lacks the earlier changes of the batch.
+//   - Base no write on the result, which lacks the later changes of the batch. "If the room is now
+//     empty, Delete" would erase them. Set *v to the zero value inside change instead.
+//   - Make further changes with Batch too, if the handlers' order matters. Update keeps the turn, so
+//     it returns before the remaining handlers of the batch continue.
+//   - Keep the work after Batch short. Other requests and a stop wait for that of the whole batch.
+//
+// Pass the handler's context. With a subscriber's context, even inside [Activation.Do], or outside a
+// turn, Batch returns [ErrInvalid]. With any other context, or in [Kind.Deactivate], it acts as Update.
+// Call [Activation.WakeBy] inside change: a handler that has already called it writes without waiting.
+// So does the handler of a call from a serial identity. Both still continue in their order.
+//
+// Write gets the context values of one caller. As with Update, a canceled context does not withdraw
+// a change, and a graceful stop waits for it: see [Kind.StopTimeout].
+//
+// If Write wraps that of package sqlstate, each change may need a write of its own, and the member
+// logs that once. It happens if T has unstored fields, interfaces, or JSON or text methods, such as a
+// uuid.UUID, unless KeepWritten is set. A wrapper of Claim must pass its context on.
 //
 // The errors are those of Update. A change that fails or panics affects no other, and neither does one
 // whose value package sqlstate cannot store. If the write fails, each of its changes gets that error.
@@ -42,23 +58,38 @@ func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) e
 	if r == nil {
 		return s.Update(ctx, a, change)
 	}
+	return cell.runInBatch(ctx, r, change)
+}
 
-	yields := a.mayYield(r)
+// runInBatch queues the change of r, which has the turn, and returns its result in the turn in which
+// r continues. If no other request has run the change by the time r has the turn, r runs the batch.
+func (c *stateCell[T]) runInBatch(ctx context.Context, r *request, change func(v *T) error) (zero T, _ error) {
+	a := r.activation
+	yields := !a.keepsTurn(r)
+	if r.isNested() {
+		yields = false // a waiting request may call the caller of r, which would be a cycle
+		c.nested.Store(r)
+		defer c.nested.CompareAndSwap(r, nil)
+	}
 	r.timeout.pause()
 	defer r.timeout.resume(yields)
 
 	// The change must not run yet. An Update could come before its write, or an alarm after its WakeBy.
 	own := &batchedChange[T]{request: r, apply: change, queuedAt: time.Now(), done: make(chan struct{})}
-	cell.pending.push(own)
-	defer cell.pending.remove(own) // Write may panic in an earlier batch
+	c.pending.push(own)
+	defer c.pending.remove(own) // Write may panic in an earlier batch
 	mayWrite := !yields || a.yieldTurn(r)
 	for mayWrite && !own.isDone() {
-		mayWrite = cell.runBatch(ctx, a)
+		mayWrite = c.runBatch(ctx, r)
 	}
-	if !mayWrite && cell.pending.remove(own) {
+	if !mayWrite && c.pending.remove(own) {
 		return zero, outsideTurnError(a)
 	}
 	<-own.done
+	if !yields { // its change was the last, whereas a request that yields runs its own first
+		a.yieldToReady(r)
+	}
+	a.extendStop(r)
 	if own.panicked != nil {
 		panic(own.panicked)
 	}

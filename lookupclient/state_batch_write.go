@@ -18,6 +18,7 @@ const batchBytesMax = 32 << 20
 type batch[T any] struct {
 	cell       *stateCell[T]
 	activation *Activation
+	runner     *request // has the turn
 
 	// changes wait for the write. The first has succeeded, and all others have seen its result.
 	changes []*batchedChange[T]
@@ -28,19 +29,24 @@ type batch[T any] struct {
 	running *batchedChange[T] // taken from the queue, and not yet finished or in changes
 }
 
-// runBatch finishes some pending changes. It reports false if another write is in progress.
-func (c *stateCell[T]) runBatch(ctx context.Context, a *Activation) bool {
+// runBatch finishes some pending changes in the turn of runner, and gives their requests the next
+// turns. It reports false if another write is in progress.
+func (c *stateCell[T]) runBatch(ctx context.Context, runner *request) bool {
 	if !c.writing.CompareAndSwap(false, true) {
 		return false
 	}
 	defer c.writing.Store(false)
-	b := &batch[T]{cell: c, activation: a}
+	a := runner.activation
+	var requests []*request
+	defer func() { a.markReady(requests) }() // also if Write panics
+	b := &batch[T]{cell: c, activation: a, runner: runner}
 	defer b.abandon()
 	for range a.kind.MaxQueued {
 		change, isLast := c.pending.pop()
 		if change == nil {
 			break
 		}
+		requests = append(requests, change.request)
 		b.running = change
 		mayContinue := b.add(ctx, change, isLast)
 		b.running = nil
@@ -117,6 +123,8 @@ func (b *batch[T]) call(c *batchedChange[T], v *T) {
 	}()
 	timeout := startHandlerTimer(c.request)
 	defer timeout.stop()
+	b.runner.actsFor.Store(c.request)
+	defer b.runner.actsFor.Store(nil)
 	c.err = c.apply(v)
 }
 
@@ -124,7 +132,7 @@ func (b *batch[T]) call(c *batchedChange[T], v *T) {
 func (b *batch[T]) preview(c *batchedChange[T], before, after T) (kept T, size int, ok bool) {
 	timeout := startHandlerTimer(c.request)
 	defer timeout.stop()
-	return b.cell.state.preview(b.activation, before, after)
+	return b.cell.preview(b.activation, before, after)
 }
 
 // write stores the result of the changes so far, if there are any, and finishes them.

@@ -1,6 +1,10 @@
 package lookupclient
 
-import "github.com/berth/berth/lookupclient/internal/roundtrip"
+import (
+	"reflect"
+
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
+)
 
 // This file decides which value a State keeps after a write whose encoding may omit something.
 
@@ -11,11 +15,11 @@ func init() {
 func (s *State[T]) attach(storage any) { s.storage = storage.(*roundtrip.Storage[T]) }
 
 // valueToKeep returns the value after a change from before to written, which the storage decodes as loaded.
-func (s *State[T]) valueToKeep(a *Activation, before, written, loaded T) T {
-	if s.KeepWritten {
+func (c *stateCell[T]) valueToKeep(a *Activation, before, written, loaded T) T {
+	if c.state.KeepWritten {
 		return written
 	}
-	if !s.storage.HasClaim(s.Claim) {
+	if !c.storage.HasClaim(c.state.Claim) {
 		roundtrip.KeepPrepared(a.Identity, before, written, &loaded)
 	}
 	warnOfDroppedData(a, written, loaded)
@@ -24,20 +28,32 @@ func (s *State[T]) valueToKeep(a *Activation, before, written, loaded T) T {
 
 // preview returns the value that a write would keep, and its encoded size if that is known. So each
 // change of a batch gets the value that it would get from Update. ok is false if only a write can tell.
-func (s *State[T]) preview(a *Activation, before, written T) (kept T, size int, ok bool) {
-	if s.storage == nil {
+func (c *stateCell[T]) preview(a *Activation, before, written T) (kept T, size int, ok bool) {
+	if c.storage == nil {
 		return written, 0, true
 	}
 	isPlain := roundtrip.IsPlainData[T]()
-	if !isPlain && !s.storage.HasWrite(s.Write) {
+	writeMayChangeValue := !isPlain && !c.state.KeepWritten
+	if writeMayChangeValue && !c.storage.HasWrite(c.state.Write) {
+		warnOfSingleWrites[T](a)
 		return kept, 0, false // the wrapper may pass on another value, such as an encrypted one
 	}
 	defer func() { _ = recover() }() // the write repeats a panic of MarshalJSON
-	loaded, size, ok := s.storage.Preview(written, !isPlain)
+	loaded, size, ok := c.storage.Preview(written, !isPlain)
 	if loaded == nil {
 		return written, size, ok
 	}
-	return s.valueToKeep(a, before, written, *loaded), size, ok
+	return c.valueToKeep(a, before, written, *loaded), size, ok
+}
+
+// warnOfSingleWrites logs why Batch shares no writes, once for each kind.
+func warnOfSingleWrites[T any](a *Activation) {
+	if a.kind.warnedOfSingleWrites.Swap(true) {
+		return
+	}
+	const message = "Batch writes each change alone, because State.Write is wrapped and the type has unstored fields, " +
+		"interfaces, or JSON or text methods; remove the wrapper, or set State.KeepWritten"
+	a.host().logger().Warn(message, "kind", a.Identity.Kind, "type", reflect.TypeFor[T]().String())
 }
 
 // warnOfDroppedData logs what written has and kept lacks, once for each kind.

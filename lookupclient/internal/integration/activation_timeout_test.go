@@ -17,6 +17,12 @@ func working(d time.Duration) handlerFunc {
 	return func(context.Context, *lookupclient.Activation) error { time.Sleep(d); return nil }
 }
 
+// keepTurn makes the handler's calls of Batch write without waiting.
+func keepTurn(ctx context.Context, a *lookupclient.Activation) error {
+	_ = a.WakeBy(ctx, time.Now()) // it has this effect even without an Alarm
+	return nil
+}
+
 // inSequence returns a handler that runs steps until one fails.
 func inSequence(steps ...handlerFunc) handlerFunc {
 	return func(ctx context.Context, a *lookupclient.Activation) error {
@@ -42,10 +48,6 @@ func TestHandlerTimeout_StopsAsACrash(t *testing.T) {
 	hangInChange := func(ctx context.Context, a *lookupclient.Activation) error {
 		_, err := s.Batch(ctx, a, func(*int) error { return hang(ctx, a) })
 		return err
-	}
-	keepTurn := func(ctx context.Context, a *lookupclient.Activation) error {
-		_ = a.WakeBy(ctx, time.Now()) // it has this effect even without an Alarm
-		return nil
 	}
 	plain := lookupclient.Kind{HandlerTimeout: time.Second}
 	for name, tt := range map[string]struct {
