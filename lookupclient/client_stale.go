@@ -62,6 +62,9 @@ func (s *staleLookups) lookUpAll(ctx context.Context, ids []placement.Identity) 
 	if last := s.lastCall.Load(); last != nil && !s.inOutage() {
 		ctxtime.Sleep(ctx, staleInterval-time.Since(*last))
 	}
+	if err := ctx.Err(); err != nil { // the cluster has named all these owners meanwhile
+		return nil, err
+	}
 	s.lastCall.Store(new(time.Now()))
 
 	byKind := map[string]map[placement.Identity]staleResult{}
