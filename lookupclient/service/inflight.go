@@ -32,11 +32,7 @@ func (s *Service) limitInFlight(next http.Handler) http.Handler {
 		}
 		defer routing.ReleaseAdmission(ctx)
 		admitted := req.WithContext(ctx)
-		defer func() {
-			if admitted.MultipartForm != nil {
-				_ = admitted.MultipartForm.RemoveAll() // net/http does so only for its own request
-			}
-		}()
+		defer removeUploads(admitted)
 		next.ServeHTTP(w, admitted)
 	})
 }
