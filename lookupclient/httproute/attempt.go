@@ -138,7 +138,7 @@ func (a *attempt) release() { a.cancel(nil) }
 func (a *attempt) send() (resp *http.Response, retry, final error) {
 	a.owners.Waits.BeginRequest(&a.wait)
 	defer a.owners.Waits.End(&a.wait)
-	resp, err := a.transport.RoundTrip(&a.req)
+	resp, err := a.roundTrip()
 	a.mu.Lock()
 	traced, sends, conn, trusted, aborted := a.traced, a.sends, a.conn, a.trusted, a.aborted
 	marked := a.marked
@@ -180,6 +180,13 @@ func (a *attempt) send() (resp *http.Response, retry, final error) {
 	return nil, fmt.Errorf("%w: %w", lookupclient.ErrGone, err), nil
 }
 
+func (a *attempt) roundTrip() (*http.Response, error) {
+	if t, ofAgent := a.transport.(*httpproxy.Transport); ofAgent {
+		return t.RoundTrip(&a.req) // it limits the resends itself
+	}
+	return a.transport.RoundTrip(httpproxy.LimitResends(&a.req))
+}
+
 // rejection returns the error for a response that is marked as not handled.
 func (a *attempt) rejection(resp *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 1024)) // it only explains the marker
@@ -213,13 +220,7 @@ func (a *attempt) unknown(err error) error {
 
 // idempotent reports whether net/http may resend req after a server has received it.
 func idempotent(req *http.Request) bool {
-	switch req.Method {
-	case "", http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace:
-		return true
-	}
-	_, key := req.Header["Idempotency-Key"]
-	_, xKey := req.Header["X-Idempotency-Key"]
-	return key || xKey
+	return httpproxy.IsRead(req) || httpproxy.IsKeyedWrite(req)
 }
 
 // isDialError reports whether err is a failure to connect. It is the only evidence for a transport

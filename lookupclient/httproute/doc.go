@@ -18,8 +18,9 @@
 //
 // As for any client, net/http itself resends a request that HTTP defines as idempotent (GET, HEAD,
 // OPTIONS, TRACE, or one with an Idempotency-Key or X-Idempotency-Key header) if a reused
-// connection breaks. Such a request may be handled twice by one owner. The router never takes it to
-// a second owner, and never reports it as not handled.
+// connection breaks. One owner may then handle a write twice, and a read once more for each idle
+// connection. The router never takes such a request to a second owner, and never
+// reports it as not handled.
 //
 // # Serial kinds
 //

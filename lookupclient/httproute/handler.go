@@ -222,9 +222,8 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 	}
 	if crash, ok := err.(*lookupclient.PanicError); ok {
 		// Send a status before net/http logs the panic and closes the connection. Without one, the
-		// client would resend a GET, which would crash the next activation too. A write must not get
-		// the status of success that its handler has set.
-		if !x.hijacked && (x.status == 0 || idempotent(req)) {
+		// client would resend a GET, which would crash the next activation too.
+		if !x.hijacked && sendsStatusAfterPanic(req, x.status) {
 			w.Header().Set("Content-Length", "0")
 			w.Header().Set("Connection", "close")
 			w.WriteHeader(http.StatusInternalServerError)
@@ -237,4 +236,13 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 		keepUndeclaredTrailers(w)
 	}
 	return nil
+}
+
+// sendsStatusAfterPanic reports whether req gets a response although its handler has panicked. status
+// is what the handler has set, or 0. It cannot be replaced, and a write must not appear to have succeeded.
+func sendsStatusAfterPanic(req *http.Request, status int) bool {
+	if status == 0 || httpproxy.IsRead(req) {
+		return true
+	}
+	return httpproxy.IsKeyedWrite(req) && status >= http.StatusBadRequest
 }
