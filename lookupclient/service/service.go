@@ -73,7 +73,8 @@ type Service struct {
 	// forwarded request passes through it twice: where it arrives, and on the owner.
 	Handler func(routes *http.ServeMux) http.Handler
 	// OnArrival is middleware that runs once for each request at Listen, before Handler, as a rate
-	// limiter needs. What it puts into the context does not reach another process. It needs PeerListen.
+	// limiter needs. What it puts into the context is lost if the request is forwarded, as an
+	// identity's first request is even within one process. It needs PeerListen.
 	OnArrival func(next http.Handler) http.Handler
 	// UserRemoteAddr gives a forwarded request the RemoteAddr that it had where it arrived, instead of
 	// the forwarder's address. It needs PeerListen, so that only a peer can assert an address.
