@@ -37,8 +37,11 @@ var checks = []struct {
 	{"peers", "0.6.0", checkPeers},
 }
 
-// slowChecks run clusters of two versions. Only TEST_LONG runs them for the releases in the middle.
-var slowChecks = []string{"output", "upgrade", "roles", "cordon", "pipeline", "agent", "revocation"}
+// slowChecks run clusters or many commands. Only TEST_LONG runs them for the releases in the middle.
+var slowChecks = []string{
+	"flags", "output", "upgrade", "roles", "cordon", "pipeline", "chart", "agent", "rendering",
+	"revocation", "service", "peers",
+}
 
 func isLong() bool { return os.Getenv("TEST_LONG") != "" }
 
