@@ -53,6 +53,8 @@ type Config struct {
 	MaxConnections int
 	// MaxHooks limits the concurrent activate hooks of a kind, and separately its deactivate hooks.
 	MaxHooks int
+	// ReleaseNotFound releases a key that has only had status 404 or 410, even if a hook has accepted it.
+	ReleaseNotFound bool
 
 	// Member describes the member. The agent sets its address, kinds and callbacks. Its Linger
 	// also applies to a gateway.

@@ -297,3 +297,17 @@ func TestRejected_NotFoundWithSerialSaves(t *testing.T) {
 		l.wantCount("a1 deactivate x", 40)
 	})
 }
+
+func TestRejected_ReleaseNotFound(t *testing.T) {
+	for release, loads := range map[bool]int{false: 1, true: 2} {
+		runLab(t, func(l *lab) {
+			a := l.newAgent("a1")
+			a.config.ReleaseNotFound = release
+			a.handle = rejectStrangers(404, 0)
+			a.start().placeStrangers(1, 404)
+			time.Sleep(5 * time.Second)
+			a.placeStrangers(1, 404)
+			l.wantCount("a1 activate x0", loads)
+		})
+	}
+}

@@ -19,12 +19,12 @@ func (c *Config) spareTimeEnd() time.Duration { return c.leaveTime() - c.StopTim
 
 // notFoundMax returns how many keys of a kind stay although they have only had status 404 or 410. If
 // the activate hook has accepted a key, that status concerns something inside the key. Only --create
-// needs the key to be free regardless.
+// and --release-not-found need the key to be free regardless.
 //
 // A stop saves them all before the service's own save. So they are few, even for a service that runs
 // the default number of hooks one after the other.
 func (c *Config) notFoundMax() int {
-	if c.Hooks == "" || len(c.Create) > 0 {
+	if c.ReleaseNotFound || c.Hooks == "" || len(c.Create) > 0 {
 		return 0
 	}
 	return max(1, c.MaxHooks/4)

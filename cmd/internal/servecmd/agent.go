@@ -84,7 +84,7 @@ to each other's --peer-listen with mutual TLS.`
 		cli.FlagGroup{Title: "Cluster", Flags: "server context cluster timeout advertise label weight capacity"},
 		cli.FlagGroup{Title: "Keys", Flags: "pass create release idle-timeout created-idle-timeout"},
 		cli.FlagGroup{Title: "Service", Flags: "health health-interval start-timeout response-timeout upstream-close max-connections run-dir"},
-		cli.FlagGroup{Title: "Hooks", Flags: "hooks hook-timeout max-hooks alarms"},
+		cli.FlagGroup{Title: "Hooks", Flags: "hooks hook-timeout max-hooks release-not-found alarms"},
 		cli.FlagGroup{Title: "Shutdown", Flags: "stop-timeout leave-timeout leave-rate linger shutdown-delay poll repeat-get-after"},
 		cli.FlagGroup{Title: "Security", Flags: "tls-cert tls-key tls-ca peer-listen tls-crl require-roles grant"},
 		cli.FlagGroup{Title: "Monitoring", Flags: "admin-listen access-log log-level log-format otlp-endpoint"},
@@ -137,6 +137,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second, "keep forwarding requests for this long after a shutdown has released the keys, until load balancers and other agents have noticed")
 	f.StringSliceVar(&c.Poll, "poll", nil, "'[METHOD] PATH': a long poll or a feed, which ends when its key stops, as an event stream does; repeatable")
 	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", 0, "send a GET to the next owner if it has no response this long after its key began to stop, and other requests wait (0: let it run)")
+	f.BoolVar(&c.ReleaseNotFound, "release-not-found", false, "release a key that has only had status 404 or 410, even with --hooks, so that its next request loads it again")
 	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations, "maximum concurrent activate hooks of a kind, and deactivate hooks")
 	f.StringVar(&c.RunDir, "run-dir", "", "directory of this container alone that outlasts its restart, so that the next agent frees the keys of a killed one; needs PID 1 (default: none)")
 	f.BoolVar(&g.check, "check", false, "validate the settings, the TLS files and the command, print the time limits of a shutdown, and exit without starting")
