@@ -108,3 +108,36 @@ func TestLockRun_InterruptStopsScript(t *testing.T) {
 		})
 	}
 }
+
+// The trap lacks exit, so the script starts its next step, which runs until it is stopped.
+func TestLockRun_NewCommands(t *testing.T) {
+	const run = "exec berth lock run outer "
+	for name, tt := range map[string]struct {
+		command       string
+		status, notes int
+	}{
+		"default":  {run + "--grace 3s", 137, 1},
+		"quiet":    {run + "--grace 1s --quiet", 137, 0},
+		"JSON":     {run + "--grace 1s -o json", 137, 0},
+		"flag":     {run + "--grace 1m --no-new-commands", 143, 0},
+		"variable": {"export BERTH_NO_NEW_COMMANDS=true; " + run + "--grace 1m", 143, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			j := newLockJob(t, tt.command+` sh -c 'trap : TERM; ./work; sleep 600; exit $?'`).start()
+			j.signal(syscall.SIGTERM)
+			j.wantExclusion(tt.status)
+			if got := strings.Count(j.read("output"), "--no-new-commands"); got != tt.notes {
+				t.Errorf("got %d notes, want %d", got, tt.notes)
+			}
+		})
+	}
+}
+
+// The step has its own process group, and is too young to tell it from a command of the trap.
+func TestLockRun_GroupSignalReachesNewStep(t *testing.T) {
+	t.Parallel()
+	j := newLockJob(t, `exec berth lock run outer --grace 10s sh -c 'trap "exit 7" TERM; sleep 0.3; setsid ./work; true'`).start()
+	_ = syscall.Kill(-j.cmd.Process.Pid, syscall.SIGTERM)
+	j.wantExclusion(7)
+}

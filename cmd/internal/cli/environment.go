@@ -31,7 +31,8 @@ var readOnlyCommands = setOf("lookup", "list", "get", "watch", "status", "sessio
 
 // ambientFlags control how a command connects, reads, waits and prints, not what it creates.
 var ambientFlags = setOf("context", "server", "cluster", "timeout", "tls-cert", "tls-key", "tls-ca",
-	"output", "quiet", "log-level", "log-format", "otlp-endpoint", "stdin", "literal", "total", "wait")
+	"output", "quiet", "log-level", "log-format", "otlp-endpoint", "stdin", "literal", "total", "wait",
+	"no-new-commands") // a crontab may set it for all jobs, and cron would mail each note
 
 func setOf(names ...string) map[string]bool {
 	set := map[string]bool{}

@@ -32,7 +32,8 @@ is shared, have the resource reject smaller tokens.
 
 The job is the command and every process that it starts, including a nested lock run. berth stops
 the job with SIGTERM, and with SIGKILL after --grace. The lock stays taken for that time. Processes
-that start after SIGTERM, such as the commands of a trap, get only the SIGKILL.
+that start after SIGTERM, such as the commands of a trap, get only the SIGKILL. So a script
+continues after a trap that lacks exit, unless you set --no-new-commands.
 
   The lock is lost    berth stops the job and exits with 5. A lock is lost if it is broken, or if
                       the cluster is unreachable for --ttl.
@@ -58,6 +59,7 @@ command, even without the dashes before it.`
   berth lock run builds --permits 3 -- make`
 	r.flags.addTo(c, lookupclient.SessionTTLDefault)
 	c.Flags().DurationVar(&r.grace, "grace", 5*time.Second, "time between SIGTERM and SIGKILL when the job is stopped, at most 1m")
+	c.Flags().BoolVar(&r.noNewCommands, "no-new-commands", false, "also send SIGTERM to the commands that a stopped job starts, including those of a trap")
 	c.Flags().BoolVarP(&r.quiet, "quiet", "q", false, "print nothing if the lock is acquired, released or busy")
 	cli.IgnoreEnvironment(c.Flags(), "quiet") // scripts set BERTH_QUIET for berth place
 	c.Flags().IntVar(&r.conflictStatus, "conflict-exit-code", cli.ExitLost, "exit status if the lock is busy, or still busy after --wait, 0 to 255")
@@ -70,6 +72,7 @@ type lockRunCmd struct {
 	*cli.App
 	flags          lockFlags
 	grace          time.Duration
+	noNewCommands  bool
 	quiet          bool
 	conflictStatus int
 	name           string
@@ -105,6 +108,8 @@ const (
 	// lostCloseTimeout bounds closing a session whose lock was lost, because the cluster is then
 	// often unreachable.
 	lostCloseTimeout = time.Second
+	// explainTimeout bounds a call that only explains why the lock is busy.
+	explainTimeout = time.Second
 )
 
 func (r *lockRunCmd) run(ctx context.Context) error {
@@ -131,7 +136,7 @@ func (r *lockRunCmd) runLocked(ctx context.Context, c *lookupclient.Client, mode
 	w.options = lookupclient.LockOptions{Mode: mode, Permits: r.flags.permits, Delay: r.grace + delayMargin}
 	lock, err := w.wait(ctx)
 	if err != nil {
-		return r.notStarted(ctx, err)
+		return r.notStarted(ctx, c, err)
 	}
 	s := w.session
 	r.logProgress("lock %s acquired, token %d (waited %v)", r.name, lock.Token, time.Since(start).Round(100*time.Millisecond))
@@ -165,13 +170,15 @@ func (r *lockRunCmd) logProgress(format string, args ...any) {
 const notStartedSuffix = "; the command was not started"
 
 // notStarted returns the result of a run that has not acquired its lock.
-func (r *lockRunCmd) notStarted(ctx context.Context, err error) error {
+func (r *lockRunCmd) notStarted(ctx context.Context, c *lookupclient.Client, err error) error {
 	if ctx.Err() != nil {
 		return err // it is reported as an interruption
 	}
 	if isBusy(err) {
 		if !r.quiet {
 			r.Report(ctx, err)
+		} else if r.Printer.Format == output.Table {
+			r.noteRestore(ctx, c, err)
 		}
 		return &cli.ExitError{Status: r.conflictStatus}
 	}
@@ -192,6 +199,26 @@ func (r *lockRunCmd) notStarted(ctx context.Context, err error) error {
 	return &explained
 }
 
+// noteRestore prints a note if the lock is busy only because the cluster was restored. No machine runs
+// the job then, so a quiet run must not look like one that another machine has won.
+func (r *lockRunCmd) noteRestore(ctx context.Context, c *lookupclient.Client, busy error) {
+	if call, ok := errors.AsType[*lookupclient.Error](busy); ok && call.Metadata["token"] != "" {
+		return // the lock has a holder
+	}
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	_, err := apiv1.NewLocksClient(c.Conn()).GetLock(ctx, &apiv1.GetLockRequest{Name: r.name})
+	if errors.Is(err, lookupclient.ErrLockHeld) { // GetLock has that error only after a restore
+		r.Logf("note: the command was not started: %v", err)
+	}
+}
+
+func (r *lockRunCmd) noteNewCommand() {
+	if r.Printer.Format == output.Table { // programs parse a JSON error
+		r.logProgress("note: the stopped job has started a command, which may run until --grace ends; --no-new-commands would stop it")
+	}
+}
+
 // closeSession closes the session, which releases the lock, even if ctx is canceled.
 func (r *lockRunCmd) closeSession(ctx context.Context, s *lookupclient.Session, within time.Duration) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within)
@@ -205,7 +232,7 @@ func (r *lockRunCmd) closeSession(ctx context.Context, s *lookupclient.Session, 
 func (r *lockRunCmd) runCommand(ctx context.Context, lock *lookupclient.Lock) error {
 	cmd := exec.Command(r.command[0], r.command[1:]...)
 	cmd.Env = append(os.Environ(), "BERTH_LOCK="+r.name, fmt.Sprintf("BERTH_FENCING_TOKEN=%d", lock.Token))
-	c := &lockjob.Runner{Lock: lock, Grace: r.grace, Logf: r.Logf}
+	c := &lockjob.Runner{Lock: lock, Grace: r.grace, NoNewCommands: r.noNewCommands, OnNewCommand: r.noteNewCommand, Logf: r.Logf}
 	status, err := c.Run(ctx, cmd)
 	var survivors *lockjob.SurvivorsError
 	switch {

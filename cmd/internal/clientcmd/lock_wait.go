@@ -40,7 +40,7 @@ func (w *lockWaiter) wait(ctx context.Context) (lock *lookupclient.Lock, err err
 	}
 	for w.canOutlast(err) && ctx.Err() == nil && time.Now().Before(w.deadline) {
 		if w.Printer.Format == output.Table { // programs parse a JSON error
-			w.Logf("still waiting for lock %s, although the cluster is unavailable: %v", w.name, err)
+			w.Logf("still waiting for lock %s, although %s: %v", w.name, outageText(err), err)
 		}
 		if err = w.outlast(ctx, err); err == nil {
 			lock, err = w.acquire(ctx)
@@ -117,6 +117,14 @@ func (w *lockWaiter) acquire(ctx context.Context) (*lookupclient.Lock, error) {
 func isOutage(err error) bool {
 	return errors.Is(err, lookupclient.ErrUnavailable) || errors.Is(err, lookupclient.ErrOverloaded) ||
 		errors.Is(err, lookupclient.ErrOutcomeUnknown) || errors.Is(err, lookupclient.ErrLeaseLost)
+}
+
+// outageText describes an error for which isOutage is true.
+func outageText(err error) string {
+	if errors.Is(err, lookupclient.ErrLeaseLost) {
+		return "the cluster is unavailable or this process was paused"
+	}
+	return "the cluster is unavailable"
 }
 
 // isBusy reports whether err means that another session has the lock. It is false for a wrong

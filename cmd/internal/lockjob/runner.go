@@ -46,6 +46,10 @@ type Runner struct {
 	Lock Lock
 	// Grace is the time between SIGTERM and SIGKILL.
 	Grace time.Duration
+	// NoNewCommands sends SIGTERM also to the processes that a stopped job starts.
+	NoNewCommands bool
+	// OnNewCommand is called once, on its own goroutine, if such a process is spared.
+	OnNewCommand func()
 	// Logf prints a note for the user.
 	Logf func(format string, args ...any)
 
@@ -89,7 +93,9 @@ func (r *Runner) Run(ctx context.Context, cmd *exec.Cmd) (status int, err error)
 		return 0, err
 	}
 	ignoreReservedSignals()
-	r.job.StartWitness()
+	if !r.NoNewCommands { // otherwise every process gets SIGTERM, whatever the group has had
+		r.job.StartWitness()
+	}
 	if r.supervise(ctx) {
 		err = r.stop(ctx)
 	}
@@ -157,29 +163,6 @@ func (r *Runner) sleep(d time.Duration) {
 	}
 }
 
-// groupWasTerminated reports whether berth has received SIGTERM together with its process group.
-//
-// SIGINT to the group does not count. If a command handles that signal and exits, bash runs the next
-// one, and berth cannot tell that from a cleanup.
-func (r *Runner) groupWasTerminated(ctx context.Context) bool {
-	since := time.Now().Add(-groupSignalAgeMax)
-	if !canceledBy(ctx, syscall.SIGTERM) {
-		r.job.StopWitness(since)
-		return false
-	}
-	r.sleep(groupLatency)
-	return r.job.StopWitness(since) == syscall.SIGTERM
-}
-
-// newTermination chooses the processes that get SIGTERM. If the group has had it, the cleanup has
-// begun, and a second signal would end it.
-func (r *Runner) newTermination(left []proctree.Process, groupTerminated bool, signaledAt time.Time) *proctree.Termination {
-	if groupTerminated {
-		return proctree.NewTermination(r.job.MissedByGroupSignal(left, signaledAt))
-	}
-	return proctree.NewTreeTermination(left)
-}
-
 // stop sends SIGTERM to the processes that the job has now, and SIGKILL to all after the grace. If
 // the terminal has signaled the job, it first gets the grace to exit by itself. stop returns
 // when no process is left. It gives up only if the lock is lost, because berth renews the lock while
@@ -188,14 +171,12 @@ func (r *Runner) newTermination(left []proctree.Process, groupTerminated bool, s
 // Unlike the agent, stop signals parents and children together: a shell runs its trap only after its
 // current command has exited.
 func (r *Runner) stop(ctx context.Context) error {
-	signaledAt := time.Now().Add(-signalLatency) // at the earliest
 	fromTerminal := sentByTerminal(ctx)
-	groupTerminated := r.groupWasTerminated(ctx)
+	terminator := r.newTerminator(ctx)
 	var termAt time.Time // zero: in the first round
 	if fromTerminal {
 		termAt = time.Now().Add(r.Grace)
 	}
-	var termination *proctree.Termination
 	noted := false
 	for interval := pollInterval; ; r.sleep(interval) {
 		left, running := r.job.Remaining()
@@ -211,10 +192,7 @@ func (r *Runner) stop(ctx context.Context) error {
 		case elapsed >= r.Grace || r.overdue || lost && r.suspended:
 			proctree.SignalAll(left, syscall.SIGKILL)
 		case elapsed >= 0:
-			if termination == nil {
-				termination = r.newTermination(left, groupTerminated, signaledAt)
-			}
-			termination.Signal(left)
+			terminator.signal(left, r.Grace-elapsed)
 		}
 		if elapsed <= r.Grace+killTimeout {
 			continue

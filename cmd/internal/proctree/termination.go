@@ -10,16 +10,33 @@ import (
 // of the cleanup, such as the commands of a shell's trap.
 type Termination struct {
 	isTarget func(Process) bool
+	isNew    func(Process) bool // it may have started after the first signal
 	sent     map[ID]bool
 }
 
+func anyProcess(Process) bool { return true }
+func noProcess(Process) bool  { return false }
+
 // NewTermination returns a Termination of the given processes. It sends no signal yet.
 func NewTermination(targets []Process) *Termination {
-	ids := map[ID]bool{}
-	for _, p := range targets {
-		ids[p.ID] = true
-	}
-	return &Termination{isTarget: func(p Process) bool { return ids[p.ID] }, sent: map[ID]bool{}}
+	t := &Termination{isTarget: noProcess, isNew: anyProcess, sent: map[ID]bool{}}
+	t.Add(targets)
+	return t
+}
+
+// NewFullTermination returns a Termination that spares no process, however late it starts.
+func NewFullTermination() *Termination {
+	t := NewTermination(nil)
+	t.isTarget = anyProcess
+	return t
+}
+
+// NewGroupTermination returns a Termination of the processes that a signal to berth's process group
+// has certainly missed. That signal was sent no earlier than sentAt.
+func (t *Tree) NewGroupTermination(list []Process, sentAt time.Time) *Termination {
+	termination := NewTermination(t.MissedByGroupSignal(list, sentAt))
+	termination.isNew = func(p Process) bool { return p.pid != t.pid && startedAfter(p, sentAt) }
+	return termination
 }
 
 // NewTreeTermination is like NewTermination for the list of a whole tree, and also covers the
@@ -35,6 +52,19 @@ func NewTreeTermination(list []Process) *Termination {
 	}
 	return t
 }
+
+// Add makes more processes targets.
+func (t *Termination) Add(targets []Process) {
+	ids := map[ID]bool{}
+	for _, p := range targets {
+		ids[p.ID] = true
+	}
+	wasTarget := t.isTarget
+	t.isTarget = func(p Process) bool { return ids[p.ID] || wasTarget(p) }
+}
+
+// Spares reports whether p gets no SIGTERM because it has started too late.
+func (t *Termination) Spares(p Process) bool { return !t.isTarget(p) && t.isNew(p) }
 
 // Signal sends SIGTERM to the targets in list that have not had it. It resumes all suspended
 // processes in list, so that they can exit.

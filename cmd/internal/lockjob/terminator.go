@@ -1,0 +1,82 @@
+package lockjob
+
+import (
+	"context"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/berth/berth/cmd/internal/proctree"
+)
+
+// terminator decides which processes of a stopped job get SIGTERM from berth, and when.
+//
+//	Case                            Process                          SIGTERM
+//	NoNewCommands                   any                              at once
+//	berth's group has had SIGTERM   in that group                    none: it would end the cleanup
+//	                                outside, older than the signal   at once
+//	                                outside, about as old            near the end of the grace
+//	any other stop                  running at the stop              at once
+//
+// The processes that start later are spared, because they may be the cleanup.
+//
+// Linux does not say when a signal was sent, and has start times only in steps of 10 ms. So a step
+// that began just before the signal looks like the first command of a trap. The late SIGTERM leaves
+// such a command nearly all of its time, and still lets the shell that waits for a step run its trap.
+type terminator struct {
+	runner          *Runner
+	noticedAt       time.Time // at most signalLatency after the signal
+	groupTerminated bool
+
+	termination *proctree.Termination // nil until the first call of signal
+	sentLate    bool
+	reported    bool // OnNewCommand has been called
+}
+
+func (r *Runner) newTerminator(ctx context.Context) *terminator {
+	t := &terminator{runner: r, noticedAt: time.Now()}
+	t.groupTerminated = !r.NoNewCommands && r.groupWasTerminated(ctx)
+	return t
+}
+
+// groupWasTerminated reports whether berth has received SIGTERM together with its process group.
+//
+// SIGINT to the group does not count. If a command handles that signal and exits, bash runs the next
+// one, and berth cannot tell that from a cleanup.
+func (r *Runner) groupWasTerminated(ctx context.Context) bool {
+	since := time.Now().Add(-groupSignalAgeMax)
+	if !canceledBy(ctx, syscall.SIGTERM) {
+		r.job.StopWitness(since)
+		return false
+	}
+	r.sleep(groupLatency)
+	return r.job.StopWitness(since) == syscall.SIGTERM
+}
+
+// signal sends the signals that are due to the processes that are left.
+func (t *terminator) signal(left []proctree.Process, graceLeft time.Duration) {
+	r := t.runner
+	if t.termination == nil {
+		t.termination = t.chooseTargets(left)
+	}
+	nearEnd := graceLeft <= min(r.Grace/10, time.Second)
+	if t.groupTerminated && nearEnd && !t.sentLate {
+		t.sentLate = true
+		t.termination.Add(r.job.MissedByGroupSignal(left, t.noticedAt))
+	}
+	t.termination.Signal(left)
+	if !t.reported && slices.ContainsFunc(left, t.termination.Spares) {
+		t.reported = true
+		go r.OnNewCommand() // a blocked output must not delay SIGKILL
+	}
+}
+
+func (t *terminator) chooseTargets(left []proctree.Process) *proctree.Termination {
+	switch {
+	case t.runner.NoNewCommands:
+		return proctree.NewFullTermination()
+	case t.groupTerminated:
+		return t.runner.job.NewGroupTermination(left, t.noticedAt.Add(-signalLatency))
+	}
+	return proctree.NewTreeTermination(left)
+}
