@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"regexp"
 	"strings"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
@@ -80,6 +83,9 @@ func TestStatusAdvice_LocksAfterRestore(t *testing.T) {
 	withStatusLab(t, nil, func(l *statusLab) {
 		l.Restore(l.Save())
 		out := l.expect("status --strict --wait 1m --server s1:7420", 0, "grants no lock for at least 6m")
+		const cron = "lock run job --server s1:7420 --quiet --conflict-exit-code 0 "
+		l.expect(cron+"-- false", 0, "not started", "the cluster was restored")
+		l.expect(cron+"--wait 2s -- false", 0, "not started", "the cluster was restored")
 		advice := regexp.MustCompile(`berth lock release '(.+)' --session (\d+)`).FindStringSubmatch(out)
 		if advice == nil {
 			l.t.Fatalf("got no command that ends the wait:\n%s", out)
@@ -127,6 +133,32 @@ func TestStatusAdvice_OldServerMissedPromotion(t *testing.T) {
 		denies.Store(true)
 		l.Servers[2].Start()
 		time.Sleep(5 * time.Second)
-		l.expect("status --server s4:7420", 4, "NO LEADER", "missed a change; start s1", "!restore")
+		l.expect("status --server s4:7420", 4, "NO LEADER", "missed a change; start s1", "upgrade any server", "!restore")
+	})
+}
+
+func TestStatusAdvice_UnhealthyMember(t *testing.T) {
+	withStatusLab(t, nil, func(l *statusLab) {
+		client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: l.dial})
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		defer client.Close()
+		for name, failure := range map[placement.MemberID]error{"well": nil, "sick": errors.New("no database")} {
+			kind := lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return failure }}
+			member, err := client.Join(l.t.Context(), lookupclient.MemberConfig{
+				Name: name, Address: string(name) + ":80", Kinds: map[string]lookupclient.Kind{"cart": kind},
+			})
+			if err != nil {
+				l.t.Fatal(err)
+			}
+			defer member.Close()
+		}
+		l.expect("status --server s1:7420", 0, "!note:")
+		for key := range 40 {
+			l.expect(fmt.Sprint("place --server s1:7420 cart/", key), 0)
+		}
+		time.Sleep(2 * time.Second)
+		l.expect("status --strict --server s1:7420", 0, " HEALTHY", "note: member sick is unhealthy")
 	})
 }

@@ -10464,9 +10464,12 @@ type StatusResponse struct {
 	Alarms uint64 `protobuf:"varint,80,opt,name=alarms,proto3" json:"alarms,omitempty"`
 	// The verdict of berth status: HEALTHY, DEGRADED, NO_LEADER, LEADER_UNREACHABLE, NO_MAJORITY or
 	// SEPARATE_CLUSTERS. Only that command sets it, because it also depends on each server's own view.
-	Health        string `protobuf:"bytes,81,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Health string `protobuf:"bytes,81,opt,name=health,proto3" json:"health,omitempty"`
+	// The number of live members that are unhealthy for at least one kind, and the first of their names.
+	MembersUnhealthy     uint32 `protobuf:"varint,82,opt,name=members_unhealthy,json=membersUnhealthy,proto3" json:"members_unhealthy,omitempty"`
+	FirstUnhealthyMember string `protobuf:"bytes,83,opt,name=first_unhealthy_member,json=firstUnhealthyMember,proto3" json:"first_unhealthy_member,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -10684,6 +10687,20 @@ func (x *StatusResponse) GetAlarms() uint64 {
 func (x *StatusResponse) GetHealth() string {
 	if x != nil {
 		return x.Health
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetMembersUnhealthy() uint32 {
+	if x != nil {
+		return x.MembersUnhealthy
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetFirstUnhealthyMember() string {
+	if x != nil {
+		return x.FirstUnhealthyMember
 	}
 	return ""
 }
@@ -16500,7 +16517,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06Cordon\",\n" +
 	"\bCordoned\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\tR\vunsupported\"\x0f\n" +
-	"\rStatusRequest\"\xfb\a\n" +
+	"\rStatusRequest\"\xde\b\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -16533,7 +16550,9 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0fpending_upgrade\x18G \x01(\v2\x18.berth.v1.PendingUpgradeR\x0ependingUpgrade\x12=\n" +
 	"\x0fbusiest_callers\x189 \x03(\v2\x14.berth.v1.CallerRateR\x0ebusiestCallers\x12\x16\n" +
 	"\x06alarms\x18P \x01(\x04R\x06alarms\x12\x16\n" +
-	"\x06health\x18Q \x01(\tR\x06healthB\r\n" +
+	"\x06health\x18Q \x01(\tR\x06health\x12+\n" +
+	"\x11members_unhealthy\x18R \x01(\rR\x10membersUnhealthy\x124\n" +
+	"\x16first_unhealthy_member\x18S \x01(\tR\x14firstUnhealthyMemberB\r\n" +
 	"\v_generation\"r\n" +
 	"\bKeptWait\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +

@@ -47,3 +47,13 @@ test("blocks", async () => {
   assert.equal(await page.locator("td b").count(), 0);
   await check();
 });
+
+test("the overview names an unhealthy member", async () => {
+  const { page, sees, check } = await box.open(`http://${server.http}/console/`);
+  const status = await (await fetch(`http://${server.http}/v1/cluster`)).json();
+  const json = { ...status, warnings: undefined, problems: undefined, membersUnhealthy: 2, firstUnhealthyMember: "<b>host-1" };
+  await page.route("**/v1/cluster", (route) => route.fulfill({ json }));
+  await sees(".note", "Member <b>host-1 and 1 more are unhealthy.");
+  await sees(".verdict", "Healthy");
+  await check();
+});

@@ -101,7 +101,7 @@ func (p serverPoll) electionProblems() (list []string) {
 			others := english.WordSeries(unaware, "and")
 			next := "unless " + name + " was removed, upgrade any server that runs 0.6.0 or older"
 			if len(down) > 0 {
-				next = "start " + english.WordSeries(down, "and")
+				next = "start " + english.WordSeries(down, "and") + ", or, " + next
 			}
 			list = append(list, fmt.Sprintf("%s is no voter according to %s, because a server has missed a change; %s", name, others, next))
 		case s.reachesMajority() && len(down) > 0 && slices.ContainsFunc(p, s.missedRemovalOf):

@@ -17,12 +17,23 @@ import (
 // because warnings fail --strict, and scripts test their list in JSON.
 func statusNotes(ctx context.Context, c *lookupclient.Client, s *apiv1.StatusResponse) (notes []string) {
 	if len(votersOf(s.Servers)) == 2 {
-		notes = append(notes, "the cluster has only two voters, so no server may stop; add a third, and wait until it is a follower")
+		notes = append(notes, "the cluster has only two voters, so no server may stop; add a third, and wait until it votes")
 	}
 	if note := lockWaitNote(ctx, c, s); note != "" {
 		notes = append(notes, note)
 	}
+	if s.MembersUnhealthy > 0 {
+		notes = append(notes, unhealthyNote(s))
+	}
 	return notes
+}
+
+func unhealthyNote(s *apiv1.StatusResponse) string {
+	if s.MembersUnhealthy == 1 {
+		return fmt.Sprintf("member %s is unhealthy; see its log and berth member list", s.FirstUnhealthyMember)
+	}
+	return fmt.Sprintf("%d members are unhealthy, such as %s; see their logs and berth member list",
+		s.MembersUnhealthy, s.FirstUnhealthyMember)
 }
 
 // lockWaitNote describes the time after a restore in which no lock is granted, or returns "".

@@ -85,7 +85,7 @@ func TestServerPoll_RemovedServerMakesNoMajority(t *testing.T) {
 	if exit, ok := errors.AsType[*cli.ExitError](err); !ok || exit.Status != cli.ExitCheckFailed || got.Healthy {
 		t.Errorf("got %#v and healthy: %t, want a failed check", err, got.Healthy)
 	}
-	if advice := p.electionProblems(); len(advice) != 1 || !strings.HasSuffix(advice[0], "start s1") {
-		t.Errorf("got %q, want only the advice to start s1", advice)
+	if advice := p.electionProblems(); len(advice) != 1 || !strings.Contains(advice[0], "; start s1") {
+		t.Errorf("got %q, want one line, which first advises to start s1", advice)
 	}
 }

@@ -60,6 +60,7 @@ func (s *clusterService) Status(ctx context.Context, _ *apiv1.StatusRequest) (*a
 		switch m.State {
 		case placement.MemberLive:
 			resp.MembersLive++
+			countIfUnhealthy(resp, m)
 		case placement.MemberDraining:
 			resp.MembersDraining++
 		}
@@ -295,5 +296,16 @@ func (s *clusterService) WatchLeader(_ *apiv1.WatchLeaderRequest, stream grpc.Se
 		case <-stream.Context().Done():
 			return apimsg.AsStatus(stream.Context().Err())
 		}
+	}
+}
+
+// countIfUnhealthy adds a live member to the status if it is unhealthy for any kind.
+func countIfUnhealthy(resp *apiv1.StatusResponse, m *placement.Member) {
+	if len(m.Unhealthy) == 0 {
+		return
+	}
+	resp.MembersUnhealthy++
+	if name := string(m.ID); resp.MembersUnhealthy == 1 || name < resp.FirstUnhealthyMember {
+		resp.FirstUnhealthyMember = name
 	}
 }

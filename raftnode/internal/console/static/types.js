@@ -23,6 +23,8 @@
  * @property {Server[]} servers
  * @property {number} [membersLive]
  * @property {number} [membersDraining]
+ * @property {number} [membersUnhealthy]
+ * @property {string} [firstUnhealthyMember]
  * @property {string} [settled]
  * @property {string} [pending]
  * @property {number} [kept]

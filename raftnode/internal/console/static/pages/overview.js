@@ -31,7 +31,7 @@ export function openOverview({ root, status, ownView, metrics }) {
       const fallback = status.error && !isStale(ownView) && ownView.value;
       patch(own, fallback && card(["Servers ", muted(`as ${serverName} sees them`)], serverTable(fallback, `From ${serverName}`)));
       const drawn = h("div", { class: "plots" }, plots().map((plot) => drawPlot(plot, points)));
-      patch(body, s && warnings(s), s && totals(s), s && !fallback && servers(s), drawn, s && !fallback && callers(s));
+      patch(body, s && warnings(s), s && unhealthyMembers(s), s && totals(s), s && !fallback && servers(s), drawn, s && !fallback && callers(s));
     },
   };
 }
@@ -70,6 +70,16 @@ function warnings(s) {
     return h("li", {}, message.startsWith("berth ") ? `${message}.` : sentence(message), page && [" ", h("a", { href: href(page, { name: kind }) }, "Details")]);
   });
   return items && card("Warnings", h("ul", { class: "warnings" }, items));
+}
+
+/**
+ * Names an unhealthy member. That is no warning, and does not affect the verdict.
+ * @param {Status} s
+ */
+function unhealthyMembers({ membersUnhealthy: total, firstUnhealthyMember: first }) {
+  if (!total || !first) return null;
+  const rest = total === 1 ? " is unhealthy. " : ` and ${count(total - 1)} more are unhealthy. `;
+  return card("Unhealthy members", note("Member ", userText(first), rest, h("a", { href: href("members") }, "Details")));
 }
 
 /** @param {Status} s */
