@@ -19,6 +19,9 @@ import (
 // of the election timeout. A "new voter" is a candidate that is no voter in this server's
 // configuration, but has a better log.
 //
+// A voter grants a vote even if it has a leader, because prepareCandidacy marks each request as a
+// leadership transfer. Only the pre-vote or the followers' poll protects that leader.
+//
 //	Event and condition                  Effect                       Test
 //
 //	Raft's timer fires, and
@@ -39,6 +42,8 @@ import (
 //	  a snapshot is arriving             holds it (snapshot.go)       TestFailover_DuringSnapshotTransfer
 //	  a new voter asks, with no leader   treats it as a voter         TestMajority_ElectsAfterMissedChanges
 //	  any other non-voter asks           denies it                    TestVote_UnknownCandidate
+//	A vote request arrives, and
+//	  this server has a leader           may grant it (vote.go)       TestFailover_SilentLeader
 //	Raft responds to a vote request      syncs the term (vote.go)     TestVote_TermIsDurableBeforeResponse
 //	A leader sends a server its removal  waits for the commit         TestElection_AfterInterruptedRemoval
 
@@ -83,7 +88,8 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req 
 	err := t.call(id, PreVote, func() error {
 		return t.retryPooled(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
 	})
-	if t.candidacy.yielded.Load() == req {
+	if t.candidacy.yielded.Load() == req && resp.Granted {
+		t.logElection("ignoring a granted pre-vote", string(id), "this server has yielded to a better candidate")
 		resp.Granted = false
 	}
 	return err
@@ -97,11 +103,24 @@ func (t *Transport) denyPreVote(rpc raft.RPC) (denied bool) {
 	if !ok {
 		return false
 	}
-	if !t.config.Abstains() && !t.isRecent(t.candidacy.campaigned.Load()) {
+	var reason string
+	switch {
+	case t.config.Abstains():
+		reason = "this server may have lost its disk"
+	case t.isRecent(t.candidacy.campaigned.Load()):
+		reason = "this server has just become a candidate"
+	default:
 		return false
 	}
+	t.logElection("denying a pre-vote", string(req.ID), reason)
 	rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term}, nil)
 	return true
+}
+
+// logElection logs a decision that Raft's own log would not explain. The server's logger throttles
+// equal lines, so the line has no term.
+func (t *Transport) logElection(decision, peer, reason string) {
+	t.config.Logger.Info(decision, "peer", peer, "reason", reason)
 }
 
 // watchPreVote records when Raft grants a pre-vote request.
@@ -184,10 +203,6 @@ func (t *Transport) idForRaft(candidate []byte, lastTerm, lastIndex uint64) []by
 	if r == nil {
 		return candidate
 	}
-	// A leader will send the missing configuration, and an unknown server must not depose it.
-	if _, leader := r.LeaderWithID(); leader != "" {
-		return candidate
-	}
 	var voters []raft.ServerID
 	for _, s := range servers(r) {
 		if s.Suffrage == raft.Voter {
@@ -197,15 +212,24 @@ func (t *Transport) idForRaft(candidate []byte, lastTerm, lastIndex uint64) []by
 	if len(voters) == 0 || slices.Contains(voters, raft.ServerID(candidate)) {
 		return candidate
 	}
+	const denial = "denying a candidate that is no known voter"
+	// A leader will send the missing configuration, and an unknown server must not depose it.
+	if _, leader := r.LeaderWithID(); leader != "" {
+		t.logElection(denial, string(candidate), "this server has a leader")
+		return candidate
+	}
 	// Only a better log can hold a newer configuration. A server that has missed its own removal has a
 	// worse one. Raft would deny it too, but only after it has entered the candidate's term.
 	var last raft.Log
 	if err := t.logs.GetLog(r.LastIndex(), &last); err != nil { // it also knows a snapshot's last entry
+		t.logElection(denial, string(candidate), "this server cannot read its last entry")
 		return candidate
 	}
 	if cmp.Or(cmp.Compare(lastTerm, last.Term), cmp.Compare(lastIndex, last.Index)) <= 0 {
+		t.logElection(denial, string(candidate), "its log is no better")
 		return candidate
 	}
+	t.logElection("treating a candidate as a voter", string(candidate), "its log is better")
 	return []byte(voters[0])
 }
 

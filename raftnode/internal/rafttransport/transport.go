@@ -52,7 +52,8 @@ type Config struct {
 	OnAppend func(*raft.AppendEntriesRequest)
 	// Intercept is a test hook. It may be nil.
 	Intercept Intercept
-	// Logger receives the log output of hashicorp/raft's transport.
+	// Logger receives the log output of hashicorp/raft's transport, and the reasons for denied votes.
+	// It should throttle equal lines.
 	Logger hclog.Logger
 }
 
@@ -110,6 +111,9 @@ const connPoolSize = 3
 func New(c Config) *Transport {
 	if c.Abstains == nil {
 		c.Abstains = func() bool { return false }
+	}
+	if c.Logger == nil {
+		c.Logger = hclog.Default()
 	}
 	listener := &trackingListener{StreamLayer: c.Stream, disconnects: make(chan struct{}, 1)}
 	config := raft.NetworkTransportConfig{
