@@ -9,6 +9,25 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
+// A block is in force while its record is in the list. It expires with the first entry whose time
+// reaches its end, at most 256 per entry. Comparing times on each read instead would let the state
+// change without an entry. If the replicated clock is ahead of the wall clock, the leader advances
+// it at half speed: stopping it would prolong short blocks, and full speed would never correct it.
+//
+// The command that blocks an identity also evicts it. A blocked member cannot join, and gets no
+// placements, confirmations or keepalives. The leader evicts its placements, and ends each
+// incarnation once it is empty or its lease has expired. Removing a block does not undo evictions or
+// revive an incarnation, because its shutdown is already in progress. A block releases no locks,
+// because sessions are not tied to members.
+//
+// The machine counts consecutive crashes per identity, and adds an ordinary block for the backoff.
+// The counts are replicated, because a leader that changes often would never see a loop in its own
+// memory. A refusal is not a crash. Neither is a member's death: only the leader sees when a stream
+// broke, so it attributes deaths in its own memory. A crash never changes an existing block. From
+// level 4, neither does a Block by "berth" change that of another author, and Place starts with the
+// candidate after the member of the last crash. Other failure reasons are not stored, so after a
+// failover a caller sees only the reasons of later attempts.
+
 // Block adds a member or an identity to the block list, or updates its entry.
 //
 // A blocked member receives no placements and may not join. Its existing incarnations keep their

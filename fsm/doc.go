@@ -2,6 +2,21 @@
 // the state of the cluster and the result of each command. It does not depend on Raft, so it also
 // runs in tests, in fuzzers and on snapshot files.
 //
+// # Usage
+//
+// The proposer builds the entry: [Encode] validates and encodes one command, [AppendEntry] builds a
+// batch for a term, and [EncodeStart] builds the entry that starts a tenure. The driver (package
+// raftnode) calls Apply for each committed entry in log order, and then hands the view that Publish
+// returns to all readers:
+//
+//	m := fsm.New(snapshot.Empty())
+//	out, err := m.Apply(index, term, data) // on error, stop the server
+//	view := m.Publish()
+//
+// [Output] holds the results for the proposers. If Machine.Observed is set, it also lists the
+// changes, so that the driver can send activation requests and wake waiting calls. The machine
+// itself has no side effects.
+//
 // # Determinism
 //
 // Every server applies the same entries in the same order, and must reach the same state on any
@@ -61,27 +76,6 @@
 // during every rolling update. If all members crash and one returns before the others expire, the
 // log looks like a rolling update. The leader sees that none responded, and proposes AwaitMembers.
 //
-// # Blocks and crashes
-//
-// A block is in force while its record is in the list. It expires with the first entry whose time
-// reaches its end, at most 256 per entry. Comparing times on each read instead would let the state
-// change without an entry. If the replicated clock is ahead of the wall clock, the leader advances
-// it at half speed: stopping it would prolong short blocks, and full speed would never correct it.
-//
-// The command that blocks an identity also evicts it. A blocked member cannot join, and gets no
-// placements, confirmations or keepalives. The leader evicts its placements, and ends each
-// incarnation once it is empty or its lease has expired. Removing a block does not undo evictions or
-// revive an incarnation, because its shutdown is already in progress. A block releases no locks,
-// because sessions are not tied to members.
-//
-// The machine counts consecutive crashes per identity, and adds an ordinary block for the backoff.
-// The counts are replicated, because a leader that changes often would never see a loop in its own
-// memory. A refusal is not a crash. Neither is a member's death: only the leader sees when a stream
-// broke, so it attributes deaths in its own memory. A crash never changes an existing block. From
-// level 4, neither does a Block by "berth" change that of another author, and Place starts with the
-// candidate after the member of the last crash. Other failure reasons are not stored, so after a
-// failover a caller sees only the reasons of later attempts.
-//
 // # Moves and plans
 //
 // The record of a move survives a restart of the target and the evictions of a drain. Any other
@@ -94,20 +88,6 @@
 // its own weights and a sample of the identities. The planner evens out the members' totals only by
 // choosing which shares to round up, so that never makes a kind uneven.
 //
-// # Usage
-//
-// The proposer builds the entry: [Encode] validates and encodes one command, [AppendEntry] builds a
-// batch for a term, and [EncodeStart] builds the entry that starts a tenure. The driver (package
-// raftnode) calls Apply for each committed entry in log order, and then hands the view that Publish
-// returns to all readers:
-//
-//	m := fsm.New(snapshot.Empty())
-//	out, err := m.Apply(index, term, data) // on error, stop the server
-//	view := m.Publish()
-//
-// [Output] holds the results for the proposers. If Machine.Observed is set, it also lists the
-// changes, so that the driver can send activation requests and wake waiting calls. The machine
-// itself has no side effects.
-//
-// The encoding is defined in commandpb/command.proto. See docs/internals/state-machine.md for the design.
+// The encoding is defined in commandpb/command.proto, and blocks.go explains blocks and crashes.
+// See docs/internals/state-machine.md for the design.
 package fsm

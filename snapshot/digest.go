@@ -25,6 +25,31 @@ func (v *View) Digest() Digest {
 	})
 }
 
+// An optional part of the state is mixed in only if it is present. These constants keep two such parts
+// with equal numbers from having the same digest. Their values are arbitrary, but must never change,
+// because snapshots store the digest, and servers of different releases compare it.
+const (
+	// Of a table's size.
+	shiftMoves = 32
+	shiftMarks = 48
+	tagCrashes = 1 << 40
+	tagKept    = 50 << 40
+	tagAlarms  = 60 << 40
+
+	// Of a kind.
+	tagAwaitsMembers = 51
+	tagMinMembers    = 50 << 40
+	tagRebalance     = 60
+
+	// Of a member.
+	tagDrained   = 1
+	tagDrainRate = 1 << 32
+	tagCordoned  = 40 << 40
+
+	// Of a placement.
+	tagDraining = 1 << 24
+)
+
 // digestSums holds the sum of the entries' digests for each large table.
 type digestSums struct{ records, locks, blocks, moves, marks, crashes, kept, alarms uint64 }
 
@@ -71,7 +96,7 @@ func (v *View) isGarbage(s recordValue) bool {
 func (v *View) recordDigest(hash uint64, s recordValue) uint64 {
 	x := uint64(s.phase()) | uint64(s.attempt())<<8 | uint64(s.reason())<<16
 	if s.draining() {
-		x |= 1 << 24
+		x |= tagDraining
 	}
 	owner := placement.Incarnation(0)
 	if s.phase() != placement.Tombstone {
@@ -112,7 +137,7 @@ func (v *View) digest(sum digestSums) Digest {
 		x = fold(foldText(foldText(x, name), s.Strategy), uint64(s.Attempts))
 		x = foldSettings(x, &s)
 		if v.AwaitsMembers(name) {
-			x = fold(x, 51)
+			x = fold(x, tagAwaitsMembers)
 		}
 	}
 	for s := range v.Servers() {
@@ -126,19 +151,19 @@ func (v *View) digest(sum digestSums) Digest {
 		x = fold(fold(x, uint64(n)), sum.blocks)
 	}
 	if n := v.MoveCount(); n > 0 {
-		x = fold(fold(x, uint64(n)<<32), sum.moves)
+		x = fold(fold(x, uint64(n)<<shiftMoves), sum.moves)
 	}
 	if n := len(v.timeline.marks); n > 0 {
-		x = fold(fold(x, uint64(n)<<48), sum.marks)
+		x = fold(fold(x, uint64(n)<<shiftMarks), sum.marks)
 	}
 	if n := v.CrashCount(); n > 0 {
-		x = fold(fold(x, uint64(n)|1<<40), sum.crashes)
+		x = fold(fold(x, uint64(n)|tagCrashes), sum.crashes)
 	}
 	if n := v.KeptCount(); n > 0 {
-		x = fold(fold(x, uint64(n)|50<<40), sum.kept)
+		x = fold(fold(x, uint64(n)|tagKept), sum.kept)
 	}
 	if n := v.AlarmCount(); n > 0 {
-		x = fold(fold(x, uint64(n)|60<<40), sum.alarms)
+		x = fold(fold(x, uint64(n)|tagAlarms), sum.alarms)
 	}
 	return Digest(x)
 }
@@ -151,10 +176,10 @@ func foldSettings(x uint64, s *placement.KindSettings) uint64 {
 	}
 	x = fold(fold(x, uint64(s.Settle)), uint64(s.MemberCapacity)<<32|uint64(s.ConfirmMs))
 	if s.MinMembers != 0 {
-		x = fold(x, uint64(s.MinMembers)|50<<40)
+		x = fold(x, uint64(s.MinMembers)|tagMinMembers)
 	}
 	if s.Rebalance {
-		x = fold(x, 60)
+		x = fold(x, tagRebalance)
 	}
 	for _, l := range s.Required() {
 		x = foldText(foldText(x, l.Name), l.Value)
@@ -191,13 +216,13 @@ func (v *View) membersDigest() (sum uint64) {
 			x = foldText(foldText(x, l.Name), l.Value)
 		}
 		if m.Drained {
-			x = fold(x, 1)
+			x = fold(x, tagDrained)
 		}
 		if m.DrainRate != 0 {
-			x = fold(x, 1<<32|uint64(m.DrainRate))
+			x = fold(x, tagDrainRate|uint64(m.DrainRate))
 		}
 		if m.Cordoned {
-			x = fold(x, 40<<40)
+			x = fold(x, tagCordoned)
 		}
 		for _, k := range m.Unhealthy {
 			x = fold(foldText(x, k.Kind), uint64(k.Health))

@@ -101,7 +101,15 @@ func (s *lockService) acquireResponse(ctx context.Context, a *acquireOp, held bo
 	}
 }
 
-// acquireOp is the state of one AcquireLock call.
+// acquireOp is the state of one AcquireLock call. If the call does not get the lock, its flags decide
+// the cleanup:
+//
+//	flag           effect
+//	keepQueued     the claim stays; otherwise it is withdrawn, or left to a retry or the next leader
+//	ownsSession    the call leaves its session, which closes unless another attempt may use it
+//	sessionReused  a claim that has already ended sets lateRetry
+//	lateRetry      the session stays open, as it does after NO_LEADER and OUTCOME_UNKNOWN
+//	changed        the error must not say that nothing was changed
 type acquireOp struct {
 	serving.Leader
 	command       fsm.Command      // the claim, with its request ID

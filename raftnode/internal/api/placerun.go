@@ -34,6 +34,10 @@ type placeSink interface {
 // placeRun is the path of every placement that a client requests. On one goroutine, it admits some
 // operations, proposes their commands together, and reports each one as soon as it is settled. No
 // operation waits for another.
+//
+// An operation is open until it is proposed, then has an outcome due, is then pending, and is finally
+// reported to the sink. It can fail at each step. The steps pass lists of indexes into ops. To save
+// allocations, each filters its list in place, so the caller must continue with the returned list.
 type placeRun struct {
 	serving.Leader
 	server *Server
@@ -43,16 +47,16 @@ type placeRun struct {
 	// each is admitted as if it had arrived by itself, after those before it.
 	whole bool
 
-	ticket   *admission.Ticket
-	proposed []int // the operation of each command
-	outcomes chan []offer.Result
-	awaited  int              // commands without an outcome
-	watches  *leader.WatchSet // nil until an operation is pending
-	pending  []bool           // by operation: it waits for its owner to confirm
-	watched  int              // operations that are pending
-	reported int              // since the ticket was last told
-	ended    bool             // the context or the tenure has ended
-	span     trace.Span
+	ticket        *admission.Ticket
+	proposed      []int // the operation of each command
+	outcomes      chan []offer.Result
+	outcomesDue   int              // commands without an outcome
+	watches       *leader.WatchSet // nil until an operation is pending
+	pending       []bool           // by operation: it waits for its owner to confirm
+	pendingCount  int              // operations that are pending
+	newlyReported int              // since the ticket was last told
+	ended         bool             // the context or the tenure has ended
+	span          trace.Span
 }
 
 // run returns once it has reported every operation. If r.whole is set, it may instead return an error
@@ -82,14 +86,14 @@ func (r *placeRun) run(ctx context.Context) error {
 }
 
 func (r *placeRun) fail(i int, err error) {
-	r.reported++
+	r.newlyReported++
 	r.sink.failed(i, err)
 }
 
 // countReported tells admission control about the operations that no longer count as unfinished.
 func (r *placeRun) countReported() {
-	r.ticket.Finished(r.reported)
-	r.reported = 0
+	r.ticket.Finished(r.newlyReported)
+	r.newlyReported = 0
 }
 
 // admit waits until the leader can take on the operations, and then chooses their owners. unfinished
@@ -120,9 +124,11 @@ func (r *placeRun) admit(ctx context.Context, unfinished int) (open []int, err e
 		}
 		return open, r.ticket.ChooseOwners(unfinished, commands...)
 	}
+	earlier := unfinished - len(r.ops) // the client's placements outside this run
 	admitted := open[:0]
 	for _, i := range open {
-		if err := r.ticket.ChooseOwners(unfinished-len(r.ops)+len(admitted)+1, &r.ops[i].command); err != nil {
+		inFlight := earlier + len(admitted) + 1 // rejected operations do not count
+		if err := r.ticket.ChooseOwners(inFlight, &r.ops[i].command); err != nil {
 			r.fail(i, err)
 		} else {
 			admitted = append(admitted, i)
@@ -163,7 +169,7 @@ func (r *placeRun) propose(ctx context.Context, open []int) ([]int, error) {
 	if len(proposed) == 0 {
 		return nil, nil
 	}
-	r.proposed, r.awaited, r.outcomes = proposed, len(proposed), make(chan []offer.Result, len(proposed))
+	r.proposed, r.outcomesDue, r.outcomes = proposed, len(proposed), make(chan []offer.Result, len(proposed))
 	r.Driver.Offers.Place(ctx, commands, func(outcomes []offer.Result) { r.outcomes <- outcomes })
 	first := <-r.outcomes
 	if len(first) == len(proposed) && !slices.ContainsFunc(first, mayBeApplied) {
@@ -185,7 +191,7 @@ func mayBeApplied(o offer.Result) bool {
 func (r *placeRun) settle(ctx context.Context) {
 	ctxDone, tenureDone := ctx.Done(), r.Driver.Tenure().Context().Done()
 	var changed <-chan struct{}
-	for r.awaited > 0 || r.watched > 0 {
+	for r.outcomesDue > 0 || r.pendingCount > 0 {
 		if r.watches != nil {
 			changed = r.watches.C
 		}
@@ -215,8 +221,8 @@ func (r *placeRun) settle(ctx context.Context) {
 }
 
 func (r *placeRun) handleOutcomes(ctx context.Context, outcomes []offer.Result) {
-	r.awaited -= len(outcomes)
-	if r.awaited == 0 {
+	r.outcomesDue -= len(outcomes)
+	if r.outcomesDue == 0 {
 		r.ticket.Committed(ctx)
 		_, r.span = r.server.StartSpan(ctx, "settle")
 	}
@@ -230,14 +236,16 @@ func (r *placeRun) handleOutcomes(ctx context.Context, outcomes []offer.Result) 
 			r.fail(i, err)
 			continue
 		}
-		r.pending[i], r.watched = true, r.watched+1
+		r.pending[i] = true
+		r.pendingCount++
 		if o.Result.Entry.Phase == placement.Pending {
 			unconfirmed = append(unconfirmed, i)
 		} else {
 			others = append(others, i)
 		}
 	}
-	r.watch(append(unconfirmed, r.observe(others)...))
+	stillPending := r.observe(others) // responds to those that an offer has settled
+	r.watch(append(unconfirmed, stillPending...))
 }
 
 // watch watches some operations, and reports those that have changed before that.
@@ -278,5 +286,7 @@ func (r *placeRun) observe(indexes []int) (pending []int) {
 
 // leave records that a pending operation is about to be reported.
 func (r *placeRun) leave(i int) {
-	r.pending[i], r.watched, r.reported = false, r.watched-1, r.reported+1
+	r.pending[i] = false
+	r.pendingCount--
+	r.newlyReported++
 }

@@ -51,19 +51,19 @@ func (g *Group) LeaseLeft() time.Duration { return g.lease.Load().Left(g.config.
 // LacksLease reports whether read leases are enabled, and this server has no valid one.
 func (g *Group) LacksLease() bool { return g.config.ReadLease > 0 && g.LeaseLeft() == 0 }
 
-// Awaited reports whether a removal may still wait for this server's read lease. The leader starts
+// LeaseIsAwaited reports whether a removal may still wait for this server's read lease. The leader starts
 // counting a lease later than its holder, and extends it by a quarter for clock drift.
-func (g *Group) Awaited() bool {
+func (g *Group) LeaseIsAwaited() bool {
 	l := g.lease.Load()
 	return l != nil && g.config.Now() < l.Expiry.Add(l.Expiry.Sub(l.Asked)/2)
 }
 
-// Drop discards this server's read lease. Call it if the clock cannot be trusted.
-func (g *Group) Drop() { g.lease.Store(nil) }
+// DropLease discards this server's read lease. Call it if the clock cannot be trusted.
+func (g *Group) DropLease() { g.lease.Store(nil) }
 
-// Hold installs a lease that this server was granted (H2). Removals published while the grant was
+// HoldLease installs a lease that this server was granted (H2). Removals published while the grant was
 // in flight must still be acknowledged, so it signals [Group.Removals] for them.
-func (g *Group) Hold(l *ReadLease) {
+func (g *Group) HoldLease(l *ReadLease) {
 	g.lease.Store(l)
 	if g.NewestRemoval() > l.Floor {
 		g.signalRemoval()
@@ -72,7 +72,7 @@ func (g *Group) Hold(l *ReadLease) {
 
 // handleConfirmation renews the leader's own read lease after a leadership check (S8).
 func (g *Group) handleConfirmation(p LeadershipCheck) {
-	g.Prove(p.Index, p.T0)
+	g.RecordFreshIndex(p.Index, p.T0)
 	own, ok := p.Tenure.ownLease(p.T0)
 	if !ok {
 		return
@@ -146,8 +146,8 @@ func (g *Group) Age(v *snapshot.View) (age time.Duration, ok bool) {
 // Lag returns how long this server has been waiting for an entry that it knows to be committed.
 func (g *Group) Lag() time.Duration { return g.staleness.lag(g.View().Index, g.config.Now()) }
 
-// Prove records that a view at index includes every write acknowledged before at, by this server's
+// RecordFreshIndex records that a view at index includes every write acknowledged before at, by this server's
 // clock.
-func (g *Group) Prove(index uint64, at lease.Instant) {
+func (g *Group) RecordFreshIndex(index uint64, at lease.Instant) {
 	g.staleness.record(index, at, g.View().Index)
 }

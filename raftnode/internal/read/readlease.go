@@ -65,10 +65,10 @@ func (r *LeaseRenewer) Run(ctx context.Context, g *raftgroup.Group) {
 		switch leader, _ := g.Leader(); {
 		case r.isWanted(last):
 			tick = time.After(leaseCheckInterval)
-		case leader == r.config.Name || g.Tenure() != nil || g.Awaited():
+		case leader == r.config.Name || g.Tenure() != nil || g.LeaseIsAwaited():
 			tick = time.After(max(leaseCheckInterval, g.LeaseLeft()/8)) // half of the clock-drift margin
 		default:
-			g.Drop() // it has expired, and a clock that goes backwards unobserved must not revive it
+			g.DropLease() // it has expired, and a clock that goes backwards unobserved must not revive it
 		}
 		select {
 		case <-tick:
@@ -80,7 +80,7 @@ func (r *LeaseRenewer) Run(ctx context.Context, g *raftgroup.Group) {
 		now := r.config.Now()
 		if now < last { // a lease measured by this clock would last too long
 			r.config.Logger.Warn("the lease clock went backwards", "by", last.Sub(now))
-			g.Drop()
+			g.DropLease()
 			r.reset()
 		}
 		last = now
@@ -159,8 +159,8 @@ func (r *LeaseRenewer) renew(ctx context.Context, g *raftgroup.Group) bool {
 		return false
 	}
 	r.lastRefusal = ""
-	g.Hold(&raftgroup.ReadLease{Lease: l, By: leader, Term: resp.Term, Asked: requested})
-	g.Prove(resp.Index, requested)
+	g.HoldLease(&raftgroup.ReadLease{Lease: l, By: leader, Term: resp.Term, Asked: requested})
+	g.RecordFreshIndex(resp.Index, requested)
 	return true
 }
 
@@ -173,7 +173,7 @@ func (r *LeaseRenewer) AckRemovals(ctx context.Context, g *raftgroup.Group) {
 		case <-ctx.Done():
 			return
 		}
-		if g.Tenure() != nil || !g.Awaited() {
+		if g.Tenure() != nil || !g.LeaseIsAwaited() {
 			continue // no removal waits for this server
 		}
 		leader, _ := g.Leader()

@@ -11,11 +11,16 @@ import (
 // Report proposes a member's reports, and returns their outcomes. Each must be a valid
 // [fsm.Confirm], [fsm.Fail], [fsm.Release], [fsm.SetAlarm] or [fsm.EndAlarm].
 //
-// The confirmation of an open offer commits it as settled. Any other report on an offer is proposed
-// after the offer has been committed, if necessary as pending.
+// The confirmation of an open offer commits it as settled: the usual placement enters the log here.
+// Any other report on an offer is proposed after the offer has been committed, if necessary as pending.
 func (tr *Tracker) Report(ctx context.Context, owner placement.Incarnation, reports []fsm.Body) []raftgroup.Outcome {
 	var c commit
-	var offered, unrelated, later []int // indexes of reports; offered has one for each offer of c
+	// The reports are proposed in up to two rounds. These lists hold their indexes.
+	var (
+		offered   []int // on an open offer, which the first round commits; one for each offer of c
+		unrelated []int // on no offer; they join the first round, if there is one
+		later     []int // must follow their offer's commit, in the second round
+	)
 	var awaited []chan struct{}
 	tr.mu.Lock()
 	for i, r := range reports {
@@ -27,7 +32,8 @@ func (tr *Tracker) Report(ctx context.Context, owner placement.Incarnation, repo
 			later, awaited = append(later, i), append(awaited, o.committed)
 		default:
 			c.add(o, confirms)
-			if offered = append(offered, i); !confirms {
+			offered = append(offered, i)
+			if !confirms {
 				later = append(later, i)
 			}
 		}
