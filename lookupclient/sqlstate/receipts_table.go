@@ -1,0 +1,151 @@
+package sqlstate
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// receiptsPerStatement keeps a statement within the 999 parameters of SQLite before 3.32.
+	receiptsPerStatement = 240
+	// sweepIntervalMax is the time between two deletions of expired receipts, unless their lifetime is shorter.
+	sweepIntervalMax = 10 * time.Second
+)
+
+// receiptTable has the receipts that have left their values. A row never changes.
+type receiptTable struct {
+	db           *database
+	dialect      *receiptDialect
+	name, quoted string
+	lifetime     time.Duration
+
+	sweeping sync.Mutex // held during a sweep; guards sweptAt
+	sweptAt  time.Time
+}
+
+func openReceiptTable(ctx context.Context, db *database, options OnceOptions) (*receiptTable, error) {
+	d, err := detect(ctx, db)
+	if err != nil {
+		return nil, fmt.Errorf("open the database of receipts: %w", err)
+	}
+	if db.std != nil {
+		db.managePool(d.isEmbedded)
+	}
+	name := cmp.Or(options.Table, defaultReceiptsTable)
+	t := &receiptTable{
+		db:       db,
+		dialect:  receiptDialects[d],
+		name:     name,
+		quoted:   d.quote + name + d.quote,
+		lifetime: cmp.Or(options.Lifetime, defaultReceiptLifetime),
+	}
+	definition := table{probe: t.rename(probeReceipts), create: t.rename(t.dialect.create)}
+	if err := definition.ensure(ctx, db); err != nil {
+		return nil, fmt.Errorf("create the table %s: %w", name, err)
+	}
+	return t, nil
+}
+
+func (t *receiptTable) rename(query string) string {
+	return strings.ReplaceAll(query, defaultReceiptsTable, t.quoted)
+}
+
+// find returns the receipts that the table has, by ID.
+func (t *receiptTable) find(ctx context.Context, ids []string) (map[string]receipt, error) {
+	found := map[string]receipt{}
+	for wanted := range slices.Chunk(ids, receiptsPerStatement) {
+		for len(wanted) > 0 {
+			receipts, isComplete, err := t.findSome(ctx, wanted)
+			if err != nil {
+				return nil, fmt.Errorf("look up receipts in %s: %w", t.name, err)
+			}
+			for _, r := range receipts {
+				found[r.id()] = r
+			}
+			if isComplete {
+				break
+			}
+			wanted = slices.DeleteFunc(slices.Clone(wanted), func(id string) bool { return found[id] != "" })
+		}
+	}
+	return found, nil
+}
+
+// findSome runs one query. MySQL cuts its text off at group_concat_max_len, by default after 1 KiB.
+func (t *receiptTable) findSome(ctx context.Context, ids []string) (receipts Receipts, isComplete bool, _ error) {
+	type matches struct {
+		count int
+		lines sql.NullString
+	}
+	query, args := t.dialect.find(ids)
+	m, err := run(ctx, t.db, func(c connection) (m matches, err error) {
+		err = c.queryRow(ctx, t.rename(query), args...).Scan(&m.count, &m.lines)
+		return m, err
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	for line := range strings.Lines(m.lines.String) {
+		text, isWhole := strings.CutSuffix(line, "\n")
+		if r := receipt(text); isWhole && r.isValid() {
+			receipts = append(receipts, r)
+		}
+	}
+	if m.count > 0 && len(receipts) == 0 {
+		return nil, false, errors.New("a receipt is damaged, or longer than MySQL's group_concat_max_len")
+	}
+	return receipts, len(receipts) == m.count, nil
+}
+
+// insert adds the receipts that the table lacks.
+func (t *receiptTable) insert(ctx context.Context, receipts Receipts) error {
+	seconds := int64(math.Ceil(t.lifetime.Seconds()))
+	for part := range slices.Chunk(receipts, receiptsPerStatement) {
+		query, args := t.dialect.insert(part, seconds)
+		if err := t.db.exec(ctx, t.rename(query), args...); err != nil {
+			return fmt.Errorf("move receipts to %s: %w", t.name, err)
+		}
+	}
+	return nil
+}
+
+// sweepIfDue deletes the expired receipts of all identities in the background. Requests call it, and
+// no timer does, so that a Once needs no Close.
+func (t *receiptTable) sweepIfDue() {
+	if !t.sweeping.TryLock() {
+		return
+	}
+	if time.Since(t.sweptAt) < min(t.lifetime, sweepIntervalMax) {
+		t.sweeping.Unlock()
+		return
+	}
+	go func() {
+		defer t.sweeping.Unlock()
+		if err := t.sweep(); err != nil {
+			slog.Warn("cannot delete expired receipts", "table", t.name, "error", err)
+		}
+		t.sweptAt = time.Now()
+	}()
+}
+
+// sweep uses many short statements, so that it holds no lock for long.
+func (t *receiptTable) sweep() error {
+	query := t.rename(t.dialect.sweep)
+	for {
+		ctx, cancel := context.WithTimeout(context.Background(), defaultReceiptTimeout)
+		deleted, err := run(ctx, t.db, func(c connection) (int64, error) { return c.exec(ctx, query) })
+		cancel()
+		if err != nil || deleted == 0 {
+			return err
+		}
+	}
+}
