@@ -21,7 +21,7 @@ type load struct {
 }
 
 var loads = []load{
-	{"one-key", 1, 64, 100, 5},
+	oneKey,
 	{"500-items", 1, 64, 100, 500},
 	{"mostly-reads", 1, 64, 10, 5},
 	{"only-reads", 1, 64, 0, 5},
@@ -29,6 +29,9 @@ var loads = []load{
 	warmKeys,
 	newKeys,
 }
+
+// oneKey is also the load of Once.
+var oneKey = load{"one-key", 1, 64, 100, 5}
 
 // These two also scale the open loop.
 var (
@@ -42,6 +45,7 @@ var ratios = [][2]variant{
 	{berthUpdate, baseline},
 	{berthBatch, rowLock},
 	{berthBatch, oneStatement},
+	{berthOnce, berthBatch},
 	{production, rowLock},
 	{production, baseline},
 }
@@ -59,7 +63,13 @@ func compareAll(b *testing.B, s *site) {
 		services = append(services, s.deploy(b, v))
 	}
 	for _, l := range loads {
-		b.Run(l.name, func(b *testing.B) { compare(b, services, l) })
+		b.Run(l.name, func(b *testing.B) {
+			compared := slices.Clone(services)
+			if l == oneKey {
+				compared = append(compared, s.deploy(b, berthOnce))
+			}
+			compare(b, compared, l)
+		})
 	}
 }
 
@@ -84,7 +94,9 @@ func compare(b *testing.B, services []*deployment, l load) {
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(medians[rowLock], rowLock.name+"/s")
 	for _, pair := range ratios {
-		b.ReportMetric(medians[pair[0]]/medians[pair[1]], pair[0].name+"/"+pair[1].name)
+		if rate, isMeasured := medians[pair[0]]; isMeasured {
+			b.ReportMetric(rate/medians[pair[1]], pair[0].name+"/"+pair[1].name)
+		}
 	}
 }
 

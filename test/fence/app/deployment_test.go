@@ -31,6 +31,7 @@ var (
 	baseline     = variant{name: "v0.7.0", argument: "update", isBaseline: true}
 	berthUpdate  = variant{name: "update", argument: "update"}
 	berthBatch   = variant{name: "batch", argument: "batch"}
+	berthOnce    = variant{name: "once", argument: "once"}
 	production   = variant{name: "production", argument: "production"}
 	behindAgents = variant{name: "agents", argument: "one-statement", hasAgent: true}
 )

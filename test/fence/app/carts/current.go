@@ -2,9 +2,13 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
+	"net/http"
 	"time"
 
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/lookupclient/sqlstate"
 )
 
@@ -12,6 +16,36 @@ import (
 
 func init() {
 	variants["production"] = serveProduction
+	variants["once"] = serveOnce
+}
+
+// serveOnce is serveBatch with a receipt for each write, and without reads. It makes up the
+// idempotency keys, so that all variants get the same requests.
+func serveOnce(p process) error {
+	type value struct {
+		cart
+		Receipts sqlstate.Receipts
+	}
+	ctx := context.Background()
+	carts, err := sqlstate.Open[value](ctx, p.db)
+	if err != nil {
+		return err
+	}
+	once, err := sqlstate.OpenOnce[int](ctx, p.db, carts, func(v *value) *sqlstate.Receipts { return &v.Receipts })
+	if err != nil {
+		return err
+	}
+	s := &service.Service{Listen: p.address}
+	s.Client.Servers = p.servers
+	s.Host(*kind, carts.Kind(lookupclient.Kind{}))
+	s.Handle("POST /{key}", *kind, func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
+		count, err := once.Batch(r.Context(), a, "user", rand.Text(), r.URL.RawQuery, func(v *value) (int, error) {
+			v.change(r)
+			return v.Count, nil
+		})
+		respond(w, cart{Count: count}, err)
+	})
+	return s.Run(ctx)
 }
 
 // serveProduction has the settings that docs/service.md recommends.
