@@ -31,6 +31,19 @@ func checkState(t *testing.T, release, tree *version) {
 	if got, want := resultsOf(tree), resultsOf(release); got != want || want == "" {
 		t.Errorf("got:\n%swant:\n%s", got, want)
 	}
+	if release == tree.previous {
+		checkReceipts(t, tree)
+	}
+}
+
+// checkReceipts repeats the requests of stored receipts, which must return their first results.
+func checkReceipts(t *testing.T, tree *version) {
+	c := startOneServer(t, tree)
+	cmd := c.command(tree.statePrograms(), "receipts", abs(t, "testdata/state/receipts.sql"), "moved", "recent", "new")
+	cmd.Env = append(cmd.Env, "BERTH_SERVER="+c.addresses())
+	if got, want := string(output(t, cmd)), "moved 2\nrecent 4\nnew 6\n"; got != want {
+		t.Errorf("stored receipts: got:\n%swant:\n%s", got, want)
+	}
 }
 
 // checkPeers lets each version call the other's peer route, and continue its values with a schema number.

@@ -1,7 +1,7 @@
 // Command state has programs that follow the manual of one release on stored state and alarms. Each
 // prints a line, which must be the same with every later version of the library.
 //
-// Usage: state RELEASE, or state wallet LISTEN PEER_LISTEN
+// Usage: state RELEASE, state receipts FILE KEY..., or state wallet LISTEN PEER_LISTEN
 package main
 
 import (
