@@ -49,9 +49,9 @@ func TestAll_Compile(t *testing.T) {
 
 // listedPackage is a package as go list reports it.
 type listedPackage struct {
-	ImportPath, Dir, Export            string
-	GoFiles, TestGoFiles, XTestGoFiles []string
-	Deps                               []string
+	ImportPath, Dir, Export string
+	GoFiles                 []string
+	Deps                    []string
 }
 
 type typeChecker struct {
@@ -71,7 +71,7 @@ func newTypeChecker(t *testing.T) *typeChecker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Deps", "./...")
+	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles,Deps", "./...")
 	list.Dir, list.Stderr = root, os.Stderr
 	out, err := list.Output()
 	if err != nil {
@@ -152,12 +152,14 @@ func (t *patchedTree) Import(path string) (*types.Package, error) {
 }
 
 func (c *typeChecker) findTest(pkg, name string) error {
-	if p := c.byDir[filepath.Join(c.root, pkg)]; p != nil {
-		for _, file := range slices.Concat(p.TestGoFiles, p.XTestGoFiles) {
-			source, err := os.ReadFile(filepath.Join(p.Dir, file))
-			if err != nil || bytes.Contains(source, []byte("\nfunc "+name+"(")) {
-				return err
-			}
+	files, err := filepath.Glob(filepath.Join(c.root, pkg, "*_test.go")) // go list omits nested modules
+	if err != nil {
+		return err
+	}
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		if err != nil || bytes.Contains(source, []byte("\nfunc "+name+"(")) {
+			return err
 		}
 	}
 	return fmt.Errorf("package %s has no %s", pkg, name)

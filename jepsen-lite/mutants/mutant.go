@@ -54,7 +54,8 @@ func (m *Mutant) Build(ctx context.Context, root, output string) error {
 // BuildTest is like Build, but builds the test binary of m.Package.
 func (m *Mutant) BuildTest(ctx context.Context, root, output string) error {
 	return m.buildWith(root, output, func(files overlay.Files, args []string) error {
-		return files.Build(ctx, root, output, nil, "test", append(args, "-c", "./"+m.Package)...)
+		dir := filepath.Join(root, m.Package) // it may be in a nested module
+		return files.Build(ctx, dir, output, nil, "test", append(args, "-c", ".")...)
 	})
 }
 
