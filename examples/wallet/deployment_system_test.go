@@ -75,10 +75,18 @@ func (d *deployment) startCluster() {
 	d.StartServers(1, "--tls-cert=certs/s1.crt", "--tls-key=certs/s1.key", "--tls-ca=certs/ca.crt", "--require-roles", "--member-ttl=30s")
 }
 
-// startHAProxy runs the example's configuration, with the addresses of the test.
+// startHAProxy runs the example's configuration, with the manual's retries and the addresses of the test.
 func (d *deployment) startHAProxy() {
 	config, err := os.ReadFile("deploy/haproxy.cfg")
 	d.Must(err)
+	page, err := os.ReadFile("../../docs/retries.md")
+	d.Must(err)
+	_, retries, _ := strings.Cut(string(page), "```haproxy\n")
+	retries, _, found := strings.Cut(retries, "```")
+	if !found {
+		d.T.Fatal("retries.md has no lines for HAProxy")
+	}
+	config = append(config, retries...)
 	address := d.Address()
 	replacements := []string{"bind :80", "bind " + address}
 	for _, p := range d.processes {
@@ -125,6 +133,9 @@ const users = 8
 
 func userName(i int) string { return fmt.Sprint("user", i) }
 
+// hasKeys reports whether a user sends Idempotency-Key, and retries each payment until it succeeds.
+func hasKeys(user int) bool { return user%2 == 0 }
+
 // load has pairs of users who pay each other.
 type load struct {
 	acknowledged, failed [users]atomic.Int64
@@ -138,8 +149,14 @@ func (d *deployment) startLoad() *load {
 	for i := range users {
 		payers.Go(func() {
 			payment := fmt.Sprintf(`{"to": %q, "amount": 1}`, userName(i^1))
-			for ; !stopped.Load(); time.Sleep(50 * time.Millisecond) {
-				if _, err := call(d.url, userName(i), "/payments", payment); err != nil {
+			for mustRetry := false; mustRetry || !stopped.Load(); time.Sleep(50 * time.Millisecond) {
+				var key []string
+				if hasKeys(i) {
+					key = []string{fmt.Sprint(l.acknowledged[i].Load())}
+				}
+				_, err := call(d.url, userName(i), "/payments", payment, key...)
+				mustRetry = err != nil && hasKeys(i) && !d.T.Failed()
+				if err != nil {
 					d.T.Log(err)
 					l.failed[i].Add(1)
 				} else {
@@ -202,7 +219,10 @@ func TestDeployment(t *testing.T) {
 		}
 		for i, w := range wallets {
 			least := l.acknowledged[i].Load()
-			most := least + l.failed[i].Load()
+			most := least
+			if !hasKeys(i) {
+				most += l.failed[i].Load()
+			}
 			if w.Sent < least || w.Sent > most {
 				return fmt.Errorf("%s has sent %d payments, want %d to %d", userName(i), w.Sent, least, most)
 			}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
 )
 
@@ -23,11 +23,11 @@ type balance struct {
 
 func (b *bank) serveBalance(w http.ResponseWriter, _ *http.Request, a *lookupclient.Activation) {
 	v, err := b.wallets.Get(a)
-	respond(w, v, err)
+	respond(w, v.outcome(), err)
 }
 
 // withTransfer returns a handler that passes the request's body to step.
-func withTransfer(step func(context.Context, *lookupclient.Activation, transfer) (wallet, error)) httproute.HandlerFunc {
+func withTransfer(step func(*http.Request, *lookupclient.Activation, transfer) (outcome, error)) httproute.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
 		var t transfer
 		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, bodyBytesMax)).Decode(&t)
@@ -36,20 +36,24 @@ func withTransfer(step func(context.Context, *lookupclient.Activation, transfer)
 			http.Error(w, fmt.Sprintf(`the body must be JSON with a key in "to", and an "amount" from 1 to %d`, amountMax), http.StatusBadRequest)
 			return
 		}
-		v, err := step(r.Context(), a, t)
-		respond(w, v, err)
+		result, err := step(r, a, t)
+		respond(w, result, err)
 	}
 }
 
-func respond(w http.ResponseWriter, v wallet, err error) {
+func respond(w http.ResponseWriter, result outcome, err error) {
 	switch {
-	case err == nil:
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(balance{v.Balance, v.Sent}) // fails only if the client has left
-	case errors.Is(err, errNoFunds), errors.Is(err, errOwnWallet):
-		http.Error(w, err.Error(), http.StatusConflict)
-	default:
+	case errors.Is(err, sqlstate.ErrKeyReused):
+		http.Error(w, "the Idempotency-Key belongs to another payment", http.StatusUnprocessableEntity)
+	case errors.Is(err, sqlstate.ErrEmptyKey):
+		http.Error(w, "the Idempotency-Key is empty", http.StatusBadRequest)
+	case err != nil:
 		log.Print(err)
 		http.Error(w, "the change may not have been saved", httproute.Status(err))
+	case result.Refusal != "":
+		http.Error(w, result.Refusal, http.StatusConflict)
+	default:
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(result.balance) // fails only if the client has left
 	}
 }

@@ -72,7 +72,10 @@ func newService(ctx context.Context, db *sql.DB, secret string) (*service.Servic
 	}
 	s.Member.RunDir = os.Getenv("RUN_DIR")
 
-	b := &bank{service: s, wallets: wallets}
+	b, err := openBank(ctx, s, db, wallets)
+	if err != nil {
+		return nil, err
+	}
 	s.Host("wallet", wallets.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, HandlerTimeout: 30 * time.Second, Alarm: b.deliver}))
 	s.Handle("GET /wallets/{key}/balance", "wallet", b.serveBalance)
 	s.Handle("POST /wallets/{key}/payments", "wallet", withTransfer(b.pay))

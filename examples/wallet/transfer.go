@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/service"
+	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
 )
 
@@ -23,14 +25,19 @@ const (
 	sendTimeout = 2 * time.Second
 )
 
-var (
-	errNoFunds   = errors.New("the balance is too low")
-	errOwnWallet = errors.New("a wallet cannot pay itself")
-)
-
 type bank struct {
-	service *service.Service
-	wallets *lookupclient.State[wallet]
+	service  *service.Service
+	db       *sql.DB
+	wallets  *lookupclient.State[wallet]
+	payments *sqlstate.Once[wallet, outcome]
+}
+
+func openBank(ctx context.Context, s *service.Service, db *sql.DB, wallets *lookupclient.State[wallet]) (*bank, error) {
+	payments, err := sqlstate.OpenOnce[outcome](ctx, db, wallets, func(w *wallet) *sqlstate.Receipts { return &w.Receipts })
+	if err != nil {
+		return nil, err
+	}
+	return &bank{service: s, db: db, wallets: wallets, payments: payments}, ensurePayers(ctx, db)
 }
 
 type wallet struct {
@@ -38,6 +45,13 @@ type wallet struct {
 	Sent     int64            // the number of the last transfer from this wallet
 	Outbox   []transfer       // debited, and perhaps not yet credited
 	Received map[string]int64 // the number of the last transfer from each payer
+
+	Receipts sqlstate.Receipts `json:",omitempty"`
+
+	// HasMovedPayers indicates that the table of payers.go has more entries of Received. A version
+	// without that table would credit their transfers again. It takes this JSON name for Received, and
+	// so fails to load the wallet. sqlstate.Options.Schema would keep it from loading all the others too.
+	HasMovedPayers bool `json:"received,omitempty"`
 }
 
 type transfer struct {
@@ -45,20 +59,58 @@ type transfer struct {
 	Number, Amount int64
 }
 
-// pay debits the payer, and stores the transfer in the same write.
-func (b *bank) pay(ctx context.Context, a *lookupclient.Activation, t transfer) (wallet, error) {
-	if t.To == a.Identity.Key {
-		return wallet{}, errOwnWallet
+// outcome is the result of a request. A refusal is no error, so that each repetition gets it too.
+type outcome struct {
+	balance
+	Refusal string `json:"refusal,omitempty"`
+}
+
+func (w *wallet) outcome() outcome { return outcome{balance: balance{w.Balance, w.Sent}} }
+
+// pay makes a payment, unless an earlier request with the same Idempotency-Key has made it.
+func (b *bank) pay(r *http.Request, a *lookupclient.Activation, t transfer) (outcome, error) {
+	ctx := r.Context()
+	if _, hasKey := r.Header["Idempotency-Key"]; !hasKey {
+		return b.payWithoutKey(ctx, a, t)
 	}
-	return b.wallets.Update(ctx, a, func(w *wallet) error {
-		if w.Balance-t.Amount < -overdraftMax {
-			return errNoFunds
-		}
-		w.Balance -= t.Amount
-		w.Sent++
-		w.Outbox = append(w.Outbox, transfer{From: a.Identity.Key, To: t.To, Number: w.Sent, Amount: t.Amount})
-		return a.WakeBy(ctx, time.Now())
+	user, _, _ := r.BasicAuth()
+	key := r.Header.Get("Idempotency-Key")
+	return b.payments.Update(ctx, a, user, key, []any{"pay", t.To, t.Amount}, func(w *wallet) (outcome, error) {
+		return b.debit(ctx, a, w, t)
 	})
+}
+
+// errRefused ends a change that has nothing to write.
+var errRefused = errors.New("the payment is refused")
+
+func (b *bank) payWithoutKey(ctx context.Context, a *lookupclient.Activation, t transfer) (result outcome, err error) {
+	_, err = b.wallets.Update(ctx, a, func(w *wallet) (err error) {
+		if result, err = b.debit(ctx, a, w, t); result.Refusal != "" {
+			return errRefused
+		}
+		return err
+	})
+	if errors.Is(err, errRefused) {
+		return result, nil
+	}
+	return result, err
+}
+
+// debit takes the amount from the payer, and stores the transfer in the same write.
+func (b *bank) debit(ctx context.Context, a *lookupclient.Activation, w *wallet, t transfer) (outcome, error) {
+	if err := b.makeRoom(a, w); err != nil {
+		return outcome{}, err
+	}
+	if t.To == a.Identity.Key {
+		return outcome{Refusal: "a wallet cannot pay itself"}, nil
+	}
+	if w.Balance-t.Amount < -overdraftMax {
+		return outcome{Refusal: "the balance is too low"}, nil
+	}
+	w.Balance -= t.Amount
+	w.Sent++
+	w.Outbox = append(w.Outbox, transfer{From: a.Identity.Key, To: t.To, Number: w.Sent, Amount: t.Amount})
+	return w.outcome(), a.WakeBy(ctx, time.Now())
 }
 
 // deliver is the alarm callback. It sends the transfers in order.
@@ -73,17 +125,22 @@ func (b *bank) deliver(ctx context.Context, a *lookupclient.Activation) (time.Ti
 }
 
 // credit adds a transfer to the payee's balance, unless it has done so before.
-func (b *bank) credit(ctx context.Context, a *lookupclient.Activation, t transfer) (wallet, error) {
-	return b.wallets.Update(ctx, a, func(w *wallet) error {
+func (b *bank) credit(r *http.Request, a *lookupclient.Activation, t transfer) (outcome, error) {
+	w, err := b.wallets.Update(r.Context(), a, func(w *wallet) error {
+		if err := b.makeRoom(a, w); err != nil {
+			return err
+		}
 		if w.Received == nil {
 			w.Received = map[string]int64{}
 		}
-		if t.Number > w.Received[t.From] {
+		last, err := b.lastReceived(a, w, t.From)
+		if err == nil && t.Number > last {
 			w.Received[t.From] = t.Number
 			w.Balance += t.Amount
 		}
-		return nil
+		return err
 	})
+	return w.outcome(), err
 }
 
 // send runs credit on the payee's owner.

@@ -19,13 +19,22 @@ import (
 
 const secret = "test secret"
 
-// startWallets starts two processes with one database.
-func startWallets(t *testing.T) (first, second *servicetest.Process) {
+func openDatabase(t *testing.T) *sql.DB {
 	db, err := sql.Open("sqlite", filepath.Join(t.TempDir(), "wallets.db"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
+	db.SetMaxOpenConns(1) // SQLite has one writer
+	return db
+}
+
+// startWallets starts two processes with one database.
+func startWallets(t *testing.T) (first, second *servicetest.Process) {
+	return startWalletsOn(t, openDatabase(t))
+}
+
+func startWalletsOn(t *testing.T, db *sql.DB) (first, second *servicetest.Process) {
 	cluster := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
 	start := func(name string) *servicetest.Process {
 		s, err := newService(t.Context(), db, secret)
@@ -40,7 +49,7 @@ func startWallets(t *testing.T) (first, second *servicetest.Process) {
 var client = &http.Client{Timeout: time.Minute}
 
 // request sends a request as a user, or without credentials. With a body, it is a POST.
-func request(url, user, body string) (status int, response string, err error) {
+func request(url, user, body string, idempotencyKey ...string) (status int, response string, err error) {
 	method := "GET"
 	if body != "" {
 		method = "POST"
@@ -52,6 +61,10 @@ func request(url, user, body string) (status int, response string, err error) {
 	if user != "" {
 		req.SetBasicAuth(user, passwordOf(secret, user))
 	}
+	for _, key := range idempotencyKey {
+		req.Header.Set("Idempotency-Key", key)
+		req.GetBody = nil // or net/http would hide a failure by resending
+	}
 	resp, err := client.Do(req)
 	if err != nil {
 		return 0, "", err
@@ -62,8 +75,8 @@ func request(url, user, body string) (status int, response string, err error) {
 }
 
 // call sends a request that must succeed to a user's own wallet.
-func call(base, user, path, body string) (b balance, err error) {
-	status, response, err := request(base+"/wallets/"+user+path, user, body)
+func call(base, user, path, body string, idempotencyKey ...string) (b balance, err error) {
+	status, response, err := request(base+"/wallets/"+user+path, user, body, idempotencyKey...)
 	if err != nil || status != http.StatusOK {
 		return b, fmt.Errorf("%s of %s: got status %d, %q, %v", path, user, status, response, err)
 	}
@@ -77,17 +90,46 @@ func TestPayment_SurvivesAStop(t *testing.T) {
 	}
 	first.Stop()
 
-	for user, want := range map[string]int64{"ann": -30, "bob": 30} {
-		for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-			got, err := call(second.URL, user, "/balance", "")
-			if err == nil && got.Balance == want {
-				break
-			}
-			if err != nil || time.Now().After(deadline) { // the alarm has had enough time
-				t.Fatalf("%s: got the balance %d, %v; want %d", user, got.Balance, err, want)
-			}
+	awaitBalance(t, second.URL, "ann", -30)
+	awaitBalance(t, second.URL, "bob", 30)
+}
+
+func awaitBalance(t *testing.T, base, user string, want int64) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		got, err := call(base, user, "/balance", "")
+		if err == nil && got.Balance == want {
+			return
+		}
+		if err != nil || time.Now().After(deadline) { // the alarm has had enough time
+			t.Fatalf("%s: got the balance %d, %v; want %d", user, got.Balance, err, want)
 		}
 	}
+}
+
+func TestPayment_IdempotencyKey(t *testing.T) {
+	first, second := startWallets(t)
+	expect := func(key string, amount, wantStatus int, want string) {
+		t.Helper()
+		body := fmt.Sprintf(`{"to": "bob", "amount": %d}`, amount)
+		status, got, err := request(second.URL+"/wallets/ann/payments", "ann", body, key)
+		if status != wantStatus || !strings.Contains(got, want) {
+			t.Errorf("key %q: got status %d, %q, %v; want %d, %q", key, status, got, err, wantStatus, want)
+		}
+	}
+	expect("a", 30, http.StatusOK, `{"balance":-30,"sent":1}`)
+	expect("b", amountMax, http.StatusConflict, "too low")
+	if _, err := call(first.URL, "bob", "/payments", `{"to": "ann", "amount": 30}`, "a"); err != nil {
+		t.Fatal(err)
+	}
+	first.Stop()
+	awaitBalance(t, second.URL, "ann", 0)
+
+	expect("a", 30, http.StatusOK, `{"balance":-30,"sent":1}`)
+	expect("b", amountMax, http.StatusConflict, "too low") // although the balance would now allow it
+	expect("a", 31, http.StatusUnprocessableEntity, "another payment")
+	expect("", 30, http.StatusBadRequest, "empty")
+	expect("c", 1, http.StatusOK, `{"balance":-1,"sent":2}`)
 }
 
 func TestRequests_Rejected(t *testing.T) {
