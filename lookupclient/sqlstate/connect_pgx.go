@@ -3,7 +3,11 @@ package sqlstate
 import (
 	"context"
 	"reflect"
+	"sync/atomic"
 	"time"
+
+	"github.com/berth/berth/lookupclient/internal/ctxlog"
+	"github.com/berth/berth/lookupclient/internal/outcome"
 )
 
 // This file takes connections from a pgx pool. The package does not import pgx, so it uses
@@ -11,6 +15,10 @@ import (
 //
 // After a timeout, pgx waits 15s for the server to close the connection, which keeps its place in the
 // pool meanwhile. After a silent failover, a few timeouts would therefore block the whole pool.
+
+// pingTimeout limits the ping for a statement without a deadline, such as a claim. pgx would continue
+// that ping for a minute after the statement's cancellation.
+const pingTimeout = 10 * time.Second
 
 // The parts of pgx that OpenPgx uses.
 type (
@@ -20,28 +28,49 @@ type (
 		Exec(ctx context.Context, sql string, args ...any) (Tag, error)
 		QueryRow(ctx context.Context, sql string, args ...any) Row
 	}
+	resetter   interface{ Reset() }
+	pooledConn interface{ Release() }
+	pgxStat    interface {
+		MaxConns() int32
+		IdleConns() int32
+		ConstructingConns() int32
+	}
+	pgConn interface {
+		Close(context.Context) error
+		IsClosed() bool
+		CleanupDone() chan struct{}
+	}
 )
 
 // pgxDatabase returns a database that takes its connections from source.
 func pgxDatabase[Tag commandTag, Row row](source pgxPool[Tag, Row]) *database {
 	db := &database{}
-	if resetter, ok := source.(interface{ Reset() }); ok {
-		db.closeIdle = resetter.Reset
-	}
-	if !pointsInto(source, "github.com/jackc/pgx/v5/pgxpool") || db.closeIdle == nil {
+	pool, canReset := source.(resetter)
+	if !canReset || !pointsInto(source, "github.com/jackc/pgx/v5/pgxpool") {
 		// An application's wrapper must see each statement.
 		db.connect = func(context.Context) (connection, error) { return pgxConnection(source), nil }
+		db.recovery = &recovery{}
+		if canReset {
+			db.idle = pgxWrapper{pool}
+		}
 		return db
 	}
-	pool := reflect.ValueOf(source)
-	acquiring := acquireLimitOf(pool)
+	s := pgxSource{db: db, pool: pool, pgxShared: sharedOf(pool)}
+	db.idle, db.recovery = s, &s.recovery
 	db.connect = func(ctx context.Context) (connection, error) {
-		conn, err := db.acquirePgx(ctx, pool, acquiring)
+		conn, err := s.acquire(ctx)
 		if err != nil {
 			return connection{}, err
 		}
-		c := pgxConnection(conn.Interface().(pgxPool[Tag, Row]))
-		c.release = func(bool) { releasePgx(ctx, conn) } // Reset also closes a connection that is in use
+		connectedAt := time.Now()
+		c := pgxConnection(conn.(pgxPool[Tag, Row]))
+		c.release = func(reusable bool) {
+			if reusable {
+				s.release(ctx, conn, connectedAt)
+			} else {
+				closePooled(conn)
+			}
+		}
 		return c, nil
 	}
 	return db
@@ -58,84 +87,170 @@ func pgxConnection[Tag commandTag, Row row](c pgxPool[Tag, Row]) connection {
 	}
 }
 
-// acquireLimits has a semaphore for the address of each pgx pool.
-var acquireLimits weakMap[byte, chan struct{}]
+// pgxShared is what all States of one pgx pool share.
+type pgxShared struct {
+	recovery recovery
+	// pinging is a semaphore for calls of Acquire. Acquire pings a connection that was idle, and nothing
+	// can free the place of a ping that hangs. So half of the places are spared.
+	pinging   chan struct{}
+	hasWarned atomic.Bool
+}
 
-// acquireLimitOf returns the semaphore for calls of a pool's Acquire. Acquire pings a connection that
-// was idle, and nothing can free the place of a ping that hangs. So half of the places are spared.
-func acquireLimitOf(pool reflect.Value) chan struct{} {
-	return acquireLimits.get((*byte)(pool.UnsafePointer()), func() chan struct{} {
-		stat := result(pool.MethodByName("Stat"))
-		places := result(stat.MethodByName("MaxConns")).Int()
-		return make(chan struct{}, max(1, places/2))
+// pgxPools is keyed by the address of each pool.
+var pgxPools weakMap[byte, *pgxShared]
+
+func sharedOf(pool resetter) *pgxShared {
+	return pgxPools.get((*byte)(reflect.ValueOf(pool).UnsafePointer()), func() *pgxShared {
+		return &pgxShared{pinging: make(chan struct{}, max(1, statOf(pool).MaxConns()/2))}
 	})
 }
 
-// acquirePgx returns a *pgxpool.Conn.
-func (db *database) acquirePgx(ctx context.Context, pool reflect.Value, acquiring chan struct{}) (reflect.Value, error) {
-	begin := time.Now()
-	finish, err := awaitAcquireTurn(ctx, pool, acquiring)
-	if err != nil {
-		return reflect.Value{}, err
-	}
-	defer finish()
-	results := pool.MethodByName("Acquire").Call([]reflect.Value{reflect.ValueOf(ctx)})
-	err, _ = results[1].Interface().(error)
-	if err != nil && hasStalled(ctx, begin) {
-		db.discardIdle(begin) // before the next caller pings one of them
-	}
-	return results[0], err
+// pgxSource takes the connections of db from a *pgxpool.Pool, and is its idlePool.
+type pgxSource struct {
+	*pgxShared
+	db   *database
+	pool resetter
 }
 
-// awaitAcquireTurn takes the semaphore if Acquire may ping an idle connection. Otherwise the statement
+func (s pgxSource) acquire(ctx context.Context) (pooledConn, error) {
+	a := attempt{begin: time.Now()}
+	var err error
+	if a.mayPing, err = s.awaitPingTurn(ctx); err != nil {
+		return nil, err
+	}
+	acquireCtx := ctx
+	if _, hasDeadline := ctx.Deadline(); a.mayPing && !hasDeadline {
+		var cancel context.CancelFunc
+		acquireCtx, cancel = context.WithTimeout(ctx, pingTimeout)
+		defer cancel()
+	}
+	conn, err := s.acquireOnce(acquireCtx, a)
+	switch {
+	case err == nil || ctx.Err() != nil:
+		return conn, err
+	case acquireCtx != ctx && hasStalled(acquireCtx, a.begin): // only pingTimeout has expired
+		return s.acquire(ctx)
+	case outcome.IsDisconnect(err):
+		return nil, brokenConnectError{err}
+	}
+	return nil, err
+}
+
+// awaitPingTurn takes the semaphore if Acquire may ping an idle connection. Otherwise the statement
 // must wait in the pool's own queue, or the application's queries would overtake it.
-func awaitAcquireTurn(ctx context.Context, pool reflect.Value, acquiring chan struct{}) (finish func(), err error) {
-	if !hasIdleConnection(pool) {
-		return func() {}, nil
+func (s pgxSource) awaitPingTurn(ctx context.Context) (mayPing bool, err error) {
+	if s.countIdle() == 0 {
+		return false, nil
 	}
 	select {
-	case acquiring <- struct{}{}:
+	case s.pinging <- struct{}{}:
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return false, ctx.Err()
 	}
-	if !hasIdleConnection(pool) { // the pool has filled during the wait
-		<-acquiring
-		return func() {}, nil
+	if s.countIdle() == 0 { // the pool has filled during the wait
+		<-s.pinging
+		return false, nil
 	}
-	return func() { <-acquiring }, nil
+	return true, nil
 }
 
-func hasIdleConnection(pool reflect.Value) bool {
-	stat := result(pool.MethodByName("Stat"))
-	return result(stat.MethodByName("IdleConns")).Int() > 0
+// acquireOnce calls Acquire, and ends the attempt's turn.
+func (s pgxSource) acquireOnce(ctx context.Context, a attempt) (pooledConn, error) {
+	if a.mayPing {
+		defer func() { <-s.pinging }()
+	}
+	results := callWith(ctx, reflect.ValueOf(s.pool).MethodByName("Acquire"))
+	if err, _ := results[1].Interface().(error); err != nil {
+		s.db.discardIdleIfStalled(ctx, a) // before the next caller pings one of them
+		s.warnOfSlowConnects(ctx, a)
+		return nil, err
+	}
+	return results[0].Interface().(pooledConn), nil
 }
 
-// releasePgx returns a *pgxpool.Conn to its pool. If pgx is closing the connection and the server does
-// not respond, it removes the connection from the pool instead.
-func releasePgx(ctx context.Context, pooled reflect.Value) {
-	if ctx.Err() != nil && hangsInClose(pooled) {
-		result(pooled.MethodByName("Hijack")) // pgx still finishes the close
+// warnOfSlowConnects logs the only cure, once. pgxpool opens a connection whatever its context does.
+func (s pgxSource) warnOfSlowConnects(ctx context.Context, a attempt) {
+	stat := statOf(s.pool)
+	hasTimedOut := ctx.Err() != nil && time.Since(a.begin) >= stallMin
+	if hasTimedOut && stat.ConstructingConns() == stat.MaxConns() && !s.hasWarned.Swap(true) {
+		ctxlog.From(ctx).Warn("all connections of the pgx pool are still being opened; check that connect_timeout is below WriteTimeout")
+	}
+}
+
+// release returns a connection to the pool, unless it hangs and the recovery gives it up.
+func (s pgxSource) release(ctx context.Context, pooled pooledConn, connectedAt time.Time) {
+	if ctx.Err() != nil {
+		const isLimited = true
+		conn := pgConnOf(pooled)
+		if conn.IsClosed() && s.recovery.awaitGiveUp(connectedAt, isLimited, conn.CleanupDone()) {
+			result(reflect.ValueOf(pooled).MethodByName("Hijack")) // pgx still finishes the close
+			return
+		}
+	}
+	pooled.Release()
+}
+
+func (s pgxSource) countIdle() int    { return int(statOf(s.pool).IdleConns()) }
+func (pgxSource) closesOpening() bool { return false }
+
+// closeIdle prefers Reset, which also covers the connections in use, and calls no PrepareConn hook.
+// But Reset would discard a connection that is being opened. If none is idle, that can begin at any time.
+func (s pgxSource) closeIdle() {
+	if stat := statOf(s.pool); stat.IdleConns() > 0 && stat.ConstructingConns() == 0 {
+		s.pool.Reset()
 		return
 	}
-	pooled.Interface().(interface{ Release() }).Release()
-}
-
-func hangsInClose(pooled reflect.Value) bool {
-	conn := result(pooled.MethodByName("Conn"))
-	pgConn := result(conn.MethodByName("PgConn")).Interface().(interface {
-		IsClosed() bool
-		CleanupDone() chan struct{}
-	})
-	if !pgConn.IsClosed() {
-		return false
-	}
-	select {
-	case <-pgConn.CleanupDone():
-		return false
-	case <-time.After(cancelGrace):
-		return true
+	ctx, cancel := context.WithTimeout(context.Background(), cancelGrace)
+	defer cancel()
+	idle := callWith(ctx, reflect.ValueOf(s.pool).MethodByName("AcquireAllIdle"))[0]
+	for _, pooled := range idle.Seq2() {
+		closePooled(pooled.Interface().(pooledConn))
 	}
 }
 
-// result calls a method without arguments, and returns its result.
-func result(method reflect.Value) reflect.Value { return method.Call(nil)[0] }
+// closePooled closes a connection without a statement in flight. That waits for no response.
+func closePooled(pooled pooledConn) {
+	ctx, cancel := context.WithTimeout(context.Background(), cancelGrace)
+	defer cancel()
+	_ = pgConnOf(pooled).Close(ctx)
+	pooled.Release()
+}
+
+// pgxWrapper is the idlePool of an application's wrapper.
+type pgxWrapper struct{ pool resetter }
+
+func (pgxWrapper) countIdle() int { return 0 }
+
+func (w pgxWrapper) closesOpening() bool {
+	_, isKnown := w.countOpening()
+	return !isKnown
+}
+
+func (w pgxWrapper) closeIdle() {
+	if opening, _ := w.countOpening(); opening == 0 {
+		w.pool.Reset()
+	}
+}
+
+func (w pgxWrapper) countOpening() (n int32, isKnown bool) {
+	// A wrapper may lack Stat, have another method of that name, or be a mock whose result is unusable.
+	defer func() { _ = recover() }()
+	return statOf(w.pool).ConstructingConns(), true
+}
+
+func statOf(pool resetter) pgxStat {
+	return result(reflect.ValueOf(pool).MethodByName("Stat")).(pgxStat)
+}
+
+func pgConnOf(pooled pooledConn) pgConn {
+	conn := result(reflect.ValueOf(pooled).MethodByName("Conn"))
+	return result(reflect.ValueOf(conn).MethodByName("PgConn")).(pgConn)
+}
+
+// result calls a method without arguments, and returns its result. Its callers look the method up,
+// because the linker keeps all methods of a program unless each such name is a constant.
+func result(method reflect.Value) any { return method.Call(nil)[0].Interface() }
+
+func callWith(ctx context.Context, method reflect.Value) []reflect.Value {
+	return method.Call([]reflect.Value{reflect.ValueOf(ctx)})
+}

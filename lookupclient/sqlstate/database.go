@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,27 +14,25 @@ import (
 	"github.com/berth/berth/lookupclient/internal/outcome"
 )
 
-// cancelGrace is how long a server has to end a canceled statement, before its connection is given up.
-const cancelGrace = 100 * time.Millisecond
+// probeHold is how long a probe keeps the idle connections, so that the pool begins to open a new one.
+const probeHold = 5 * time.Millisecond
 
 // connection sends each statement at most once, so that its error tells whether it had an effect.
 type connection struct {
 	exec     func(ctx context.Context, query string, args ...any) (rowsAffected int64, err error)
 	queryRow func(ctx context.Context, query string, args ...any) row
 	release  func(reusable bool)
+	// recordCommit is for a caller of queryRow whose statement has changed a row. exec calls it itself.
+	recordCommit func()
 }
 
 // database runs statements through database/sql or pgx.
 type database struct {
-	connect func(ctx context.Context) (connection, error)
-	std     *sql.DB // nil for pgx
-	pool    *pool   // nil for pgx, and until the dialect is known
-	// closeIdle closes the idle connections. It is nil if they must stay, or the pool cannot do that.
-	closeIdle func()
-
-	readOnlyAt  atomic.Pointer[time.Time] // when a new connection was last read-only
-	mu          sync.Mutex
-	discardedAt time.Time // of the last call of closeIdle
+	connect  func(ctx context.Context) (connection, error)
+	std      *sql.DB  // nil for pgx
+	pool     *pool    // nil for pgx, and until the dialect is known
+	idle     idlePool // nil if the idle connections must stay, or the pool cannot close them
+	recovery *recovery
 }
 
 // exec runs a statement that is safe to repeat.
@@ -60,12 +57,15 @@ func run[T any](ctx context.Context, db *database, statement func(connection) (T
 	retrier := retrier{db: db, begin: time.Now()}
 	for {
 		begin := time.Now()
-		v, err := runOnce(ctx, db, statement)
+		v, err := runOnce(ctx, &retrier, statement)
 		if isBroken(err) {
 			disconnect = err
 		}
 		if wait, retry := retrier.backoff(err, begin); retry && ctxtime.Wait(ctx, wait) {
 			continue
+		}
+		if retrier.remedy == remedyProbe {
+			db.recovery.endProbe()
 		}
 		switch {
 		case err == nil || isBroken(err):
@@ -80,43 +80,125 @@ func run[T any](ctx context.Context, db *database, statement func(connection) (T
 }
 
 // runOnce calls statement on a connection. It returns when ctx is done, whatever the driver does.
-func runOnce[T any](ctx context.Context, db *database, statement func(connection) (T, error)) (T, error) {
+func runOnce[T any](ctx context.Context, r *retrier, statement func(connection) (T, error)) (T, error) {
 	var zero T
+	db := r.db
 	slot, err := db.pool.acquire(ctx)
 	if err != nil {
 		return zero, notWritten(err)
 	}
-	begin := time.Now()
-	var connected atomic.Bool
+	connect := db.connect
+	if r.remedy == remedyProbe {
+		connect = db.connectNew
+		defer db.recovery.endProbe()
+	}
+	a := attempt{begin: time.Now(), mayPing: db.idle != nil && db.idle.countIdle() > 0}
+	// The call may outlive runOnce, so it shares only these two.
+	var connectedAt atomic.Pointer[time.Time]
+	var chosen atomic.Int32
+	previous, replacements := r.remedy, r.replacements
 	v, err := detach.Call(ctx, 0, func() (_ T, err error) {
 		defer slot.release()
-		c, err := db.connect(ctx)
+		c, err := connect(ctx)
 		if err != nil {
 			return zero, err
 		}
-		defer func() { c.release(!db.suspectsSwitchover(err)) }()
-		// In this order, no statement is sent after the caller has seen connected as false.
-		connected.Store(true)
+		defer func() {
+			next := remedyNone
+			if db.idle != nil && outcome.IsReadOnly(err) {
+				next = db.recovery.chooseRemedy(previous, replacements)
+			}
+			chosen.Store(int32(next))
+			c.release(!next.closesConnection())
+		}()
+		// In this order, no statement is sent after the caller has seen connectedAt as nil.
+		now := time.Now()
+		connectedAt.Store(&now)
 		if err := ctx.Err(); err != nil {
 			return zero, notWritten(err)
 		}
-		return statement(c)
+		return statement(db.watchCommits(ctx, c, now))
 	})
+	r.remedy = remedy(chosen.Load())
+	if at := connectedAt.Load(); at != nil {
+		a.connectedAt = *at
+	}
 	if err == nil {
+		db.recovery.recordSuccess(a.connectedAt)
 		return v, nil
 	}
-	// After a silent failover, each idle connection would cost another timeout. connect can be what
-	// hangs, because pgx pings a connection before it hands it out.
-	if hasStalled(ctx, begin) {
-		db.discardIdle(begin)
-	}
+	db.discardIdleIfStalled(ctx, a)
 	if ctx.Err() != nil {
 		slot.abandon()
 	}
-	if !connected.Load() {
+	if a.connectedAt.IsZero() {
 		return zero, notWritten(err)
 	}
 	return zero, err
+}
+
+// watchCommits returns a connection that reports its commits to the recovery.
+func (db *database) watchCommits(ctx context.Context, c connection, connectedAt time.Time) connection {
+	recordCommit := func() {
+		if ctx.Err() == nil { // a canceled wait for a synchronous standby also ends with success
+			db.recovery.recordCommit(connectedAt)
+		}
+	}
+	exec := c.exec
+	c.recordCommit = recordCommit
+	c.exec = func(ctx context.Context, query string, args ...any) (int64, error) {
+		rows, err := exec(ctx, query, args...)
+		if err == nil && rows > 0 {
+			recordCommit()
+		}
+		return rows, err
+	}
+	return c
+}
+
+// connectNew makes the pool open a connection, and leaves the idle ones open. A pool does so only if
+// none is idle, so connectNew takes those for a moment. If the pool is busy, the new connection may go
+// to another statement, whose commit serves as well.
+func (db *database) connectNew(ctx context.Context) (connection, error) {
+	held := make(chan connection, db.idle.countIdle())
+	releaseHeld := func() {
+		for {
+			select {
+			case c := <-held:
+				c.release(true)
+			default:
+				return
+			}
+		}
+	}
+	defer releaseHeld()
+	// The timer also ends a wait for a connection that the application has taken meanwhile.
+	timer := time.AfterFunc(probeBackoffMin, releaseHeld)
+	defer timer.Stop()
+	for range cap(held) {
+		if db.idle.countIdle() == 0 {
+			break
+		}
+		timer.Reset(probeBackoffMin)
+		c, err := db.connect(ctx)
+		if err != nil {
+			return connection{}, err
+		}
+		held <- c
+	}
+	timer.Reset(probeHold)
+	return db.connect(ctx)
+}
+
+// discardIdleIfStalled closes the idle connections if the end of ctx suggests a silent failover.
+func (db *database) discardIdleIfStalled(ctx context.Context, a attempt) {
+	if hasStalled(ctx, a.begin) && db.recovery.suspectsIdle(a) {
+		db.discardIdle(a.begin)
+	}
+}
+
+func (db *database) discardIdle(attemptBegin time.Time) {
+	db.recovery.discardIdle(db.idle, attemptBegin)
 }
 
 // notWritten returns an error that matches both err and ErrNotWritten.

@@ -133,11 +133,17 @@ func (q *changeQueue) send(ctx context.Context, conn connection, group []*rowCha
 		return nil, fmt.Errorf("got %d results for %d rows", len(letters), len(rows))
 	}
 	verdicts := slices.Repeat([]verdict{verdictAlone}, len(group))
+	hasChanged := false
 	for i, at := range positions {
 		verdicts[at] = verdict(letters[i])
 		if verdicts[at] == verdictLocked || verdicts[at] == verdictAlone {
 			group[at].unsettled.Add(-1)
+		} else {
+			hasChanged = true
 		}
+	}
+	if hasChanged {
+		conn.recordCommit()
 	}
 	return verdicts, nil
 }

@@ -47,17 +47,21 @@ func adaptIdleTimeout(ref weak.Pointer[sql.DB], previous time.Duration) {
 	time.AfterFunc(idleCheckInterval, func() { adaptIdleTimeout(ref, timeout) })
 }
 
-// closeIdle closes the idle connections of db. It does not take them from the pool one by one, because
+// standardIdle is the idlePool of database/sql.
+type standardIdle struct{ db *sql.DB }
+
+func (s standardIdle) countIdle() int    { return s.db.Stats().Idle }
+func (standardIdle) closesOpening() bool { return false }
+
+// closeIdle closes the idle connections. It does not take them from the pool one by one, because
 // a driver may ping each first.
-func (p *pool) closeIdle(db *sql.DB) {
-	p.closing.Lock()
-	defer p.closing.Unlock()
-	limit, ok := setting(db, "maxIdleCount")
+func (s standardIdle) closeIdle() {
+	limit, ok := setting(s.db, "maxIdleCount")
 	if !ok {
 		return
 	}
-	db.SetMaxIdleConns(0)
-	db.SetMaxIdleConns(cmp.Or(int(limit), quietConnections))
+	s.db.SetMaxIdleConns(0)
+	s.db.SetMaxIdleConns(cmp.Or(int(limit), quietConnections))
 }
 
 func hasSetting(db *sql.DB, field string, want int64) bool {

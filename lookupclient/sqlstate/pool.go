@@ -21,7 +21,6 @@ const (
 type pool struct {
 	slots     chan struct{} // has an element for each statement in flight; nil means no limit
 	abandoned chan struct{} // has an element for each statement that has given up its slot
-	closing   sync.Mutex    // held while closeIdle has changed a setting
 }
 
 var pools weakMap[sql.DB, *pool]
@@ -31,7 +30,7 @@ var pools weakMap[sql.DB, *pool]
 func (db *database) managePool(isEmbedded bool) {
 	db.pool = pools.get(db.std, func() *pool { return newPool(db.std, isEmbedded) })
 	if !isEmbedded {
-		db.closeIdle = func() { db.pool.closeIdle(db.std) }
+		db.idle = standardIdle{db.std}
 	}
 }
 

@@ -13,7 +13,7 @@ func TestPool_LimitsAbandonedStatements(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		std := sql.OpenDB(nil) // the test makes its own connections
 		defer std.Close()
-		db := &database{std: std}
+		db := standardDatabase(std)
 		db.managePool(false)
 		db.connect = func(context.Context) (connection, error) {
 			return connection{release: func(bool) {}}, nil

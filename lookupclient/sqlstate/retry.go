@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/lookupclient/internal/outcome"
 )
 
-// This file decides what follows a failed attempt: a retry, and the end of the idle connections.
+// This file decides whether a statement is retried, and when. recovery.go decides about the connections.
 
 const (
 	// retryTimeout is how long a statement is retried.
@@ -28,14 +28,8 @@ const (
 	unmanagedResendsMax = 64
 	unmanagedBackoffMax = 40 * time.Millisecond
 
-	// readOnlyResendsMax allows for a read-only connection that was in use during the first discard.
-	readOnlyResendsMax = 2
-	// readOnlyPause is how long a read-only error is final after new connections have had it too.
-	// Otherwise each write would reconnect for as long as the database is read-only.
-	readOnlyPause = 250 * time.Millisecond
-
-	// stallMin is how long a canceled attempt must have waited to suggest a failover.
-	stallMin = time.Second
+	// probeWait is the backoff of a statement that waits for the result of another's probe.
+	probeWait = 25 * time.Millisecond
 )
 
 // retrier holds the failures of one statement.
@@ -43,14 +37,18 @@ type retrier struct {
 	db    *database
 	begin time.Time
 
-	resends, readOnlyResends int
+	resends      int
+	remedy       remedy // for the last attempt
+	replacements int    // how often that was remedyReplaceAll
 }
 
 // backoff reports whether to retry after an attempt that began at the given time, and how soon.
 func (r *retrier) backoff(err error, attemptBegin time.Time) (wait time.Duration, retry bool) {
 	switch {
-	case r.db.suspectsSwitchover(err):
-		wait, retry = r.afterReadOnly(attemptBegin)
+	case r.remedy != remedyNone:
+		wait, retry = r.afterReadOnly(attemptBegin), true
+	case errors.As(err, new(brokenConnectError)):
+		wait, retry = r.nextResend()
 	case isBroken(err):
 		wait, retry = r.afterBroken(attemptBegin)
 	case outcome.IsConflict(err):
@@ -59,27 +57,42 @@ func (r *retrier) backoff(err error, attemptBegin time.Time) (wait time.Duration
 	return wait, retry && time.Since(r.begin) < retryTimeout
 }
 
-func (r *retrier) afterReadOnly(attemptBegin time.Time) (wait time.Duration, retry bool) {
-	if r.readOnlyResends == readOnlyResendsMax {
-		r.db.readOnlyAt.Store(new(time.Now()))
-		return 0, false
+func (r *retrier) afterReadOnly(attemptBegin time.Time) (wait time.Duration) {
+	_, isWrapper := r.db.idle.(pgxWrapper)
+	switch {
+	case r.remedy == remedyAwaitProbe:
+		return withJitter(probeWait)
+	case r.remedy == remedyReplaceAll:
+		r.replacements++
+		r.db.discardIdle(attemptBegin)
+	case isWrapper: // it cannot close a single connection for the probe
+		r.db.discardIdle(attemptBegin)
 	}
-	r.readOnlyResends++
-	r.db.discardIdle(attemptBegin)
-	return withJitter(resendBackoff << r.readOnlyResends), true
+	return withJitter(resendBackoff << r.replacements)
 }
 
 func (r *retrier) afterBroken(attemptBegin time.Time) (wait time.Duration, retry bool) {
-	wait = resendBackoff << min(r.resends, resendsMax)
-	r.resends++
-	if r.db.closeIdle == nil {
-		return withJitter(min(wait, unmanagedBackoffMax)), r.resends <= unmanagedResendsMax
+	wait, retry = r.nextResend()
+	if r.db.idle == nil {
+		return min(wait, withJitter(unmanagedBackoffMax)), r.resends <= unmanagedResendsMax
 	}
-	if r.resends > 1 { // one broken connection says little about the others
+	if r.db.recovery.suspectsIdleAfterBreaks(r.resends) {
 		r.db.discardIdle(attemptBegin)
 	}
+	return wait, retry
+}
+
+func (r *retrier) nextResend() (wait time.Duration, retry bool) {
+	wait = resendBackoff << min(r.resends, resendsMax)
+	r.resends++
 	return withJitter(wait), r.resends <= resendsMax
 }
+
+// brokenConnectError is the error of a connection that broke while it was opened, as behind a proxy
+// that restarts.
+type brokenConnectError struct{ error }
+
+func (e brokenConnectError) Unwrap() error { return e.error }
 
 func withJitter(d time.Duration) time.Duration { return d + rand.N(d/2) }
 
@@ -96,25 +109,4 @@ func hasStalled(ctx context.Context, begin time.Time) bool {
 		return begin.Before(deadline)
 	}
 	return ctx.Err() != nil && time.Since(begin) >= stallMin
-}
-
-// suspectsSwitchover reports whether err is from a read-only connection, and a new one may be able to write.
-func (db *database) suspectsSwitchover(err error) bool {
-	if db.closeIdle == nil || !outcome.IsReadOnly(err) {
-		return false
-	}
-	confirmed := db.readOnlyAt.Load()
-	return confirmed == nil || time.Since(*confirmed) >= readOnlyPause
-}
-
-// discardIdle closes the idle connections, which probably lead to the same server as a failed attempt's.
-// If that has happened since the attempt began, the idle connections are newer, and stay.
-func (db *database) discardIdle(attemptBegin time.Time) {
-	db.mu.Lock()
-	defer db.mu.Unlock()
-	if db.closeIdle == nil || db.discardedAt.After(attemptBegin) {
-		return
-	}
-	db.closeIdle()
-	db.discardedAt = time.Now()
 }

@@ -3,6 +3,7 @@ package fence
 import (
 	"context"
 	"database/sql"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -173,4 +174,55 @@ func TestStore_QueuesInAFullPgxPool(t *testing.T) {
 	proctest.Await(t, "the test's call and the two late statements", func() bool { return acquires.calls.Load() >= 3 })
 	cancelFirst()
 	proctest.Await(t, "the three early statements", func() bool { return acquires.calls.Load() == 6 })
+}
+
+// A connection takes longer to open than a write may wait, and meanwhile a write times out on another.
+func TestStore_KeepsAConnectionBeingOpened(t *testing.T) {
+	t.Parallel()
+	concurrently(t, map[string]bool{"pool": false, "wrapper": true}, func(t *testing.T, isWrapped bool) {
+		m := newSite(t, subject{driver: "pgx"}).machine(t)
+		config, err := pgxpool.ParseConfig(m.source)
+		check(t, err)
+		var gate sync.RWMutex
+		config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+			gate.RLock()
+			defer gate.RUnlock()
+			return new(net.Dialer).DialContext(ctx, network, address)
+		}
+		pool, err := pgxpool.NewWithConfig(t.Context(), config)
+		check(t, err)
+		t.Cleanup(pool.Close)
+		s, err := sqlstate.OpenPgx[[]string](t.Context(), pool)
+		if isWrapped {
+			s, err = sqlstate.OpenPgx[[]string](t.Context(), struct{ *pgxpool.Pool }{pool})
+		}
+		check(t, err)
+		claim(t, s, 1, 7, "")
+		timeOut := func() {
+			ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
+			defer cancel()
+			if s.Write(ctx, cart(1), 7, nil) == nil {
+				t.Error("got a success, want a timeout")
+			}
+		}
+		first, err := pool.Acquire(t.Context())
+		check(t, err)
+		second, err := pool.Acquire(t.Context())
+		check(t, err)
+
+		gate.Lock()
+		timeOut() // while the pool opens a third connection
+		first.Release()
+		if isWrapped { // whose idle connections stay
+			defer second.Release()
+		} else {
+			second.Release()
+		}
+		m.failOver()
+		timeOut()
+		proctest.Await(t, "the end of the idle connections", func() bool { return pool.Stat().IdleConns() == 0 })
+		gate.Unlock()
+		proctest.Await(t, "the third connection", func() bool { return pool.Stat().IdleConns() == 1 })
+		check(t, write(t, s, 1, 7, "a"))
+	})
 }
