@@ -1,5 +1,7 @@
 // Package sharedcall lets the requests that queue behind a call share the next one. The number of
 // calls then depends on how fast their receiver is, and not on how many requests wait.
+//
+// The client uses it for the lookups of last known owners, and package sqlstate for group commit.
 package sharedcall
 
 import (
