@@ -37,10 +37,6 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer db.Close()
-	s, err := newService(ctx, db, secret)
-	if err != nil {
-		return err
-	}
 
 	// The health check has its own connection, so that it does not queue behind requests.
 	checks, err := sql.Open("pgx", url)
@@ -50,16 +46,21 @@ func run(ctx context.Context) error {
 	defer checks.Close()
 	checks.SetMaxOpenConns(1)
 	checks.SetConnMaxLifetime(5 * time.Second)
-	s.HealthCheck = func(ctx context.Context) error {
+	check := func(ctx context.Context) error {
 		_, err := checks.ExecContext(ctx, "UPDATE berth_state SET epoch = epoch WHERE false")
+		return err
+	}
+
+	s, err := newService(ctx, db, check, secret)
+	if err != nil {
 		return err
 	}
 	return s.Run(ctx) // it takes the servers and the TLS files from BERTH_ variables
 }
 
 // newService returns the service, which a test can run too.
-func newService(ctx context.Context, db *sql.DB, secret string) (*service.Service, error) {
-	wallets, err := sqlstate.Open[wallet](ctx, db)
+func newService(ctx context.Context, db *sql.DB, check func(context.Context) error, secret string) (*service.Service, error) {
+	wallets, err := sqlstate.OpenWith[wallet](ctx, db, sqlstate.Options{GroupCommit: true})
 	if err != nil {
 		return nil, err
 	}
@@ -68,15 +69,20 @@ func newService(ctx context.Context, db *sql.DB, secret string) (*service.Servic
 		PeerListen:    cmp.Or(os.Getenv("PEER_LISTEN"), ":8081"),
 		AdminListen:   cmp.Or(os.Getenv("ADMIN_LISTEN"), ":8082"),
 		ShutdownDelay: 5 * time.Second,
+		MaxInFlight:   1000,
+		HealthCheck:   check,
 		Metrics:       prommetrics.New(),
 	}
 	s.Member.RunDir = os.Getenv("RUN_DIR")
+	kind := lookupclient.Kind{IdleTimeout: 10 * time.Minute, HandlerTimeout: 30 * time.Second}
 
 	b, err := openBank(ctx, s, db, wallets)
 	if err != nil {
 		return nil, err
 	}
-	s.Host("wallet", wallets.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, HandlerTimeout: 30 * time.Second, Alarm: b.deliver}))
+	kind.Alarm = b.deliver
+	kind.AlarmTimeout = kind.HandlerTimeout / 2 // so that a long outbox is not taken for a stuck handler
+	s.Host("wallet", wallets.Kind(kind))
 	s.Handle("GET /wallets/{key}/balance", "wallet", b.serveBalance)
 	s.Handle("POST /wallets/{key}/payments", "wallet", withTransfer(b.pay))
 	s.HandlePeer("POST /credit/{key...}", "wallet", withTransfer(b.credit))
