@@ -36,7 +36,7 @@ import (
 // a change, and a graceful stop waits for it: see [Kind.StopTimeout].
 //
 // If Write wraps that of package sqlstate, each change may need a write of its own, and the member
-// logs that once. It happens if T has unstored fields, interfaces, or JSON or text methods, such as a
+// logs that once. It can happen if T has unstored fields, interfaces, or JSON or text methods, such as a
 // uuid.UUID, unless KeepWritten is set. A wrapper of Claim must pass its context on.
 //
 // The errors are those of Update. A change that fails or panics affects no other, and neither does one

@@ -14,12 +14,16 @@ func init() {
 
 func (s *State[T]) attach(storage any) { s.storage = storage.(*roundtrip.Storage[T]) }
 
+// isRebuilt reports whether the application has made s, and not package sqlstate. Programs rely on
+// such a State to keep emptied maps, and to share writes through a wrapper.
+func (s *State[T]) isRebuilt() bool { return s.storage == nil }
+
 // valueToKeep returns the value after a change from before to written, which the storage decodes as loaded.
 func (c *stateCell[T]) valueToKeep(a *Activation, before, written, loaded T) T {
 	if c.state.KeepWritten {
 		return written
 	}
-	if !c.storage.HasClaim(c.state.Claim) {
+	if c.state.isRebuilt() || !c.storage.HasClaim(c.state.Claim) {
 		roundtrip.KeepPrepared(a.Identity, before, written, &loaded)
 	}
 	warnOfDroppedData(a, written, loaded)
@@ -34,16 +38,24 @@ func (c *stateCell[T]) preview(a *Activation, before, written T) (kept T, size i
 	}
 	isPlain := roundtrip.IsPlainData[T]()
 	writeMayChangeValue := !isPlain && !c.state.KeepWritten
-	if writeMayChangeValue && !c.storage.HasWrite(c.state.Write) {
+	// A wrapper may pass on another value, such as an encrypted one. The State then keeps the written one.
+	wrapperDecides := writeMayChangeValue && !c.storage.HasWrite(c.state.Write)
+	if wrapperDecides && !c.state.isRebuilt() {
 		warnOfSingleWrites[T](a)
-		return kept, 0, false // the wrapper may pass on another value, such as an encrypted one
+		return kept, 0, false
 	}
 	defer func() { _ = recover() }() // the write repeats a panic of MarshalJSON
 	loaded, size, ok := c.storage.Preview(written, !isPlain)
-	if loaded == nil {
+	switch {
+	case loaded == nil || !ok:
 		return written, size, ok
+	case !wrapperDecides:
+		return c.valueToKeep(a, before, written, *loaded), size, true
+	case roundtrip.Survives(written, *loaded): // so it does not matter which one a write would keep
+		return written, size, true
 	}
-	return c.valueToKeep(a, before, written, *loaded), size, ok
+	warnOfSingleWrites[T](a)
+	return kept, 0, false
 }
 
 // warnOfSingleWrites logs why Batch shares no writes, once for each kind.

@@ -36,12 +36,16 @@ func isOpaque(t reflect.Type) bool {
 	return encodesItself || isGenerated
 }
 
+func decodesItself(t reflect.Type) bool {
+	return implementsAny(t, reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[encoding.TextUnmarshaler]())
+}
+
 func implementsAny(t reflect.Type, interfaces ...reflect.Type) bool {
 	return slices.ContainsFunc(interfaces, reflect.PointerTo(t).Implements)
 }
 
 // plainness is how much of a type JSON stores.
-type plainness struct{ isOpaque, isPlain, isPlainExceptZones bool }
+type plainness struct{ isOpaque, decodesItself, isPlain, isPlainExceptZones bool }
 
 var plainnessOfType sync.Map
 
@@ -50,6 +54,7 @@ func plainnessOf(t reflect.Type) plainness {
 	if !known {
 		p = plainness{
 			isOpaque:           isOpaque(t),
+			decodesItself:      decodesItself(t),
 			isPlain:            hasOnlyData(t, map[reflect.Type]bool{}),
 			isPlainExceptZones: hasOnlyData(t, map[reflect.Type]bool{timeType: true}),
 		}
@@ -68,7 +73,7 @@ func hasOnlyData(t reflect.Type, skip map[reflect.Type]bool) bool {
 		return true
 	}
 	skip[t] = true // it may contain itself
-	if isOpaque(t) || implementsAny(t, reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[encoding.TextUnmarshaler]()) {
+	if isOpaque(t) || decodesItself(t) {
 		return false
 	}
 	switch t.Kind() {
