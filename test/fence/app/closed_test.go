@@ -113,14 +113,16 @@ type measurement struct {
 // newMeasurement returns a measurement whose keys are active, and whose connections are open.
 func newMeasurement(b *testing.B, d *deployment, l load) *measurement {
 	m := &measurement{service: d, load: l, prefix: fmt.Sprint(rand.Int(), "-")}
-	forEachKey(l.keys, func(key int) { m.request(b, "POST", key) })
+	for i := range d.instances { // each process has its own cache of owners
+		address := d.instances[i].Load().address
+		forEachKey(l.keys, func(key int) { m.request(b, "POST", address, key) })
+	}
 	m.rate(b, *roundLength/2)
 	return m
 }
 
-// request sends a request to a random process.
-func (m *measurement) request(b *testing.B, method string, key int) {
-	if err := send(method, m.service.anyAddress(), fmt.Sprint(m.prefix, key), m.load.items); err != nil {
+func (m *measurement) request(b *testing.B, method, address string, key int) {
+	if err := send(method, address, fmt.Sprint(m.prefix, key), m.load.items); err != nil {
 		b.Errorf("%s: %v", m.service.name, err)
 	} else if method == "POST" {
 		m.writes.Add(1)
@@ -142,7 +144,7 @@ func (m *measurement) rate(b *testing.B, length time.Duration) float64 {
 				if m.load.keys > 0 {
 					key %= m.load.keys
 				}
-				m.request(b, method, key)
+				m.request(b, method, m.service.anyAddress(), key)
 				requests.Add(1)
 			}
 		})
