@@ -20,6 +20,15 @@ type load struct {
 	callers, percentWrites, items int
 }
 
+// roundLength grows with the callers. A request of 256 callers can take a third of a second, so a short
+// round would mostly measure its own start and end.
+func (l load) roundLength() time.Duration {
+	if l.callers > 64 {
+		return 3 * *roundLength
+	}
+	return *roundLength
+}
+
 var loads = []load{
 	oneKey,
 	{"500-items", 1, 64, 100, 500},
@@ -80,7 +89,7 @@ func compare(b *testing.B, services []*deployment, l load) {
 	}
 	for b.Loop() {
 		for _, m := range all {
-			m.rates = append(m.rates, m.rate(b, *roundLength))
+			m.rates = append(m.rates, m.rate(b, l.roundLength()))
 		}
 	}
 	medians := map[variant]float64{}
@@ -117,7 +126,7 @@ func newMeasurement(b *testing.B, d *deployment, l load) *measurement {
 		address := d.instances[i].Load().address
 		forEachKey(l.keys, func(key int) { m.request(b, "POST", address, key) })
 	}
-	m.rate(b, *roundLength/2)
+	m.rate(b, l.roundLength()/2)
 	return m
 }
 
