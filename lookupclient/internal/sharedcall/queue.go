@@ -7,6 +7,7 @@ package sharedcall
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,10 +24,11 @@ type Queue[In, Out any] struct {
 	// StallAfter is how long a call may hold up the next one.
 	StallAfter time.Duration
 
-	mu       sync.Mutex
-	waiting  []*request[In, Out]
-	isBusy   bool // a call holds up the next one
-	isBypass bool // a call of Bypass has not finished
+	mu        sync.Mutex
+	waiting   []*request[In, Out]
+	isBusy    bool // a call holds up the next one
+	isBypass  bool // a call of Bypass has not finished
+	wasShared bool // the last call had several requests, so the next probably has too
 }
 
 type request[In, Out any] struct {
@@ -56,13 +58,13 @@ func (q *Queue[In, Out]) Do(ctx context.Context, in In) (out Out, err error) {
 	}
 }
 
-// Bypass lets the caller make its own call, if it would have no request to share one with. Later
+// Bypass lets the caller make its own call, if it would probably not share one. Later
 // requests queue behind that call until finish is called. Only one bypass is in flight at a time,
 // even if it stalls.
 func (q *Queue[In, Out]) Bypass() (finish func(), ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.isBusy || q.isBypass {
+	if q.isBusy || q.isBypass || q.wasShared {
 		return nil, false
 	}
 	q.isBypass = true
@@ -94,7 +96,15 @@ func (q *Queue[In, Out]) startNext() {
 }
 
 func (q *Queue[In, Out]) startNextLocked() {
-	var group []*request[In, Out]
+	if len(q.waiting) > 0 {
+		go q.serve(q.holdLocked())
+	}
+}
+
+// take removes the requests of the next call from the queue.
+func (q *Queue[In, Out]) take() (group []*request[In, Out]) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	for len(q.waiting) > 0 && len(group) < q.SizeMax {
 		r := q.waiting[0]
 		q.waiting[0], q.waiting = nil, q.waiting[1:]
@@ -102,9 +112,8 @@ func (q *Queue[In, Out]) startNextLocked() {
 			group = append(group, r)
 		}
 	}
-	if len(group) > 0 {
-		go q.serve(group, q.holdLocked())
-	}
+	q.wasShared = len(group) > 1
+	return group
 }
 
 // isLive also reads the clock, because the timer of a context fires late in a busy process.
@@ -113,7 +122,15 @@ func isLive(ctx context.Context) bool {
 	return ctx.Err() == nil && (!ok || time.Now().Before(deadline))
 }
 
-func (q *Queue[In, Out]) serve(group []*request[In, Out], release func()) {
+func (q *Queue[In, Out]) serve(release func()) {
+	// Requests come in bursts, because each call wakes many callers. This lets those that are ready to
+	// run join the call. In an idle process it takes no time.
+	runtime.Gosched()
+	group := q.take()
+	if len(group) == 0 {
+		release()
+		return
+	}
 	results, err := q.call(group)
 	release()
 	for i, r := range group {

@@ -82,7 +82,9 @@ func TestQueue_StalledBypass(t *testing.T) {
 		finish, _ := e.Bypass()
 		e.start(t, 1, time.Hour, nil)
 		e.start(t, 2, time.Hour, nil)
-		e.check(t, "[10s-11s[1 2]]")
+		time.Sleep(20 * time.Second)
+		e.start(t, 3, time.Hour, nil)
+		e.check(t, "[10s-11s[1 2] 20s-21s[3]]")
 		if _, ok := e.Bypass(); ok {
 			t.Error("got a second bypass, want none before the first has finished")
 		}
