@@ -2,6 +2,7 @@ package sqlstate
 
 import (
 	"context"
+	"errors"
 	"reflect"
 	"sync/atomic"
 	"time"
@@ -130,10 +131,23 @@ func (s pgxSource) acquire(ctx context.Context) (pooledConn, error) {
 		return conn, err
 	case acquireCtx != ctx && hasStalled(acquireCtx, a.begin): // only pingTimeout has expired
 		return s.acquire(ctx)
-	case outcome.IsDisconnect(err):
+	case hasBrokenWhileOpening(err):
 		return nil, brokenConnectError{err}
 	}
 	return nil, err
+}
+
+// hasBrokenWhileOpening reports whether an error of Acquire deserves a retry. A server's refusal, as of a
+// wrong password, does not. pgx joins the errors of all addresses, which hides it from package outcome.
+func hasBrokenWhileOpening(err error) bool {
+	type response interface {
+		error
+		SQLState() string
+	}
+	if refusal, ok := errors.AsType[response](err); ok && !outcome.IsDisconnect(refusal) {
+		return false
+	}
+	return outcome.IsDisconnect(err)
 }
 
 // awaitPingTurn takes the semaphore if Acquire may ping an idle connection. Otherwise the statement

@@ -1,0 +1,28 @@
+package sqlstate
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+)
+
+// loginError is a server's response to a new connection.
+type loginError string
+
+func (e loginError) Error() string    { return "SQLSTATE " + string(e) }
+func (e loginError) SQLState() string { return string(e) }
+
+func TestHasBrokenWhileOpening(t *testing.T) {
+	for cause, want := range map[error]bool{
+		io.ErrUnexpectedEOF: true,
+		loginError("57P01"): true,  // the server has terminated the connection
+		loginError("28P01"): false, // wrong password
+		loginError("53300"): false, // too many connections
+	} {
+		err := fmt.Errorf("failed to connect: %w", errors.Join(cause)) // as pgx does
+		if got := hasBrokenWhileOpening(err); got != want {
+			t.Errorf("%v: got %v, want %v", cause, got, want)
+		}
+	}
+}
