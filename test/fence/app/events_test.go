@@ -45,6 +45,7 @@ func replaceAll(l *openLoop) {
 		time.Sleep(time.Second) // for the requests that are in flight to it
 		old.Signal(syscall.SIGTERM)
 		<-next
+		l.caller.closeIdle(old)
 	}
 }
 
@@ -55,6 +56,7 @@ func crashOne(l *openLoop) {
 	victim.Kill()
 	victim.Restart()
 	l.service.awaitServing(victim)
+	l.caller.closeIdle(victim)
 	instances[0].Store(victim)
 }
 
@@ -100,7 +102,9 @@ func runEvents(b *testing.B, d *deployment, rate float64, events []event) {
 			l.through(e).report(b)
 			b.ReportMetric(float64(d.claimedSince(epoch)), "keys-claimed")
 			l.checkStored(b)
-			client.CloseIdleConnections()
+			for _, p := range d.started {
+				l.caller.closeIdle(p)
+			}
 		})
 	}
 }

@@ -23,6 +23,7 @@ var errNotSent = errors.New("not sent")
 // openLoop writes to random keys at a fixed rate, whatever the responses.
 type openLoop struct {
 	service *deployment
+	caller  lightCaller
 	rate    float64
 	factor  atomic.Int64 // multiplies rate
 	prefix  string       // of its keys
@@ -46,7 +47,7 @@ func (l *openLoop) write(key int) error {
 	if l.waiting.Add(1) > waitingMax {
 		return errNotSent
 	}
-	err := send("POST", l.service.anyAddress(), fmt.Sprint(l.prefix, key), warmKeys.items)
+	err := l.caller.post(l.service.anyAddress(), fmt.Sprint(l.prefix, key), warmKeys.items)
 	if err == nil {
 		l.acknowledged[key].Add(1)
 	} else {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 
@@ -18,7 +19,10 @@ import (
 	"github.com/berth/berth/internal/slowdisk"
 )
 
-var role = flag.String("role", "", "set by package slowdisk for its own process")
+var (
+	role  = flag.String("role", "", "set by package slowdisk for its own process")
+	lease = flag.Duration("lease", 30*time.Second, "the members' lease")
+)
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -65,7 +69,7 @@ func newSite(b *testing.B, speed syncSpeed) *site {
 	}
 	s.database = proctest.StartPostgres(b, "fsync=on", "max_connections=500")
 	lab := proctest.New(b)
-	for _, server := range lab.NewServers(3) {
+	for _, server := range lab.NewServers(3, "--member-ttl="+lease.String()) {
 		lab.Must(server.StartOnThisThread())
 	}
 	s.servers = lab.Servers
