@@ -21,15 +21,7 @@ const (
 type pool struct {
 	slots     chan struct{} // has an element for each statement in flight; nil means no limit
 	abandoned chan struct{} // has an element for each statement that has given up its slot
-	// These have an element for each statement that waits in the queue of slots. Their equal sizes give
-	// loads and writes equal shares, however many more of either are waiting.
-	nextLoads, nextWrites chan struct{}
 }
-
-type loadKey struct{}
-
-// asLoad marks the statements with which an activation starts.
-func asLoad(ctx context.Context) context.Context { return context.WithValue(ctx, loadKey{}, true) }
 
 var pools weakMap[sql.DB, *pool]
 
@@ -56,8 +48,6 @@ func newPool(db *sql.DB, isEmbedded bool) *pool {
 	default:
 		keepIdle(db, limit)
 	}
-	p.nextLoads = make(chan struct{}, cap(p.slots))
-	p.nextWrites = make(chan struct{}, cap(p.slots))
 	return p
 }
 
@@ -73,16 +63,6 @@ type slot struct {
 func (p *pool) acquire(ctx context.Context) (*slot, error) {
 	if p == nil || p.slots == nil {
 		return nil, nil
-	}
-	next := p.nextWrites
-	if ctx.Value(loadKey{}) != nil {
-		next = p.nextLoads
-	}
-	select {
-	case next <- struct{}{}:
-		defer func() { <-next }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
 	}
 	select {
 	case p.slots <- struct{}{}:

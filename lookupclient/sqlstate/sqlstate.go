@@ -139,7 +139,6 @@ func (s *store[T]) claim(ctx context.Context, id placement.Identity, epoch place
 	if err := checkOwner(id, epoch); err != nil {
 		return v, err
 	}
-	ctx = asLoad(ctx)
 	isEmpty, err := s.rows.claim(ctx, id, epoch)
 	if err != nil {
 		return v, fmt.Errorf("claim %v: %w", id, err)
