@@ -186,7 +186,8 @@ func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own p
 		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, LookupFirst: true, CreatedEpoch: uint64(own)}, &apiv1.PlaceResponse{}
 		req.Near = nearMessage(c.locality.near(ctx, id.Kind))
 		if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
-			c.conn.reachPlaces.Store(resp.Created)
+			c.conn.placeStreak.record(resp.Created)
+			c.conn.retryBudget.countSuccess()
 			return c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created, nil
 		}
 		// The caller needs an owner now, whatever became of an earlier placement or attempt.

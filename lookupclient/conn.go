@@ -29,10 +29,8 @@ type Conn struct {
 	pipelines   *pipeline.Pool    // the streams that carry first attempts
 	hedgeBudget hedgeBudget
 	batchWindow *semaphore.Weighted // identities in BatchPlace calls
-
-	// reachPlaces is set if the latest identity that Reach resolved was new. The next is
-	// then probably new too, so its call goes to the leader instead of a near server.
-	reachPlaces atomic.Bool
+	placeStreak placeStreak
+	retryBudget retryBudget
 
 	closed atomic.Bool     // Close was called
 	ctx    context.Context // canceled by Close

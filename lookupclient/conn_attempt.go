@@ -106,7 +106,7 @@ func (c *Conn) prefersNear(method string, args any) bool {
 	if rpcinfo.Of(method).Hedged {
 		return true
 	}
-	return looksUpFirst(args) && !c.reachPlaces.Load()
+	return looksUpFirst(args) && !c.placeStreak.hasBegun()
 }
 
 // mayHedge reports whether a second server is queried if the first is slow.

@@ -181,6 +181,10 @@ func (x *hedgedCall) maybeRefund(slow string, begin time.Time) {
 // slow activation.
 func (x *hedgedCall) lookUpInstead(ctx context.Context, place *apiv1.PlaceRequest, slow string) {
 	c := x.conn
+	// No other server can name the owner of a new identity sooner than a leader that keeps responding.
+	if x.first.PreferLeader && !c.placeStreak.awaitPause(c.hedgeDelay(), x.firstDone) {
+		return
+	}
 	if !c.hedgeBudget.await(x.firstDone) {
 		return
 	}

@@ -42,7 +42,7 @@ func newBackoffPolicy() backoffPolicy {
 // next returns the delay after error e. It is at least the server's retry hint, with 25% jitter.
 func (p backoffPolicy) next(e *Error) time.Duration {
 	b, hintMax := p.normal, retryHintMax
-	if errors.Is(e, ErrOverloaded) && apiv1.LateIndex(e.Metadata) == 0 {
+	if e.wasShed() {
 		b, hintMax = p.overloaded, overloadedMax
 	}
 	hint := min(e.RetryAfter, hintMax)
@@ -207,14 +207,28 @@ func (x *retrier) run(ctx context.Context, inFlight bool, attempt func() (metada
 		if x.req != nil {
 			x.updateRequest(e)
 		}
-		select {
-		case <-time.After(x.backoff.next(e)):
-		case <-c.ctx.Done(): // the client is closed
-		case <-ctx.Done():
+		if !x.backOff(ctx, e) {
 			return x.last.withContextErr(ctx)
 		}
 		if x.req != nil {
 			c.advanceKnownIndex(x.req)
+		}
+	}
+}
+
+// backOff waits until the next attempt after error e is due. It returns false if ctx is done first.
+func (x *retrier) backOff(ctx context.Context, e *Error) bool {
+	needsBudget := e.wasShed() && looksUpFirst(x.req)
+	for {
+		select {
+		case <-time.After(x.backoff.next(e)):
+		case <-x.conn.ctx.Done():
+			return true // run reports that the client is closed
+		case <-ctx.Done():
+			return false
+		}
+		if !needsBudget || x.conn.retryBudget.tryRetry() {
+			return true
 		}
 	}
 }
@@ -293,6 +307,11 @@ func (c *Conn) givesUp(o outage) bool {
 func isUnknown(e *Error) bool { return e.Reason == apiv1.ReasonOutcomeUnknown }
 
 func (e *Error) isUnavailable() bool { return errors.Is(e, ErrUnavailable) }
+
+// wasShed reports whether a server has rejected the call for its load, and not for an old known index.
+func (e *Error) wasShed() bool {
+	return errors.Is(e, ErrOverloaded) && apiv1.LateIndex(e.Metadata) == 0
+}
 
 // interrupted reports whether e only indicates that ctx was done while a server had the call, and
 // that nothing was changed.

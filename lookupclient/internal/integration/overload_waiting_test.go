@@ -72,3 +72,65 @@ func TestOverload_WaitingSharesLookups(t *testing.T) {
 		})
 	}
 }
+
+// resolveAtRate starts one resolution of a new identity in each interval, and waits for all.
+func resolveAtRate(t *testing.T, c *lookupclient.Client, n int, interval time.Duration) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var callers sync.WaitGroup
+	for _, id := range carts(n) {
+		time.Sleep(interval)
+		callers.Go(func() {
+			if _, err := c.Resolve(ctx, id); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	callers.Wait()
+}
+
+// The retries depend on what the member completes, and still keep it busy.
+func TestOverload_RetriesFollowProgress(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs thousands of waiting requests")
+	}
+	const requests, activation = 2560, 500 * time.Millisecond
+	const busyTime = requests / lookupclient.MaxConcurrentActivations * activation
+	bubbleWith(t, 1, withLongLease, func(t *testing.T, w *world) {
+		w.memberWith("a", slowKind(activation))
+		var retries atomic.Int64
+		client := w.clientWith("client", func(config *lookupclient.Config) {
+			config.Hooks.Retry = func(apiv1.Reason) { retries.Add(1) }
+		})
+		begin := time.Now()
+		resolveAtRate(t, client, requests, time.Millisecond)
+		if got := retries.Load(); got == 0 || got > 4*requests {
+			t.Errorf("got %d retries, want 1 to %d", got, 4*requests)
+		}
+		if took, limit := time.Since(begin), busyTime*5/4; took > limit {
+			t.Errorf("the backlog took %v, want at most %v", took, limit)
+		}
+	})
+}
+
+// A stream of new identities needs no hedges. They resume as soon as the leader is silent.
+func TestOverload_NewIdentitiesAreNotHedged(t *testing.T) {
+	bubbleWith(t, 3, withLongLease, func(t *testing.T, w *world) {
+		w.memberWith("a", slowKind(80*time.Millisecond))
+		var hedges atomic.Int64
+		client := w.clientWith("client", func(config *lookupclient.Config) {
+			config.Hooks.Hedge = func() { hedges.Add(1) }
+		})
+		resolveAtRate(t, client, 1000, 5*time.Millisecond)
+		if got := hedges.Load(); got > 30 {
+			t.Errorf("got %d hedges, want at most 30", got)
+		}
+
+		w.c.Network.Cut(w.c.Leader(nil).Host, "client", true)
+		begin := time.Now()
+		must(client.Resolve(t.Context(), cart(1)))(t)
+		if took := time.Since(begin); took > 100*time.Millisecond {
+			t.Errorf("a settled identity took %v, want at most 100ms", took)
+		}
+	})
+}
