@@ -38,7 +38,8 @@ type staleResult struct {
 
 func newStaleLookups(c *Client, inOutage func() bool) *staleLookups {
 	s := &staleLookups{client: c, inOutage: inOutage}
-	s.queue.Call, s.queue.SizeMax, s.queue.StallAfter = s.lookUpAll, BatchMax, staleStallAfter
+	s.queue.Call, s.queue.SizeMax = s.lookUpAll, BatchMax
+	s.queue.Lane = &sharedcall.Lane{StallAfter: staleStallAfter}
 	return s
 }
 

@@ -33,13 +33,16 @@ type groupedRows struct {
 
 func newGroupedRows(single *singleRows) *groupedRows {
 	rename := strings.NewReplacer(defaultTable, postgres.quote+single.table.name+postgres.quote).Replace
+	// Claims and writes take turns, so their groups are larger, and the database commits less often.
+	commits := &sharedcall.Lane{StallAfter: groupStallAfter}
 	g := &groupedRows{
 		single:        single,
-		claims:        newChangeQueue(single, rename(groupClaim)),
-		writes:        newChangeQueue(single, rename(groupWrite)),
+		claims:        newChangeQueue(single, rename(groupClaim), commits),
+		writes:        newChangeQueue(single, rename(groupWrite), commits),
 		loadStatement: rename(groupLoad),
 	}
-	g.loads.Call, g.loads.SizeMax, g.loads.StallAfter = g.loadAll, groupRowsMax, groupStallAfter
+	g.loads.Call, g.loads.SizeMax = g.loadAll, groupRowsMax
+	g.loads.Lane = &sharedcall.Lane{StallAfter: groupStallAfter}
 	return g
 }
 

@@ -35,9 +35,9 @@ type rowChange struct {
 	unsettled atomic.Int32
 }
 
-func newChangeQueue(single *singleRows, statement string) *changeQueue {
+func newChangeQueue(single *singleRows, statement string, lane *sharedcall.Lane) *changeQueue {
 	q := &changeQueue{single: single, statement: statement}
-	q.queue.Call, q.queue.SizeMax, q.queue.StallAfter = q.applyAll, groupRowsMax, groupStallAfter
+	q.queue.Call, q.queue.SizeMax, q.queue.Lane = q.applyAll, groupRowsMax, lane
 	return q
 }
 

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Queue makes one call at a time, unless a call stalls. A request never waits for others to arrive.
+// Queue collects requests until its Lane is free. A request never waits for others to arrive.
 // An idle Queue has no goroutine. It is safe for concurrent use.
 type Queue[In, Out any] struct {
 	// Call returns one result for each request, or an error for all. Its context has no values of the
@@ -21,14 +21,13 @@ type Queue[In, Out any] struct {
 	Call func(ctx context.Context, requests []In) ([]Out, error)
 	// SizeMax limits the requests of one call.
 	SizeMax int
-	// StallAfter is how long a call may hold up the next one.
-	StallAfter time.Duration
+	// Lane must not be nil.
+	Lane *Lane
 
 	mu        sync.Mutex
-	waiting   []*request[In, Out]
-	isBusy    bool // a call holds up the next one
-	isBypass  bool // a call of Bypass has not finished
-	wasShared bool // the last call had several requests, so the next probably has too
+	waiting   []*request[In, Out] // unless it is empty, serve is scheduled
+	isBypass  bool                // a call of Bypass has not finished
+	wasShared bool                // the last call had several requests, so the next probably has too
 }
 
 type request[In, Out any] struct {
@@ -45,8 +44,8 @@ func (q *Queue[In, Out]) Do(ctx context.Context, in In) (out Out, err error) {
 	r := &request[In, Out]{ctx: ctx, in: in, done: make(chan struct{})}
 	q.mu.Lock()
 	q.waiting = append(q.waiting, r)
-	if !q.isBusy {
-		q.startNextLocked()
+	if len(q.waiting) == 1 {
+		q.Lane.schedule(q.serve)
 	}
 	q.mu.Unlock()
 
@@ -64,41 +63,20 @@ func (q *Queue[In, Out]) Do(ctx context.Context, in In) (out Out, err error) {
 func (q *Queue[In, Out]) Bypass() (finish func(), ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.isBusy || q.isBypass || q.wasShared {
+	if q.isBypass || q.wasShared {
+		return nil, false
+	}
+	release, ok := q.Lane.tryHold()
+	if !ok {
 		return nil, false
 	}
 	q.isBypass = true
-	release := q.holdLocked()
 	return func() {
 		q.mu.Lock()
 		q.isBypass = false
 		q.mu.Unlock()
 		release()
 	}, true
-}
-
-// holdLocked holds up the next call, until release is called or StallAfter has passed.
-func (q *Queue[In, Out]) holdLocked() (release func()) {
-	q.isBusy = true
-	stall := time.AfterFunc(q.StallAfter, q.startNext)
-	return func() {
-		if stall.Stop() {
-			q.startNext()
-		}
-	}
-}
-
-func (q *Queue[In, Out]) startNext() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.isBusy = false
-	q.startNextLocked()
-}
-
-func (q *Queue[In, Out]) startNextLocked() {
-	if len(q.waiting) > 0 {
-		go q.serve(q.holdLocked())
-	}
 }
 
 // take removes the requests of the next call from the queue.
@@ -111,6 +89,9 @@ func (q *Queue[In, Out]) take() (group []*request[In, Out]) {
 		if isLive(r.ctx) {
 			group = append(group, r)
 		}
+	}
+	if len(q.waiting) > 0 {
+		q.Lane.schedule(q.serve)
 	}
 	q.wasShared = len(group) > 1
 	return group

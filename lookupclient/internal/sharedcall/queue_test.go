@@ -22,7 +22,7 @@ type echo struct {
 
 func newEcho(latency time.Duration) *echo {
 	e, start := &echo{}, time.Now()
-	e.SizeMax, e.StallAfter = 3, 10*time.Second
+	e.SizeMax, e.Lane = 3, &Lane{StallAfter: 10 * time.Second}
 	e.Call = func(ctx context.Context, requests []int) ([]int, error) {
 		begin := time.Since(start)
 		ctxtime.Sleep(ctx, latency)
@@ -62,6 +62,19 @@ func TestQueue_SharesCalls(t *testing.T) {
 			e.start(t, n, time.Hour, nil)
 		}
 		e.check(t, "[0s-1s[0] 1s-2s[1 2 3] 2s-3s[4 5]]")
+	})
+}
+
+func TestLane_QueuesTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backlog, other := newEcho(time.Second), newEcho(time.Second)
+		other.Lane = backlog.Lane
+		for n := range 8 {
+			backlog.start(t, n, time.Hour, nil)
+		}
+		other.start(t, 8, time.Hour, nil)
+		backlog.check(t, "[0s-1s[0] 1s-2s[1 2 3] 3s-4s[4 5 6] 4s-5s[7]]")
+		other.check(t, "[2s-3s[8]]")
 	})
 }
 
