@@ -47,7 +47,8 @@ func createTables(ctx context.Context, db *sql.DB) error {
 	const create = `CREATE TABLE IF NOT EXISTS carts (name TEXT PRIMARY KEY, items TEXT NOT NULL);
 		CREATE TABLE IF NOT EXISTS expiries (name TEXT PRIMARY KEY, unix_ms BIGINT NOT NULL)`
 	_, err := db.ExecContext(ctx, create)
-	if err != nil { // PostgreSQL fails if another session has just created the tables
+	for tries := 1; err != nil && tries < 20; tries++ { // PostgreSQL fails if another session has just created the tables
+		time.Sleep(50 * time.Millisecond)
 		_, err = db.ExecContext(ctx, create)
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
@@ -28,11 +29,16 @@ const (
 		ON CONFLICT (payee, payer) DO UPDATE SET number = excluded.number WHERE wallet_payers.number < excluded.number`
 )
 
-// ensurePayers creates the table. That may fail if another process has just done so.
-func ensurePayers(ctx context.Context, db *sql.DB) error {
-	_, err := db.ExecContext(ctx, createPayers)
-	if exists := db.QueryRowContext(ctx, selectPayer, "", "").Scan(new(int64)) == nil; exists {
-		return nil
+// ensurePayers creates the table. If another process has just done so, both statements may fail for a moment.
+func ensurePayers(ctx context.Context, db *sql.DB) (err error) {
+	for range 20 {
+		_, createErr := db.ExecContext(ctx, createPayers)
+		selectErr := db.QueryRowContext(ctx, selectPayer, "", "").Scan(new(int64))
+		if selectErr == nil {
+			return nil
+		}
+		err = errors.Join(createErr, selectErr)
+		time.Sleep(50 * time.Millisecond)
 	}
 	return err
 }

@@ -5,6 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/lookupclient/internal/outcome"
 )
 
 // dialect has the statements for one kind of database. They name the default table.
@@ -96,8 +100,17 @@ func (t *table) ensure(ctx context.Context, db *database) error {
 		return nil
 	}
 	createErr := db.exec(ctx, t.create) // PostgreSQL fails if another session has just created it
-	if _, err := queryValue[int64](ctx, db, t.probe); err != nil {
-		return errors.Join(createErr, err)
+	exists := createErr == nil || outcome.IsDuplicate(createErr)
+	deadline := time.Now().Add(retryTimeout)
+	for {
+		_, err := queryValue[int64](ctx, db, t.probe)
+		if err == nil {
+			return nil
+		}
+		// That session invalidates the catalog caches of the others only after its commit is visible.
+		mayAppear := exists && outcome.IsMissingTable(err) && time.Now().Before(deadline)
+		if !mayAppear || !ctxtime.Wait(ctx, conflictBackoffMax) {
+			return errors.Join(createErr, err)
+		}
 	}
-	return nil
 }

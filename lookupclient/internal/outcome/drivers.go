@@ -42,6 +42,12 @@ func IsReadOnly(err error) bool { return hasCode(err, readOnly) }
 // IsLockTimeout reports whether PostgreSQL has stopped waiting for a lock.
 func IsLockTimeout(err error) bool { return hasCode(err, []string{"55P03"}) }
 
+// IsDuplicate reports whether PostgreSQL has rejected a table, a type or a key because it exists.
+func IsDuplicate(err error) bool { return hasCode(err, []string{"42P07", "42710", "23505"}) }
+
+// IsMissingTable reports whether PostgreSQL has not found a table.
+func IsMissingTable(err error) bool { return hasCode(err, []string{"42P01"}) }
+
 // IsResponse reports whether err has come from a database, and not from its driver or the network.
 func IsResponse(err error) bool { return hasCode(err, []string{""}) }
 
