@@ -8,16 +8,17 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/sqlstate"
 )
 
 // A wallet must remember each payer for ever, because a transfer can wait in an outbox for any time.
 // Its value has a limit, so the entries of wallet.Received move to a table.
 
 const (
-	// firstMoveBytes is the size of Received at its first move. It is large, because the versions of
-	// this program without the table can no longer load the wallet afterwards.
-	firstMoveBytes = 768 << 10
-	laterMoveBytes = 4 << 10
+	// firstMoveBytes is the size of the whole wallet at its first move. That is as late as possible,
+	// because the versions of this program without the table can no longer load the wallet afterwards.
+	firstMoveBytes = sqlstate.ValueBytesMax - 8<<10
+	laterMoveBytes = 4 << 10 // the size of Received
 	payersTimeout  = 10 * time.Second
 )
 
@@ -58,13 +59,15 @@ func (b *bank) lastReceived(a *lookupclient.Activation, w *wallet, payer string)
 // makeRoom moves w.Received to the table if it is large. Call it at the start of an Update: only
 // stored entries may move, because the write can still fail.
 func (b *bank) makeRoom(a *lookupclient.Activation, w *wallet) error {
-	limit := firstMoveBytes
-	if w.HasMovedPayers {
-		limit = laterMoveBytes
-	}
 	entries, err := json.Marshal(w.Received)
-	if err != nil || len(entries) < limit {
+	if err != nil || len(entries) < laterMoveBytes {
 		return err
+	}
+	if !w.HasMovedPayers {
+		whole, err := json.Marshal(w)
+		if err != nil || len(whole) < firstMoveBytes {
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeout(a.Context(), payersTimeout)
 	defer cancel()

@@ -37,9 +37,17 @@ func TestPayers_FullWallet(t *testing.T) {
 	payer := func(i int) string { return fmt.Sprintf("%0400d", i) }
 	shop := earlierWallet{Received: map[string]int64{}}
 	const otherFieldsBytes = 50
-	for i := range (sqlstate.ValueBytesMax - otherFieldsBytes) / len(payer(0)+`"":1,`) {
+	payersMax := (sqlstate.ValueBytesMax - otherFieldsBytes) / len(payer(0)+`"":1,`)
+	for i := range payersMax {
 		shop.Received[payer(i)] = 1
+		if i == payersMax*98/100 {
+			store("almost-full", shop)
+		}
 	}
+	must(call(first.URL, "ann", "/payments", `{"to": "almost-full", "amount": 1}`))
+	awaitBalance(t, first.URL, "almost-full", 1)
+	must(loadAsEarlier("almost-full"))
+
 	store("shop", shop)
 	// The shop has this transfer, but the payer has crashed before it could record that.
 	store(payer(0), earlierWallet{Sent: 1, Outbox: []transfer{{From: payer(0), To: "shop", Number: 1, Amount: 1000}}})
