@@ -37,7 +37,7 @@ import (
 //
 // If Write wraps that of package sqlstate, each change may need a write of its own, and the member
 // logs that once. It can happen if T has unstored fields, interfaces, or JSON or text methods, such as a
-// uuid.UUID, unless KeepWritten is set. A wrapper of Claim must pass its context on.
+// uuid.UUID. A wrapper of Claim must pass its context on.
 //
 // The errors are those of Update. A change that fails or panics affects no other, and neither does one
 // whose value package sqlstate cannot store. If the write fails, each of its changes gets that error.

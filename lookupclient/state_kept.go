@@ -37,10 +37,9 @@ func (c *stateCell[T]) preview(a *Activation, before, written T) (kept T, size i
 		return written, 0, true
 	}
 	isPlain := roundtrip.IsPlainData[T]()
-	writeMayChangeValue := !isPlain && !c.state.KeepWritten
-	// A wrapper may pass on another value, such as an encrypted one. The State then keeps the written one.
-	wrapperDecides := writeMayChangeValue && !c.storage.HasWrite(c.state.Write)
-	if wrapperDecides && !c.state.isRebuilt() {
+	// A wrapper may act on each value's unstored fields, or pass on another value, such as an encrypted one.
+	wrapperMatters := !isPlain && !c.storage.HasWrite(c.state.Write)
+	if wrapperMatters && !c.state.isRebuilt() {
 		warnOfSingleWrites[T](a)
 		return kept, 0, false
 	}
@@ -49,7 +48,7 @@ func (c *stateCell[T]) preview(a *Activation, before, written T) (kept T, size i
 	switch {
 	case loaded == nil || !ok:
 		return written, size, ok
-	case !wrapperDecides:
+	case !wrapperMatters || c.state.KeepWritten:
 		return c.valueToKeep(a, before, written, *loaded), size, true
 	case roundtrip.Survives(written, *loaded): // so it does not matter which one a write would keep
 		return written, size, true
@@ -64,7 +63,7 @@ func warnOfSingleWrites[T any](a *Activation) {
 		return
 	}
 	const message = "Batch writes each change alone, because State.Write is wrapped and the type has unstored fields, " +
-		"interfaces, or JSON or text methods; remove the wrapper, or set State.KeepWritten"
+		"interfaces, or JSON or text methods; to share writes, remove the wrapper"
 	a.host().logger().Warn(message, "kind", a.Identity.Kind, "type", reflect.TypeFor[T]().String())
 }
 

@@ -30,7 +30,8 @@ func TestBatch_ChangesAreIndependent(t *testing.T) {
 		"Claim drops its context": {dropsContext: true, sharesWrites: true},
 		"rebuilt":                 {isRebuilt: true, sharesWrites: true},
 		"rebuilt, wrapped Write":  {isRebuilt: true, wrapsWrite: true},
-		"KeepWritten":             {isRebuilt: true, wrapsWrite: true, keepsWritten: true, sharesWrites: true},
+		"KeepWritten":             {wrapsWrite: true, keepsWritten: true},
+		"rebuilt, KeepWritten":    {isRebuilt: true, wrapsWrite: true, keepsWritten: true, sharesWrites: true},
 	} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, setup.run) })
 	}
