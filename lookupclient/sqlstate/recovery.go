@@ -22,7 +22,8 @@ import (
 //	A connection of a limited pool hangs, and
 //	  it is the first                   gives it up                 TestRecovery_GivesUpOneUntilACommit
 //	  a newer connection has committed  gives it up                 TestRecovery_GivesUpOneUntilACommit
-//	  else                              waits for such a commit     TestRecovery_GivesUpOneUntilACommit
+//	  none has, for a whole backoff     gives up one more           TestRecovery_GivesUpMoreWithBackoff
+//	  else                              waits for one of these      TestRecovery_GivesUpOneUntilACommit
 //	A statement breaks a second one     closes the idle ones        TestStore_Restart
 //	A connection is read-only, and
 //	  new ones may be writable          closes it and the idle ones TestContract_Promotion
@@ -39,6 +40,9 @@ const (
 	cancelGrace = 100 * time.Millisecond
 	// stallMin is how long a canceled attempt must have waited to suggest a failover.
 	stallMin = time.Second
+	// Without a commit, the time until one more connection is given up doubles within these limits. The
+	// replacements may have reached a stalled server that has died since.
+	giveUpBackoffMin, giveUpBackoffMax = 20 * time.Second, time.Minute
 
 	// readOnlyResendsMax allows for a read-only connection that was in use during the first discard.
 	readOnlyResendsMax = 2
@@ -71,8 +75,9 @@ type recovery struct {
 
 // suspicion is the belief that the server of the hanging connections has been replaced.
 type suspicion struct {
-	since  time.Time
-	proven chan struct{}
+	since      time.Time
+	proven     chan struct{}
+	nextGiveUp time.Time // guarded by recovery.mu
 }
 
 // attempt is one try to run a statement.
@@ -160,29 +165,38 @@ func (r *recovery) awaitGiveUp(connectedAt time.Time, isLimited bool, ended <-ch
 	if !isLimited {
 		return true
 	}
-	proven, needsProof := r.recordHang(connectedAt)
-	if !needsProof {
-		return true
-	}
-	select {
-	case <-ended:
-		return false
-	case <-proven:
-		return true
+	for {
+		proven, wait := r.recordHang(connectedAt)
+		if wait == 0 {
+			return true
+		}
+		select {
+		case <-ended:
+			return false
+		case <-proven:
+			return true
+		case <-time.After(wait):
+		}
 	}
 }
 
-func (r *recovery) recordHang(connectedAt time.Time) (proven <-chan struct{}, needsProof bool) {
+// recordHang returns how long a hanging connection waits for proof, or zero if it is given up now.
+func (r *recovery) recordHang(connectedAt time.Time) (proven <-chan struct{}, wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case connectedAt.Before(r.deadBefore):
-		return nil, false
-	case r.suspicion == nil:
-		r.suspicion = &suspicion{since: time.Now(), proven: make(chan struct{})}
-		return nil, false
+	if connectedAt.Before(r.deadBefore) {
+		return nil, 0
 	}
-	return r.suspicion.proven, true
+	now := time.Now()
+	if r.suspicion == nil {
+		r.suspicion = &suspicion{since: now, proven: make(chan struct{})}
+	}
+	s := r.suspicion
+	if now.Before(s.nextGiveUp) {
+		return s.proven, s.nextGiveUp.Sub(now)
+	}
+	s.nextGiveUp = now.Add(min(max(now.Sub(s.since), giveUpBackoffMin), giveUpBackoffMax))
+	return nil, 0
 }
 
 // remedy is what a statement does after a read-only error.

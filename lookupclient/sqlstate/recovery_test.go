@@ -54,7 +54,7 @@ func TestRecovery_GivesUpOneUntilACommit(t *testing.T) {
 		}
 		expect := func(after string, want int64) {
 			t.Helper()
-			time.Sleep(time.Hour)
+			time.Sleep(time.Second)
 			if got := givenUp.Swap(0); got != want {
 				t.Errorf("after %s: %d connections were given up, want %d", after, got, want)
 			}
@@ -73,6 +73,32 @@ func TestRecovery_GivesUpOneUntilACommit(t *testing.T) {
 		expect("late timeouts on old connections", 3)
 		hang(4, time.Now())
 		expect("the next fault", 1)
+	})
+}
+
+// The replacement may reach a server that dies later. No commit could then free a full pool.
+func TestRecovery_GivesUpMoreWithBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r recovery
+		begin := time.Now()
+		givenUp := make(chan time.Duration, 5)
+		for range cap(givenUp) {
+			go func() {
+				if r.awaitGiveUp(begin, true, t.Context().Done()) {
+					givenUp <- time.Since(begin).Truncate(time.Second)
+				}
+			}()
+		}
+		for _, want := range []string{"0s", "20s", "40s", "1m20s", "2m20s"} {
+			select {
+			case got := <-givenUp:
+				if got.String() != want {
+					t.Errorf("a connection was given up after %v, want %s", got, want)
+				}
+			case <-time.After(time.Hour):
+				t.Fatalf("no connection was given up, want one after %s", want)
+			}
+		}
 	})
 }
 
