@@ -138,6 +138,11 @@ func TestLockRun_NewCommands(t *testing.T) {
 func TestLockRun_GroupSignalReachesNewStep(t *testing.T) {
 	t.Parallel()
 	j := newLockJob(t, `exec berth lock run outer --grace 10s sh -c 'trap "exit 7" TERM; sleep 0.3; setsid ./work; true'`).start()
+	begin := time.Now()
 	_ = syscall.Kill(-j.cmd.Process.Pid, syscall.SIGTERM)
 	j.wantExclusion(7)
+	// On a busy machine, the step may be old enough to get its signal immediately.
+	if took := time.Since(begin); took > 8*time.Second && took < 10*time.Second {
+		t.Errorf("the step was stopped after %v, but a cleanup has the whole grace", took)
+	}
 }

@@ -188,11 +188,15 @@ func (r *Runner) stop(ctx context.Context) error {
 			termAt = now
 		}
 		elapsed := now.Sub(termAt)
+		isTimeUp := elapsed >= r.Grace
+		if isTimeUp && !lost { // after a loss, the next holder starts soon
+			isTimeUp = !terminator.reprieves(left, elapsed-r.Grace)
+		}
 		switch {
-		case elapsed >= r.Grace || r.overdue || lost && r.suspended:
+		case isTimeUp || r.overdue || lost && r.suspended:
 			proctree.SignalAll(left, syscall.SIGKILL)
 		case elapsed >= 0:
-			terminator.signal(left, r.Grace-elapsed)
+			terminator.signal(left)
 		}
 		if elapsed <= r.Grace+killTimeout {
 			continue

@@ -9,20 +9,23 @@ import (
 	"github.com/berth/berth/cmd/internal/proctree"
 )
 
+// reprieveMax limits the time between the late SIGTERM and SIGKILL.
+const reprieveMax = time.Second
+
 // terminator decides which processes of a stopped job get SIGTERM from berth, and when.
 //
 //	Case                            Process                          SIGTERM
 //	NoNewCommands                   any                              at once
 //	berth's group has had SIGTERM   in that group                    none: it would end the cleanup
 //	                                outside, older than the signal   at once
-//	                                outside, about as old            near the end of the grace
+//	                                outside, about as old            after the grace, with a reprieve
 //	any other stop                  running at the stop              at once
 //
 // The processes that start later are spared, because they may be the cleanup.
 //
 // Linux does not say when a signal was sent, and has start times only in steps of 10 ms. So a step
 // that began just before the signal looks like the first command of a trap. The late SIGTERM leaves
-// such a command nearly all of its time, and still lets the shell that waits for a step run its trap.
+// such a command all of its time, and still lets the shell that waits for a step run its trap.
 type terminator struct {
 	runner          *Runner
 	noticedAt       time.Time // at most signalLatency after the signal
@@ -30,6 +33,7 @@ type terminator struct {
 
 	termination *proctree.Termination // nil until the first call of signal
 	sentLate    bool
+	isReprieved bool // the late SIGTERM has a target
 	reported    bool // OnNewCommand has been called
 }
 
@@ -54,21 +58,31 @@ func (r *Runner) groupWasTerminated(ctx context.Context) bool {
 }
 
 // signal sends the signals that are due to the processes that are left.
-func (t *terminator) signal(left []proctree.Process, graceLeft time.Duration) {
+func (t *terminator) signal(left []proctree.Process) {
 	r := t.runner
 	if t.termination == nil {
 		t.termination = t.chooseTargets(left)
-	}
-	nearEnd := graceLeft <= min(r.Grace/10, time.Second)
-	if t.groupTerminated && nearEnd && !t.sentLate {
-		t.sentLate = true
-		t.termination.Add(r.job.MissedByGroupSignal(left, t.noticedAt))
 	}
 	t.termination.Signal(left)
 	if !t.reported && slices.ContainsFunc(left, t.termination.Spares) {
 		t.reported = true
 		go r.OnNewCommand() // a blocked output must not delay SIGKILL
 	}
+}
+
+// reprieves reports whether SIGKILL waits for the late SIGTERM, if the grace ended so long ago. The
+// next call of signal sends that SIGTERM.
+func (t *terminator) reprieves(left []proctree.Process, sinceGrace time.Duration) bool {
+	if !t.groupTerminated || t.termination == nil {
+		return false
+	}
+	if !t.sentLate {
+		t.sentLate = true
+		missed := t.runner.job.MissedByGroupSignal(left, t.noticedAt)
+		t.isReprieved = slices.ContainsFunc(missed, t.termination.Spares)
+		t.termination.Add(missed)
+	}
+	return t.isReprieved && sinceGrace < min(t.runner.Grace/10, reprieveMax)
 }
 
 func (t *terminator) chooseTargets(left []proctree.Process) *proctree.Termination {
