@@ -187,7 +187,7 @@ func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own p
 		req.Near = nearMessage(c.locality.near(ctx, id.Kind))
 		if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
 			c.conn.placeStreak.record(resp.Created)
-			c.conn.retryBudget.countSuccess()
+			c.conn.retryBudget.countSuccess(id.Kind)
 			return c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created, nil
 		}
 		// The caller needs an owner now, whatever became of an earlier placement or attempt.

@@ -218,7 +218,8 @@ func (x *retrier) run(ctx context.Context, inFlight bool, attempt func() (metada
 
 // backOff waits until the next attempt after error e is due. It returns false if ctx is done first.
 func (x *retrier) backOff(ctx context.Context, e *Error) bool {
-	needsBudget := e.wasShed() && looksUpFirst(x.req)
+	place, isPlace := x.req.(*apiv1.PlaceRequest)
+	needsBudget := e.wasShed() && isPlace && place.LookupFirst
 	for {
 		select {
 		case <-time.After(x.backoff.next(e)):
@@ -227,7 +228,7 @@ func (x *retrier) backOff(ctx context.Context, e *Error) bool {
 		case <-ctx.Done():
 			return false
 		}
-		if !needsBudget || x.conn.retryBudget.tryRetry() {
+		if !needsBudget || x.conn.retryBudget.tryRetry(place.Kind) {
 			return true
 		}
 	}
