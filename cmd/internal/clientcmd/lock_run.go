@@ -215,7 +215,7 @@ func (r *lockRunCmd) noteRestore(ctx context.Context, c *lookupclient.Client, bu
 
 func (r *lockRunCmd) noteNewCommand() {
 	if r.Printer.Format == output.Table { // programs parse a JSON error
-		r.logProgress("note: the stopped job has started a command, which may run until --grace ends; --no-new-commands would stop it")
+		r.logProgress("note: the stopped job has started a command, which may run until --grace ends; --no-new-commands would stop it, even if it is a cleanup")
 	}
 }
 
