@@ -41,8 +41,12 @@ func onlyGroups(open func(*testing.T, *machine) *state) func(*testing.T, *machin
 	return func(t *testing.T, m *machine) *state {
 		s := open(t, m)
 		var stuck sync.WaitGroup
-		stuck.Add(2)
+		stuck.Add(1)
 		go s.Claim(stuckContext{t.Context(), sync.OnceFunc(stuck.Done)}, cart("stuck"), 1)
+		stuck.Wait()
+		// Claims and writes take turns. This write finds no row, but returns only after that claim's turn.
+		_ = s.Write(t.Context(), cart("stuck"), 1, nil)
+		stuck.Add(1)
 		go s.Write(stuckContext{t.Context(), sync.OnceFunc(stuck.Done)}, cart("stuck"), 1, nil)
 		stuck.Wait()
 		return s
