@@ -184,7 +184,7 @@ func (s *store[T]) write(ctx context.Context, id placement.Identity, epoch place
 	if err != nil {
 		return notWritten(err)
 	}
-	loaded, err := decode[T](column, s.schema)
+	loaded, err := reload(v, column, s.schema)
 	if err != nil {
 		return notWritten(err)
 	}

@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
+
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
 )
 
 // ValueBytesMax is the size of the largest value, as JSON.
@@ -60,6 +62,16 @@ func decode[T any](column sql.NullString, schemaMax int) (T, error) {
 		return zero, fmt.Errorf("%w: %w", ErrValue, err)
 	}
 	return v, nil
+}
+
+// reload is a faster decode for the column that encode has made of v.
+func reload[T any](v T, column sql.NullString, schema int) (T, error) {
+	if len(column.String) <= ValueBytesMax { // otherwise, decode checks the size
+		if loaded, ok := roundtrip.Predict(v); ok {
+			return loaded, nil
+		}
+	}
+	return decode[T](column, schema)
 }
 
 // splitSchema returns the schema number and the JSON of a column. An invalid prefix stays in the JSON.

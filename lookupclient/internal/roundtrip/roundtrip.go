@@ -45,18 +45,20 @@ func implementsAny(t reflect.Type, interfaces ...reflect.Type) bool {
 }
 
 // plainness is how much of a type JSON stores.
-type plainness struct{ isOpaque, decodesItself, isPlain, isPlainExceptZones bool }
+type plainness struct{ isOpaque, decodesItself, isPlain, isPlainExceptZones, isPredictable bool }
 
 var plainnessOfType sync.Map
 
 func plainnessOf(t reflect.Type) plainness {
 	p, known := plainnessOfType.Load(t)
 	if !known {
+		isPlain := hasOnlyData(t, map[reflect.Type]bool{})
 		p = plainness{
 			isOpaque:           isOpaque(t),
 			decodesItself:      decodesItself(t),
-			isPlain:            hasOnlyData(t, map[reflect.Type]bool{}),
+			isPlain:            isPlain,
 			isPlainExceptZones: hasOnlyData(t, map[reflect.Type]bool{timeType: true}),
+			isPredictable:      isPlain && hasSimpleShape(t, map[reflect.Type]bool{}),
 		}
 		plainnessOfType.Store(t, p)
 	}
