@@ -59,7 +59,7 @@ func pgxDatabase[Tag commandTag, Row row](source pgxPool[Tag, Row]) *database {
 	s := pgxSource{db: db, pool: pool, pgxShared: sharedOf(pool)}
 	db.idle, db.recovery = s, &s.recovery
 	db.connect = func(ctx context.Context) (connection, error) {
-		conn, err := s.acquire(ctx)
+		conn, err := s.awaitConnection(ctx)
 		if err != nil {
 			return connection{}, err
 		}
@@ -111,6 +111,17 @@ type pgxSource struct {
 	*pgxShared
 	db   *database
 	pool resetter
+}
+
+// awaitConnection waits in the pool's queue, and once more if it is congested.
+func (s pgxSource) awaitConnection(ctx context.Context) (pooledConn, error) {
+	queuedAt := time.Now()
+	conn, err := s.acquire(ctx)
+	if err != nil || !s.recovery.congestion.mustRequeue(ctx, queuedAt) {
+		return conn, err
+	}
+	conn.Release()
+	return s.acquire(ctx)
 }
 
 func (s pgxSource) acquire(ctx context.Context) (pooledConn, error) {

@@ -83,7 +83,8 @@ func run[T any](ctx context.Context, db *database, statement func(connection) (T
 func runOnce[T any](ctx context.Context, r *retrier, statement func(connection) (T, error)) (T, error) {
 	var zero T
 	db := r.db
-	slot, err := db.pool.acquire(ctx)
+	queuedAt := time.Now()
+	slot, err := db.awaitSlot(ctx, queuedAt)
 	if err != nil {
 		return zero, notWritten(err)
 	}
@@ -127,6 +128,7 @@ func runOnce[T any](ctx context.Context, r *retrier, statement func(connection) 
 		db.recovery.recordSuccess(a.connectedAt)
 		return v, nil
 	}
+	db.recovery.congestion.recordFailure(ctx, queuedAt, a)
 	db.discardIdleIfStalled(ctx, a)
 	if ctx.Err() != nil {
 		slot.abandon()
@@ -135,6 +137,16 @@ func runOnce[T any](ctx context.Context, r *retrier, statement func(connection) 
 		return zero, notWritten(err)
 	}
 	return zero, err
+}
+
+// awaitSlot waits in the pool's queue, and once more if it is congested.
+func (db *database) awaitSlot(ctx context.Context, queuedAt time.Time) (*slot, error) {
+	slot, err := db.pool.acquire(ctx)
+	if err != nil || !db.recovery.congestion.mustRequeue(ctx, queuedAt) {
+		return slot, err
+	}
+	slot.release()
+	return db.pool.acquire(ctx)
 }
 
 // watchCommits returns a connection that reports its commits to the recovery.

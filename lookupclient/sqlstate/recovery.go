@@ -57,6 +57,8 @@ const (
 // recovery makes the decisions of the table for all States of one pool. It does no I/O itself.
 // The zero value is ready for use, and is safe for concurrent use.
 type recovery struct {
+	congestion congestion
+
 	mu          sync.Mutex
 	succeededAt time.Time // when the latest successful attempt got its connection
 	respondedAt time.Time
