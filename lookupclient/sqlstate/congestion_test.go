@@ -21,8 +21,9 @@ const (
 
 // openLoad starts statements at a fixed rate, and counts their outcomes.
 type openLoad struct {
-	db      *database
-	running sync.WaitGroup
+	db           *database
+	running      sync.WaitGroup
+	stalledUntil time.Time // of the database
 
 	succeeded, notSent, interrupted atomic.Int64
 }
@@ -38,7 +39,7 @@ func (l *openLoad) runOne() {
 	ctx, cancel := context.WithTimeout(context.Background(), statementTimeout)
 	defer cancel()
 	_, err := run(ctx, l.db, func(connection) (int, error) {
-		ctxtime.Wait(ctx, statementTime)
+		ctxtime.Wait(ctx, max(time.Until(l.stalledUntil), 0)+statementTime)
 		return 0, ctx.Err()
 	})
 	switch {
@@ -89,6 +90,38 @@ func TestCongestion_LongQueueKeepsItsOrder(t *testing.T) {
 		l.running.Wait()
 		if got := l.failed(); got > 0 {
 			t.Errorf("got %d failures, want none", got)
+		}
+	})
+}
+
+// After a stall, a pool with spare capacity serves its backlog in order. Only the statements that
+// cannot finish in time fail.
+func TestCongestion_StallKeepsTheOrder(t *testing.T) {
+	for _, excess := range []time.Duration{500 * time.Millisecond, 3 * time.Second, 8 * time.Second} {
+		withDatabase(t, func(t *testing.T, db *database, _ *atomic.Int64) {
+			const perSecond = capacity / 2
+			l := &openLoad{db: db, stalledUntil: time.Now().Add(statementTimeout + excess)}
+			l.offer(perSecond, 30)
+			l.running.Wait()
+			want := int64((excess+statementTime).Seconds()*float64(perSecond)) + 1
+			if got := l.failed(); got > want {
+				t.Errorf("%v beyond the timeout: got %d failures, want at most %d", excess, got, want)
+			}
+		})
+	}
+}
+
+func TestCongestion_OverloadAfterAStall(t *testing.T) {
+	withDatabase(t, func(t *testing.T, db *database, _ *atomic.Int64) {
+		l := &openLoad{db: db, stalledUntil: time.Now().Add(15 * time.Second)}
+		defer l.running.Wait()
+		l.offer(2*capacity, 25)
+		l.succeeded.Store(0)
+
+		const seconds = 10
+		l.offer(2*capacity, seconds)
+		if got, want := l.succeeded.Load(), int64(capacity*seconds*9/10); got < want {
+			t.Errorf("got %d successes, want at least %d", got, want)
 		}
 	})
 }

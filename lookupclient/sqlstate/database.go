@@ -1,6 +1,7 @@
 package sqlstate
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -128,7 +129,10 @@ func runOnce[T any](ctx context.Context, r *retrier, statement func(connection) 
 		db.recovery.recordSuccess(a.connectedAt)
 		return v, nil
 	}
-	db.recovery.congestion.recordFailure(ctx, queuedAt, a)
+	if hadTurn := slot != nil || !a.connectedAt.IsZero(); hadTurn {
+		turnAt := cmp.Or(a.connectedAt, a.begin)
+		db.recovery.congestion.recordFailure(ctx, queuedAt, turnAt, db.recovery.hasSucceededSince(turnAt))
+	}
 	db.discardIdleIfStalled(ctx, a)
 	if ctx.Err() != nil {
 		slot.abandon()

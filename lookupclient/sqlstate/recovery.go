@@ -127,9 +127,14 @@ func (r *recovery) suspectsIdle(a attempt) bool {
 		queued := a.connectedAt.Sub(a.begin)
 		return time.Since(a.connectedAt) >= min(queued, stallMin)
 	}
+	return a.mayPing && !r.hasSucceededSince(a.begin)
+}
+
+// hasSucceededSince reports whether a statement has succeeded on a connection taken after t.
+func (r *recovery) hasSucceededSince(t time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return a.mayPing && !r.succeededAt.After(a.begin)
+	return r.succeededAt.After(t)
 }
 
 // suspectsIdleAfterBreaks reports whether the idle connections are probably broken, if a statement has

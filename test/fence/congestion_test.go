@@ -40,7 +40,7 @@ func TestStore_LateStatementsRequeueInAPgxPool(t *testing.T) {
 
 	const statements = 20
 	acquires.calls.Store(0)
-	ctx := softDeadline{t.Context(), time.Now().Add(100 * time.Millisecond)}
+	ctx := softDeadline{t.Context(), time.Now().Add(2 * time.Second)}
 	var writes sync.WaitGroup
 	for key := range statements {
 		writes.Go(func() { _ = s.Write(ctx, cart(key), 1, 1) }) // it fails, because nothing is claimed

@@ -15,7 +15,7 @@ type parcel struct {
 	ID     uint64 `json:"id"`
 	Paid   bool
 	Weight float32        `json:",omitempty"`
-	Lines  []parcelLine    `json:"lines,omitempty"`
+	Lines  []parcelLine   `json:"lines,omitempty"`
 	Counts map[string]int `json:"counts,omitempty"`
 	Scans  map[int8][]byte
 }
