@@ -94,7 +94,7 @@ func TestCongestion_LongQueueKeepsItsOrder(t *testing.T) {
 	})
 }
 
-// After a stall, a pool with spare capacity serves its backlog in order. Only the statements that
+// After a stall, a pool below its capacity serves its backlog in order. Only the statements that
 // cannot finish in time fail.
 func TestCongestion_StallKeepsTheOrder(t *testing.T) {
 	for _, excess := range []time.Duration{500 * time.Millisecond, 3 * time.Second, 8 * time.Second} {

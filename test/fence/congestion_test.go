@@ -6,9 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/multitracer"
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient/sqlstate"
 )
@@ -25,13 +22,7 @@ func (c softDeadline) Deadline() (time.Time, bool) { return c.at, true }
 // wasted its turn, the others queue again.
 func TestStore_LateStatementsRequeueInAPgxPool(t *testing.T) {
 	t.Parallel()
-	config, err := pgxpool.ParseConfig(newSite(t, subject{driver: "pgx"}).machine(t).source + "&pool_max_conns=1")
-	check(t, err)
-	acquires := &acquireCounter{Tracer: multitracer.New()}
-	config.ConnConfig.Tracer = acquires
-	pool, err := pgxpool.NewWithConfig(t.Context(), config)
-	check(t, err)
-	defer pool.Close()
+	pool, acquires := newPoolOfOne(t)
 	s, err := sqlstate.OpenPgx[int](t.Context(), pool)
 	check(t, err)
 	held, err := pool.Acquire(t.Context())

@@ -137,17 +137,23 @@ func (c *acquireCounter) TraceAcquireStart(ctx context.Context, _ *pgxpool.Pool,
 	return ctx
 }
 
-// All statements wait in the queue of a full pgx pool, so that the application's queries cannot starve
-// them. That includes those that arrived while the pool still had an idle connection.
-func TestStore_QueuesInAFullPgxPool(t *testing.T) {
-	t.Parallel()
+// newPoolOfOne returns a pgx pool with one connection, and its tracer.
+func newPoolOfOne(t *testing.T) (*pgxpool.Pool, *acquireCounter) {
 	config, err := pgxpool.ParseConfig(newSite(t, subject{driver: "pgx"}).machine(t).source + "&pool_max_conns=1")
 	check(t, err)
 	acquires := &acquireCounter{Tracer: multitracer.New()}
 	config.ConnConfig.Tracer = acquires
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	check(t, err)
-	defer pool.Close()
+	t.Cleanup(pool.Close)
+	return pool, acquires
+}
+
+// All statements wait in the queue of a full pgx pool, so that the application's queries cannot starve
+// them. That includes those that arrived while the pool still had an idle connection.
+func TestStore_QueuesInAFullPgxPool(t *testing.T) {
+	t.Parallel()
+	pool, acquires := newPoolOfOne(t)
 	s, err := sqlstate.OpenPgx[int](t.Context(), pool)
 	check(t, err)
 	var claims sync.WaitGroup
