@@ -20,7 +20,7 @@ const (
 // canceled, which costs its connection, and none would succeed. So if one statement has wasted its
 // turn in that way, the others that are late at that moment go to the end of the queue.
 //
-// A stall of the database also fills the queue. Its backlog keeps the order, because a pool with spare
+// A stall of the database also fills the queue. Its backlog keeps the order, because a pool below its
 // capacity can still serve the late statements in time. That exception ends after one timeout, or the
 // pool might never recover from the backlog.
 //
