@@ -337,9 +337,7 @@ func TestAppend_LateArrivalLeavesNoGap(t *testing.T) {
 		for range 300 {
 			l.MustPropose(grouptest.Join("m"))
 		}
-		for c.Rules.Snapshots.Load() == 0 { // the log is compacted
-			time.Sleep(time.Millisecond)
-		}
+		sendSnapshotIntoPartition(t, c, l)
 		time.Sleep(3300 * time.Millisecond) // TCP retransmits after 0.2, 0.6, 1.4, 3.0 and 6.2 s
 		c.Isolate(late, false)
 		c.Agree()

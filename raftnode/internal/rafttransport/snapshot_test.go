@@ -241,6 +241,25 @@ func TestSnapshot_AbortedForRemovedPeer(t *testing.T) {
 	}, shortLogs)
 }
 
+// sendSnapshotIntoPartition makes the leader send a snapshot to a server that was just isolated.
+//
+// The log must be compacted before that server's heartbeats fail, and the periodic snapshot can be too
+// late. The leader would then retry its entries instead, and hold them until the partition heals.
+func sendSnapshotIntoPartition(t *testing.T, c *grouptest.Cluster, leader *grouptest.Node) {
+	t.Helper()
+	time.Sleep(time.Millisecond) // the entries are in flight
+	if err := leader.Group.TakeSnapshot(); err != nil {
+		t.Fatal(err)
+	}
+	deadline := time.Now().Add(time.Minute)
+	for c.Rules.Snapshots.Load() == 0 {
+		if time.Now().After(deadline) {
+			t.Fatal("the leader has sent no snapshot")
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
 // An abandoned snapshot still arrives once TCP retransmits it. By then the follower has newer
 // entries, and a majority may depend on its copy of them.
 func TestSnapshot_LateArrivalIsIgnored(t *testing.T) {
@@ -253,9 +272,7 @@ func TestSnapshot_LateArrivalIsIgnored(t *testing.T) {
 		for range 300 {
 			l.MustPropose(grouptest.Join("m"))
 		}
-		for c.Rules.Snapshots.Load() == 0 { // the log is compacted, and a snapshot is sent into the partition
-			time.Sleep(time.Millisecond)
-		}
+		sendSnapshotIntoPartition(t, c, l)
 		// TCP retransmitted after 0.2, 0.6, 1.4 and 3.0 s, and will again at 6.2 s
 		time.Sleep(3300 * time.Millisecond)
 		c.Isolate(healed, false)
