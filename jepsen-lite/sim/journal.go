@@ -24,6 +24,7 @@ type journal struct {
 	trace    hash.Hash // identifies the run, for checking determinism
 	line     []byte    // reusable buffer for the trace
 	err      error     // first error in encoding an event
+	onRecord func()    // may be nil
 }
 
 func newJournal() *journal {
@@ -47,6 +48,16 @@ func (j *journal) Record(e history.Event) {
 	}
 	j.events = append(j.events, e)
 	j.trace.Write(j.line)
+	if j.onRecord != nil {
+		j.onRecord()
+	}
+}
+
+// notifyOnRecord makes Record call f.
+func (j *journal) notifyOnRecord(f func()) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.onRecord = f
 }
 
 // Invoke records the start of an operation and returns its ID.

@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/berth/berth/internal/underrace"
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/judge"
@@ -56,24 +55,15 @@ type Wait struct {
 	Took time.Duration
 }
 
-// realTimeLimit limits a run in real time, because virtual time does not advance while goroutines
-// keep each other busy.
-func realTimeLimit() time.Duration {
-	if underrace.On {
-		return 30 * time.Minute
-	}
-	return 5 * time.Minute
-}
-
 // shutdownTimeout is how long servers and members may take to shut down, in virtual time.
 const shutdownTimeout = 30 * time.Second
 
 // Run executes a plan in its own synctest bubble and checks the history.
 func Run(t *testing.T, p Plan) *Outcome {
 	t.Helper()
-	limit := realTimeLimit()
-	watchdog := time.AfterFunc(limit, func() { panic(fmt.Sprintf("seed %d is still running after %v", p.Seed, limit)) })
-	defer watchdog.Stop()
+	watchdog := newWatchdog(func(after time.Duration) { panic(fmt.Sprintf("seed %d is still running after %v", p.Seed, after)) })
+	watchdog.start()
+	defer watchdog.stop()
 	if seeded != nil {
 		seeded(true, p.Seed)
 		p.beginStalls()
@@ -82,6 +72,7 @@ func Run(t *testing.T, p Plan) *Outcome {
 	var trace func(chance uint64, mapped uintptr) string
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, p)
+		w.journal.notifyOnRecord(watchdog.noteProgress)
 		work := []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkOnDemand}
 		if p.SnapshotEntries == 0 {
 			work = append(work, check.WorkLog)
