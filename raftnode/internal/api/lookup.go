@@ -121,6 +121,9 @@ func (s *Server) lookupItem(a readResult, p *snapshot.Placement) *apiv1.LookupRe
 	if p.Entry.Phase != placement.Settled && a.level == apiv1.Level_LEASED {
 		return &apiv1.LookupResult{Error: apimsg.ItemError(apimsg.Errorf(apiv1.ReasonUnsettled, apimsg.IdentityData(p.Identity), "%v is not settled on %s, and the leader was not queried", p.Identity, s.Backend.Self().Name))}
 	}
+	if p.Entry.Phase == placement.Absent {
+		return &apiv1.LookupResult{Error: apimsg.NotPlacedItem(p.Identity)}
+	}
 	if err := s.requireSettled(a.view, p.Identity, p.Entry, p.Owner); err != nil {
 		return &apiv1.LookupResult{Error: apimsg.ItemError(err)}
 	}
