@@ -55,7 +55,7 @@ func (r *lookupCache) resolve(ctx context.Context, id placement.Identity, x *res
 			return p, nil
 		}
 	}
-	p, err := r.fetchUnlessSlow(ctx, id, fetch)
+	p, err := r.fetchUnlessSlow(ctx, id, x, fetch)
 	if x.fallback != fallbackDelayed && errors.Is(err, ErrUnavailable) {
 		if p, err := r.lastKnown(ctx, id); err == nil {
 			return p, nil
@@ -66,20 +66,27 @@ func (r *lookupCache) resolve(ctx context.Context, id placement.Identity, x *res
 
 // fetchUnlessSlow abandons a slow fetch, but only once it has a last known owner to return. The
 // fetch may be waiting for an activation in a healthy cluster.
-func (r *lookupCache) fetchUnlessSlow(ctx context.Context, id placement.Identity, fetch fetchFunc) (Placement, error) {
+func (r *lookupCache) fetchUnlessSlow(ctx context.Context, id placement.Identity, x *resolution, fetch fetchFunc) (Placement, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(lastKnownAfter, func() {
+	x.lastKnownTimer = time.AfterFunc(lastKnownAfter, func() {
 		if p, err := r.awaitLastKnown(ctx, id); err == nil {
 			cancel(&foundLastKnown{p})
 		}
 	})
-	defer timer.Stop()
+	defer x.lastKnownTimer.Stop()
 	p, err := r.fetchOnce(ctx, id, &r.resolves, fetch)
 	if found, ok := context.Cause(ctx).(*foundLastKnown); ok && isInterruption(ctx, err) {
 		return found.placement, nil
 	}
 	return p, err
+}
+
+// skipLastKnown saves the lookup of the last known owner, after a server has reported that there is none.
+func (x *resolution) skipLastKnown() {
+	if x.lastKnownTimer != nil {
+		x.lastKnownTimer.Stop()
+	}
 }
 
 // foundLastKnown is the cause with which a slow fetch is abandoned.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/placewindow"
 	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
@@ -138,6 +139,8 @@ type resolution struct {
 	after    placement.Epoch // a cached placement is ignored unless its epoch is larger
 	own      placement.Epoch // of the last placement that the caller created; resolve updates it
 	fallback fallback
+	// lastKnownTimer, if not nil, starts the lookup of the last known owner.
+	lastKnownTimer *time.Timer
 }
 
 // resolve implements Resolve.
@@ -150,7 +153,7 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, x *resoluti
 	}
 	created := false
 	fetch := func(ctx context.Context) (p Placement, err error) {
-		p, created, err = c.lookUpOrPlace(ctx, id, x.own)
+		p, created, err = c.resolveInTurn(ctx, id, x)
 		if created {
 			x.own = p.Epoch
 		}
@@ -178,14 +181,15 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, x *resoluti
 	return p, err
 }
 
-// lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled.
-func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own placement.Epoch) (p Placement, created bool, err error) {
+// lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled. turn may be nil.
+func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own placement.Epoch, turn *placewindow.Turn) (p Placement, created bool, err error) {
 	workpool.NotePlacing(ctx, id)
 	ctx = withoutMetadata(ctx)
 	for {
 		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, LookupFirst: true, CreatedEpoch: uint64(own)}, &apiv1.PlaceResponse{}
 		req.Near = nearMessage(c.locality.near(ctx, id.Kind))
-		if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
+		rpc := &call{method: apiv1.Placements_Place_FullMethodName, args: req, reply: resp, turn: turn}
+		if err = c.conn.invoke(ctx, rpc); err == nil {
 			c.conn.placeStreak.record(resp.Created)
 			c.conn.retryBudget.countSuccess(id.Kind)
 			return c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created, nil

@@ -2,6 +2,7 @@ package lookupclient
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -22,11 +23,14 @@ const (
 	staleStallAfter = 100 * time.Millisecond
 )
 
-// staleLookups reads last known owners from the state of any server. In an overloaded process, every
+// errAbsent is the result for an identity that has no placement, not even an unsettled one.
+var errAbsent = fmt.Errorf("%w", ErrNotPlaced)
+
+// staleLookups reads owners from the state of any server. In an overloaded process, every
 // request that waits for an owner needs that, so the lookups share calls and have a budget.
 type staleLookups struct {
 	client   *Client
-	inOutage func() bool
+	isUrgent func() bool // if so, staleInterval does not apply
 	queue    sharedcall.Queue[placement.Identity, staleResult]
 	lastCall atomic.Pointer[time.Time]
 }
@@ -36,8 +40,8 @@ type staleResult struct {
 	err       error
 }
 
-func newStaleLookups(c *Client, inOutage func() bool) *staleLookups {
-	s := &staleLookups{client: c, inOutage: inOutage}
+func newStaleLookups(c *Client, isUrgent func() bool) *staleLookups {
+	s := &staleLookups{client: c, isUrgent: isUrgent}
 	s.queue.Call, s.queue.SizeMax = s.lookUpAll, BatchMax
 	s.queue.Lane = &sharedcall.Lane{StallAfter: staleStallAfter}
 	return s
@@ -60,7 +64,7 @@ func (s *staleLookups) lookUp(ctx context.Context, id placement.Identity) (Place
 // lookUpAll makes one call for each kind, because a server rejects the whole call if the client's
 // certificate lacks one of its kinds.
 func (s *staleLookups) lookUpAll(ctx context.Context, ids []placement.Identity) ([]staleResult, error) {
-	if last := s.lastCall.Load(); last != nil && !s.inOutage() {
+	if last := s.lastCall.Load(); last != nil && !s.isUrgent() {
 		ctxtime.Sleep(ctx, staleInterval-time.Since(*last))
 	}
 	if err := ctx.Err(); err != nil { // the cluster has named all these owners meanwhile
@@ -98,7 +102,11 @@ func (s *staleLookups) fill(ctx context.Context, results map[placement.Identity]
 		switch {
 		case err != nil:
 			results[id] = staleResult{err: err}
-		case len(resp.Results) != len(ids) || resp.Results[i].Error != nil:
+		case len(resp.Results) != len(ids):
+			results[id] = staleResult{err: ErrNotPlaced}
+		case resp.Results[i].Error.GetReason() == string(apiv1.ReasonNotPlaced):
+			results[id] = staleResult{err: errAbsent}
+		case resp.Results[i].Error != nil:
 			results[id] = staleResult{err: ErrNotPlaced}
 		default:
 			results[id] = staleResult{placement: placementOf(resp.Results[i].Placement, resp.Read)}

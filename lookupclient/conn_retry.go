@@ -16,6 +16,7 @@ import (
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
+	"github.com/berth/berth/lookupclient/internal/placewindow"
 )
 
 // Initial and maximum backoff between attempts. An overloaded cluster gets a longer backoff,
@@ -60,9 +61,10 @@ type call struct {
 	method      string
 	args, reply any
 	opts        []grpc.CallOption
-	scratch     *apiv1.Placement // if not nil, a pipeline may use it for the reply
-	first       firstAttempt     // zero for retries and hedges
-	last        bool             // the attempt will not be retried
+	scratch     *apiv1.Placement  // if not nil, a pipeline may use it for the reply
+	turn        *placewindow.Turn // if not nil, a retry after OVERLOADED waits for it
+	first       firstAttempt      // zero for retries and hedges
+	last        bool              // the attempt will not be retried
 }
 
 // Invoke makes a unary call, with retries. If a write has no request ID, Invoke sends a copy with a
@@ -142,7 +144,7 @@ func (c *Conn) callWithRetries(ctx context.Context, deadline time.Time, rpc *cal
 	method, args := rpc.method, rpc.args
 	req, hasID := args.(apiv1.Retried)
 	x := &retrier{
-		conn: c, method: method, req: req, backoff: newBackoffPolicy(),
+		conn: c, method: method, req: req, backoff: newBackoffPolicy(), turn: rpc.turn,
 		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || rpcinfo.Of(method).Write,
 	}
 	err = x.run(ctx, rpc.first.call != nil, func() (metadata.MD, error) {
@@ -164,6 +166,7 @@ type retrier struct {
 	idempotent bool          // it may be retried after an unknown outcome
 	isWrite    bool
 	backoff    backoffPolicy
+	turn       *placewindow.Turn // may be nil
 
 	attempts int
 	last     *Error // the error to return if there is no further attempt
@@ -207,13 +210,25 @@ func (x *retrier) run(ctx context.Context, inFlight bool, attempt func() (metada
 		if x.req != nil {
 			x.updateRequest(e)
 		}
-		if !x.backOff(ctx, e) {
+		if !x.awaitRetry(ctx, e) {
 			return x.last.withContextErr(ctx)
 		}
 		if x.req != nil {
 			c.advanceKnownIndex(x.req)
 		}
 	}
+}
+
+// awaitRetry is like backOff, but a rejected resolution also waits for its turn.
+func (x *retrier) awaitRetry(ctx context.Context, e *Error) bool {
+	if x.turn == nil || !e.wasShed() {
+		return x.backOff(ctx, e)
+	}
+	x.turn.Rejected(ctx)
+	if x.backOff(ctx, e) {
+		x.turn.Wait(ctx, x.conn.ctx.Done()) // run reports if the client is closed
+	}
+	return ctx.Err() == nil
 }
 
 // backOff waits until the next attempt after error e is due. It returns false if ctx is done first.

@@ -228,3 +228,9 @@ func NotePlacing(ctx context.Context, ids ...placement.Identity) {
 		}
 	}
 }
+
+// IsActivating reports whether ctx belongs to an Activate call.
+func IsActivating(ctx context.Context) bool {
+	t, _ := ctx.Value(TicketKey{}).(*Ticket)
+	return t != nil
+}
