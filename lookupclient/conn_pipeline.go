@@ -21,6 +21,9 @@ import (
 // quickWait is how long a pipelined call is awaited before the retry loop adopts it.
 const quickWait = 100 * time.Millisecond
 
+// streakWait replaces quickWait while the leader keeps placing the client's other identities.
+const streakWait = 250 * time.Millisecond
+
 // firstAttempt tells the retry loop how the first attempt of a call has started, or should start.
 // The zero value stands for an ordinary unary call.
 type firstAttempt struct {
@@ -49,27 +52,53 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc 
 		return first
 	}
 	timeout := deadline.Sub(now)
-	wait := min(quickWait, timeout)
-	if c.mayHedge(method, args) {
-		wait = min(wait, c.config.HedgeAfter)
-	}
+	wait := min(c.quickWaitOf(rpc), timeout)
 	first.call = c.pipelines.Start(ctx, address, args, pipeline.Options{Timeout: timeout, SlowAt: now.Add(wait), Scratch: rpc.scratch})
 	return first
 }
 
+// quickWaitOf returns quickWait, or less if the call may be hedged sooner.
+func (c *Conn) quickWaitOf(rpc *call) time.Duration {
+	if c.mayHedge(rpc.method, rpc.args) {
+		return min(quickWait, c.config.HedgeAfter)
+	}
+	return quickWait
+}
+
 // awaitPipelined waits briefly for the first attempt, if it is on a pipeline. If that does not end the
 // call, the retry loop takes over.
-func (c *Conn) awaitPipelined(rpc *call) (ended bool, err error) {
+func (c *Conn) awaitPipelined(rpc *call, deadline time.Time) (ended bool, err error) {
 	if rpc.first.call == nil {
 		return false, nil
 	}
 	if c.succeedsQuickly(rpc) {
 		return true, nil
 	}
+	for c.extendInStreak(rpc, deadline) {
+		if c.succeedsQuickly(rpc) {
+			return true, nil
+		}
+	}
 	if result := rpc.first.call.NotPlaced(); result != nil {
 		return true, c.endNotPlaced(rpc, result)
 	}
 	return false, nil
+}
+
+// extendInStreak gives a slow placement more time on its pipeline, and reports whether it has. As long
+// as a streak grows, the retry loop would neither hedge the call nor leave the leader. Its timers and
+// contexts would only add work to a process that is already behind.
+func (c *Conn) extendInStreak(rpc *call, deadline time.Time) bool {
+	first := rpc.first
+	if !looksUpFirst(rpc.args) || first.call.Server() != c.cluster.Servers.Leader() {
+		return false
+	}
+	slowAt := c.placeStreak.pausesAt(c.quickWaitOf(rpc))
+	hasPaused := !slowAt.After(time.Now())
+	if hasPaused || slowAt.After(deadline) || slowAt.Sub(first.started) > streakWait {
+		return false
+	}
+	return first.call.Extend(slowAt)
 }
 
 // endNotPlaced ends a lookup with the error that the retry loop would return. That result is common,

@@ -120,7 +120,7 @@ func (c *Conn) call(ctx context.Context, rpc *call) error {
 	if retry != nil && retry.RequestId == "" { // a pipeline derives it from that of the call's group
 		retry.RequestId = ulid.Make().String()
 	}
-	ended, err := c.awaitPipelined(rpc)
+	ended, err := c.awaitPipelined(rpc, deadline)
 	if !ended {
 		attempts, err = c.callWithRetries(ctx, deadline, rpc)
 	}

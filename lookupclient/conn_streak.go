@@ -36,14 +36,23 @@ func (s *placeStreak) hasBegun() bool {
 	return s.length > 0
 }
 
+// pausesAt returns when a long streak will have had a pause of the given length, unless it grows. It
+// returns the zero time if the streak is not long.
+func (s *placeStreak) pausesAt(pause time.Duration) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.length < longStreak {
+		return time.Time{}
+	}
+	return s.extendedAt.Add(pause)
+}
+
 // awaitPause waits while a long streak grows without a pause of the given length. It returns false if
 // stop is closed first.
 func (s *placeStreak) awaitPause(pause time.Duration, stop <-chan struct{}) bool {
 	for {
-		s.mu.Lock()
-		isLong, wait := s.length == longStreak, pause-time.Since(s.extendedAt)
-		s.mu.Unlock()
-		if !isLong || wait <= 0 {
+		wait := time.Until(s.pausesAt(pause))
+		if wait <= 0 {
 			return true
 		}
 		select {

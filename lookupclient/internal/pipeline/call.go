@@ -117,7 +117,8 @@ func (c *Call) finish(o outcome) {
 }
 
 // Poll waits until [Options.SlowAt] at most, or until the call's context ends. It reports whether
-// the call has succeeded, and if so, fills in response. Otherwise the caller must call [Call.Wait].
+// the call has succeeded, and if so, fills in response. Otherwise the caller must call [Call.Extend]
+// or [Call.Wait].
 func (c *Call) Poll(response any) bool {
 	if c.polled {
 		c.finished = <-c.events
@@ -131,6 +132,12 @@ func (c *Call) Poll(response any) bool {
 		}
 	}
 	return c.finished && c.copyResponse(response)
+}
+
+// Extend sets a new [Options.SlowAt] after Poll has returned false. It reports whether the call is still
+// in flight and wanted. If so, the caller must call Poll again.
+func (c *Call) Extend(slowAt time.Time) bool {
+	return !c.finished && c.ctx.Err() == nil && c.stream.extend(c, slowAt)
 }
 
 // NotPlaced returns the result of a lookup for which Poll has got NOT_PLACED, and otherwise nil.

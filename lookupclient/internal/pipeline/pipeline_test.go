@@ -187,6 +187,49 @@ func TestGroup_Cancel(t *testing.T) {
 	}
 }
 
+// An extended call waits until its new time, its result or its cancellation.
+func TestCall_Extend(t *testing.T) {
+	for _, others := range []int{1, crowd} {
+		withServer(t, true, func(t *testing.T, f *fakeServer) {
+			ctx, cancel := context.WithCancel(t.Context())
+			calls, _ := f.startGroup(ctx, others+2)
+			succeeds, isCanceled := calls[others], calls[others+1]
+			resp := &apiv1.PlaceResponse{}
+			extend := func(c *Call, want bool, wantAfter time.Duration) {
+				t.Helper()
+				begin := time.Now()
+				if !c.Extend(begin.Add(time.Second)) {
+					t.Fatal("a call in flight was not extended")
+				}
+				got := c.Poll(resp)
+				if late := time.Since(begin) - wantAfter; got != want || late < 0 || late > pollInterval {
+					t.Errorf("got %t after %v, want %t after %v", got, time.Since(begin), want, wantAfter)
+				}
+			}
+			for _, c := range calls {
+				c.Poll(resp)
+			}
+			extend(succeeds, false, time.Second)
+
+			const after = 21 * time.Millisecond
+			time.AfterFunc(after, func() { f.results <- settled(calls[0].id, succeeds.id) })
+			extend(succeeds, true, after)
+			if n := succeeds.stream.waking.Load(); n != 0 {
+				t.Errorf("the next batch waits for %d callers, want none", n)
+			}
+			if calls[0].Extend(time.Now()) || calls[0].Wait(ctx, resp) != nil {
+				t.Error("a result that arrived after Poll was not left to Wait")
+			}
+
+			time.AfterFunc(after, cancel)
+			extend(isCanceled, false, after)
+			if isCanceled.Extend(time.Now()) {
+				t.Error("a canceled call was extended")
+			}
+		})
+	}
+}
+
 // On a crowded stream, a batch waits for the callers that have just got their results, but not for
 // long if one of them does not run.
 func TestGroup_Gather(t *testing.T) {

@@ -98,12 +98,7 @@ func (s *stream) enqueue(c *Call, timeout time.Duration) bool {
 	c.alone = s.calls == 0 && len(s.queue) == 0 && !s.sending && s.peak < crowd
 	s.calls, s.used = s.calls+1, true
 	s.peak = max(s.peak, s.calls)
-	c.polled = s.peak >= crowd
-	if c.polled && !s.polling {
-		s.polling = true
-		s.sweepByLocked(time.Now().Add(pollInterval))
-	}
-	s.sweepByLocked(c.slowAt)
+	s.watchLocked(c)
 	if !c.alone {
 		b := s.openBatchLocked()
 		s.addLocked(b, c, timeout)
@@ -140,6 +135,33 @@ func (s *stream) addLocked(b *batch, c *Call, timeout time.Duration) {
 	}
 	g.add(c)
 	b.calls, b.nameBytes = b.calls+1, b.nameBytes+g.Add(c.request, timeout)
+}
+
+// extend implements [Call.Extend].
+func (s *stream) extend(c *Call, slowAt time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isInFlightLocked(c) {
+		return false
+	}
+	c.slowAt = slowAt
+	s.watchLocked(c)
+	return true
+}
+
+func (s *stream) isInFlightLocked(c *Call) bool {
+	id, position := callgroup.Split(c.id)
+	return s.groups[id] != nil && s.groups[id].calls[position] == c
+}
+
+// watchLocked schedules the sweeps for a call whose caller is about to wait in Poll.
+func (s *stream) watchLocked(c *Call) {
+	c.polled = s.peak >= crowd
+	if c.polled && !s.polling {
+		s.polling = true
+		s.sweepByLocked(time.Now().Add(pollInterval))
+	}
+	s.sweepByLocked(c.slowAt)
 }
 
 // sweepByLocked makes sure that there is a sweep at the given time or before it.
@@ -190,7 +212,7 @@ func (s *stream) sweep() {
 func (s *stream) cancel(c *Call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if id, position := callgroup.Split(c.id); s.groups[id] != nil && s.groups[id].calls[position] == c {
+	if s.isInFlightLocked(c) {
 		b := s.openBatchLocked()
 		b.cancel = append(b.cancel, c.id)
 	}
