@@ -279,7 +279,7 @@ var ErrOwnedElsewhere = errors.New("another member owns the identity")
 func (m *Member) Activation(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
 	a := m.current(id)
 	if a == nil || a.state() == stateStarting {
-		return nil, fmt.Errorf("%w: %v is not active on %s", ErrGone, id, m.config.Name)
+		return nil, &notActiveError{id, m.config.Name}
 	}
 	a, err := m.awaitConfirmation(ctx, a, epoch)
 	if err != nil {
@@ -326,6 +326,18 @@ func (a *Activation) awaitConfirmation(ctx context.Context) error {
 	}
 	return nil
 }
+
+// notActiveError is formatted only on demand, because a router gets one for each request that it forwards.
+type notActiveError struct {
+	id     placement.Identity
+	member placement.MemberID
+}
+
+func (e *notActiveError) Error() string {
+	return fmt.Sprintf("%v: %v is not active on %s", ErrGone, e.id, e.member)
+}
+
+func (e *notActiveError) Unwrap() error { return ErrGone }
 
 // goneError returns the error of a request that a member cannot serve.
 func goneError(member placement.MemberID, id placement.Identity, cause error) error {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -118,9 +119,10 @@ func (q *changeQueue) send(ctx context.Context, conn connection, group []*rowCha
 	if len(rows) == 0 { // all callers have given up
 		return nil, notWritten(cmp.Or(ctx.Err(), context.Canceled))
 	}
-	input, _ := json.Marshal(rows) // strings and numbers cannot fail
+	var input strings.Builder                // the result of json.Marshal would have to be copied
+	_ = json.NewEncoder(&input).Encode(rows) // strings and numbers cannot fail
 	var letters string
-	err := conn.queryRow(ctx, q.statement, string(input)).Scan(&letters)
+	err := conn.queryRow(ctx, q.statement, input.String()).Scan(&letters)
 	if outcome.IsRejection(err) {
 		for _, at := range positions {
 			group[at].unsettled.Add(-1)
@@ -153,6 +155,7 @@ func (q *changeQueue) admit(ctx context.Context, group []*rowChange) (rows []gro
 	// This precedes the checks of the contexts, so a caller that gives up has a larger version for its
 	// next write. See also singleRows.write.
 	version := q.single.nextVersion(0)
+	rows, positions = make([]groupRow, 0, len(group)), make([]int, 0, len(group))
 	admitted := make(map[string]bool, len(group))
 	for at, c := range group {
 		if admitted[c.row.Identity] { // one statement can change a row only once

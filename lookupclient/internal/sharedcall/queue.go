@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -135,18 +134,23 @@ func (q *Queue[In, Out]) call(group []*request[In, Out]) (_ []Out, err error) {
 	}
 	ctx, cancel := withLatestDeadline(contexts)
 	defer cancel()
-
-	var callers atomic.Int64
-	callers.Store(int64(len(group)))
-	for _, c := range contexts {
-		stopWatch := context.AfterFunc(c, func() {
-			if callers.Add(-1) == 0 {
-				cancel()
-			}
-		})
-		defer stopWatch()
-	}
+	go func() {
+		awaitAll(contexts, ctx.Done())
+		cancel()
+	}()
 	return q.Call(ctx, ins)
+}
+
+// awaitAll waits until all contexts have ended, or stop is closed. It watches one at a time, so a call
+// in which no caller gives up pays for only one.
+func awaitAll(contexts []context.Context, stop <-chan struct{}) {
+	for _, c := range contexts {
+		select {
+		case <-c.Done():
+		case <-stop:
+			return
+		}
+	}
 }
 
 // withLatestDeadline returns a new context, which has a deadline only if all the given ones have.
