@@ -68,7 +68,8 @@ func BenchmarkApp(b *testing.B) {
 
 func compareAll(b *testing.B, s *site) {
 	var services []*deployment
-	for _, v := range []variant{rowLock, oneStatement, baseline, berthUpdate, berthBatch, production} {
+	// The speed of a shared machine drifts, so the services of the main ratios take consecutive turns.
+	for _, v := range []variant{oneStatement, rowLock, production, baseline, berthUpdate, berthBatch} {
 		services = append(services, s.deploy(b, v))
 	}
 	for _, l := range loads {
