@@ -56,7 +56,7 @@ func (c *Conn) invokeOnce(ctx context.Context, rpc *call, route *balancer.Route)
 	if !rpc.last && canFailOver(rpc.method, rpc.args) { // the last attempt has nothing to gain from that
 		failOver = cancel
 	}
-	watched := c.cluster.Prober.Watch(ctx, route, failOver)
+	watched := c.cluster.Prober.WatchStarted(ctx, route, failOver, rpc.first.elapsed())
 	defer watched.Stop()
 	if route.PreferLeader && failOver != nil {
 		stopGuard := c.cluster.Leaders.Guard(route, watched, rpc.first.elapsed())

@@ -160,6 +160,11 @@ func (p *Prober) Watch(ctx context.Context, r *Route, failOver context.CancelFun
 	return p.watch(ctx, r, failOver, probeAfter)
 }
 
+// WatchStarted is like [Prober.Watch], for a call that has already been in flight for elapsed.
+func (p *Prober) WatchStarted(ctx context.Context, r *Route, failOver context.CancelFunc, elapsed time.Duration) *WatchedCall {
+	return p.watch(ctx, r, failOver, probeAfter-elapsed)
+}
+
 // WatchMessage is like [Prober.Watch], for the wait for a later message of a stream.
 func (p *Prober) WatchMessage(ctx context.Context, r *Route, failOver context.CancelFunc) *WatchedCall {
 	return p.watch(ctx, r, failOver, probeStreamAfter)

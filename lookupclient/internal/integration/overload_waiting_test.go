@@ -134,3 +134,23 @@ func TestOverload_NewIdentitiesAreNotHedged(t *testing.T) {
 		}
 	})
 }
+
+// The time that a call has spent on a pipeline counts towards the probe of its server.
+func TestOverload_StreakDoesNotDelayFailover(t *testing.T) {
+	bubbleWith(t, 3, withLongLease, func(t *testing.T, w *world) {
+		w.memberWith("a", slowKind(200*time.Millisecond))
+		client := w.clientWith("client", func(config *lookupclient.Config) { config.HedgeAfter = -1 })
+		leader := w.c.Leader(nil)
+		var cutAt atomic.Pointer[time.Time]
+		time.AfterFunc(time.Second, func() {
+			cutAt.Store(new(time.Now()))
+			w.c.Network.Isolate(leader.Host, true, "client")
+		})
+		resolveAtRate(t, client, 198, 5*time.Millisecond)
+
+		// The oldest call began 200 ms before the cut. Its probe starts after 1 s, and fails after another.
+		if took, limit := time.Since(*cutAt.Load()), 1900*time.Millisecond; took > limit {
+			t.Errorf("the calls ended %v after the cut, want at most %v", took, limit)
+		}
+	})
+}
