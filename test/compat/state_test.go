@@ -31,18 +31,19 @@ func checkState(t *testing.T, release, tree *version) {
 	if got, want := resultsOf(tree), resultsOf(release); got != want || want == "" {
 		t.Errorf("got:\n%swant:\n%s", got, want)
 	}
-	if release == tree.previous {
+	if release.name == "0.8.0" { // the first with receipts
+		checkReceipts(t, release)
 		checkReceipts(t, tree)
 	}
 }
 
 // checkReceipts repeats the requests of stored receipts, which must return their first results.
-func checkReceipts(t *testing.T, tree *version) {
-	c := startOneServer(t, tree)
-	cmd := c.command(tree.statePrograms(), "receipts", abs(t, "testdata/state/receipts.sql"), "moved", "recent", "new")
+func checkReceipts(t *testing.T, v *version) {
+	c := startOneServer(t, v)
+	cmd := c.command(v.statePrograms(), "receipts", abs(t, "testdata/state/receipts.sql"), "moved", "recent", "new")
 	cmd.Env = append(cmd.Env, "BERTH_SERVER="+c.addresses())
 	if got, want := string(output(t, cmd)), "moved 2\nrecent 4\nnew 6\n"; got != want {
-		t.Errorf("stored receipts: got:\n%swant:\n%s", got, want)
+		t.Errorf("stored receipts with %s: got:\n%swant:\n%s", v.name, got, want)
 	}
 }
 
