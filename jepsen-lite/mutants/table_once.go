@@ -10,7 +10,7 @@ func onceMutants() []Mutant {
 	return []Mutant{
 		{
 			Name: "receipt-after-write", About: "a receipt is stored after the write of its change, so a retry applies the change again",
-			Checkers: []string{"requests"}, Package: "test/fence", Test: "TestOnce_FailedWrites", Gap: gap,
+			Checkers: []string{"requests"}, Package: "test/database", Test: "TestOnce_FailedWrites", Gap: gap,
 			patches: []patch{
 				{once, "*o.field(v) = append(recent, own)", "*o.field(v), call.blank = recent, own"},
 				{
@@ -21,12 +21,12 @@ func onceMutants() []Mutant {
 		},
 		{
 			Name: "unstored-receipts-move", About: "receipts move before their batch is written, so a retry succeeds without its change",
-			Checkers: []string{"durable"}, Package: "test/fence", Test: "TestOnce_FailedWrites", Gap: gap,
+			Checkers: []string{"durable"}, Package: "test/database", Test: "TestOnce_FailedWrites", Gap: gap,
 			patches: []patch{{move, "recent.prefixIn(stored)", "recent"}},
 		},
 		{
 			Name: "moved-receipt-missed", About: "a repetition misses a receipt that has moved since its batch queried the table",
-			Checkers: []string{"requests"}, Package: "test/fence", Test: "TestOnce_MoveAfterLookup", Gap: gap,
+			Checkers: []string{"requests"}, Package: "test/database", Test: "TestOnce_MoveAfterLookup", Gap: gap,
 			patches: []patch{{move, "			c.updateLookups(moved)\n", ""}},
 		},
 	}

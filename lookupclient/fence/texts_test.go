@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// database is a fake that responds to one statement. test/fence tests the statements
+// database is a fake that responds to one statement. test/database tests the statements
 // against real databases.
 type database struct {
 	rows  int64

@@ -11,7 +11,7 @@ import (
 )
 
 // openDatabase returns a database in memory that has room for the example's one row. This module
-// depends on no driver; test/fence runs the package against real databases.
+// depends on no driver; test/database runs the package against real databases.
 func openDatabase() *sql.DB { return sql.OpenDB(&oneRowDatabase{}) }
 
 // oneRowDatabase is its own connector and connection.

@@ -17,7 +17,7 @@ var sources = []string{
 	"examples/cart/*.go",
 	"examples/quickstart/*/*.go",
 	"examples/wallet/*.go",
-	"test/fence/recipe_test.go",
+	"test/database/recipe_test.go",
 }
 
 var (

@@ -1,0 +1,164 @@
+package bench
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+var roundLength = flag.Duration("for", time.Second, "how long each service gets requests in one round")
+
+// load is one row of the results.
+type load struct {
+	name                          string
+	keys                          int // zero means a new key for each request
+	callers, percentWrites, items int
+}
+
+// roundLength grows with the callers. A request of 256 callers can take a third of a second, so a short
+// round would mostly measure its own start and end.
+func (l load) roundLength() time.Duration {
+	if l.callers > 64 {
+		return 3 * *roundLength
+	}
+	return *roundLength
+}
+
+var loads = []load{
+	oneKey,
+	{"500-items", 1, 64, 100, 500},
+	{"mostly-reads", 1, 64, 10, 5},
+	{"only-reads", 1, 64, 0, 5},
+	{"one-caller", 1, 1, 100, 5},
+	warmKeys,
+	newKeys,
+}
+
+// oneKey is also the load of Once.
+var oneKey = load{"one-key", 1, 64, 100, 5}
+
+// These two also scale the open loop.
+var (
+	warmKeys = load{"1000-keys", 1000, 256, 100, 5}
+	newKeys  = load{"new-keys", 0, 256, 100, 5}
+)
+
+// ratios are the columns of the results.
+var ratios = [][2]variant{
+	{berthUpdate, rowLock},
+	{berthUpdate, baseline},
+	{berthBatch, rowLock},
+	{berthBatch, oneStatement},
+	{berthOnce, berthBatch},
+	{production, rowLock},
+	{production, baseline},
+}
+
+// BenchmarkApp reports the median rate of each service in closed loops, and berth's rates as multiples
+// of the others. In each iteration, the services take turns.
+func BenchmarkApp(b *testing.B) {
+	b.Run("2ms-syncs", func(b *testing.B) { compareAll(b, newSite(b, slowSyncs)) })
+	b.Run("fast-syncs", func(b *testing.B) { compareAll(b, newSite(b, fastSyncs)) })
+}
+
+func compareAll(b *testing.B, s *site) {
+	var services []*deployment
+	// The speed of a shared machine drifts, so the services of the main ratios take consecutive turns.
+	for _, v := range []variant{oneStatement, rowLock, production, baseline, berthUpdate, berthBatch} {
+		services = append(services, s.deploy(b, v))
+	}
+	for _, l := range loads {
+		b.Run(l.name, func(b *testing.B) {
+			compared := slices.Clone(services)
+			if l == oneKey {
+				compared = append(compared, s.deploy(b, berthOnce))
+			}
+			compare(b, compared, l)
+		})
+	}
+}
+
+func compare(b *testing.B, services []*deployment, l load) {
+	var all []*measurement
+	for _, d := range services {
+		all = append(all, newMeasurement(b, d, l))
+	}
+	for b.Loop() {
+		for _, m := range all {
+			m.rates = append(m.rates, m.rate(b, l.roundLength()))
+		}
+	}
+	medians := map[variant]float64{}
+	for _, m := range all {
+		if got, want := m.service.storedWrites(m.prefix), m.writes.Load(); got != want {
+			b.Errorf("%s: got %d stored writes, want the %d that it has acknowledged", m.service.name, got, want)
+		}
+		slices.Sort(m.rates)
+		medians[m.service.variant] = m.rates[len(m.rates)/2]
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(medians[rowLock], rowLock.name+"/s")
+	for _, pair := range ratios {
+		if rate, isMeasured := medians[pair[0]]; isMeasured {
+			b.ReportMetric(rate/medians[pair[1]], pair[0].name+"/"+pair[1].name)
+		}
+	}
+}
+
+// measurement is one load on one service.
+type measurement struct {
+	service *deployment
+	load    load
+	prefix  string // of its keys
+
+	writes atomic.Int64 // that the service has acknowledged
+	rates  []float64
+}
+
+// newMeasurement returns a measurement whose keys are active, and whose connections are open.
+func newMeasurement(b *testing.B, d *deployment, l load) *measurement {
+	m := &measurement{service: d, load: l, prefix: fmt.Sprint(rand.Int(), "-")}
+	for i := range d.instances { // each process has its own cache of owners
+		address := d.instances[i].Load().address
+		forEachKey(l.keys, func(key int) { m.request(b, "POST", address, key) })
+	}
+	m.rate(b, l.roundLength()/2)
+	return m
+}
+
+func (m *measurement) request(b *testing.B, method, address string, key int) {
+	if err := send(method, address, fmt.Sprint(m.prefix, key), m.load.items); err != nil {
+		b.Errorf("%s: %v", m.service.name, err)
+	} else if method == "POST" {
+		m.writes.Add(1)
+	}
+}
+
+// rate runs closed loops, and returns the requests per second.
+func (m *measurement) rate(b *testing.B, length time.Duration) float64 {
+	var callers sync.WaitGroup
+	var requests atomic.Int64
+	begin := time.Now()
+	for range m.load.callers {
+		callers.Go(func() {
+			for time.Since(begin) < length && !b.Failed() {
+				method, key := "GET", rand.Int()
+				if rand.N(100) < m.load.percentWrites {
+					method = "POST"
+				}
+				if m.load.keys > 0 {
+					key %= m.load.keys
+				}
+				m.request(b, method, m.service.anyAddress(), key)
+				requests.Add(1)
+			}
+		})
+	}
+	callers.Wait()
+	return float64(requests.Load()) / time.Since(begin).Seconds()
+}

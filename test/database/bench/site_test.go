@@ -1,0 +1,108 @@
+package bench
+
+import (
+	"database/sql"
+	"flag"
+	"log"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	_ "github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/slowdisk"
+)
+
+var (
+	role  = flag.String("role", "", "set by package slowdisk for its own process")
+	lease = flag.Duration("lease", 30*time.Second, "the members' lease")
+)
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if *role != slowdisk.Role {
+		m.Run()
+	} else if err := slowdisk.Serve(int32(syscall.Stdin)); err != nil {
+		log.Fatal(err)
+	}
+}
+
+const statelessSchema = `
+	CREATE TABLE documents (identity text COLLATE "C" PRIMARY KEY, value text);
+	CREATE TABLE counts (identity text COLLATE "C" PRIMARY KEY, count bigint, items text)`
+
+// baselineCommit is release 0.7.0.
+const baselineCommit = "b74ae19b"
+
+type syncSpeed int
+
+const (
+	fastSyncs syncSpeed = iota
+	slowSyncs
+)
+
+// site is what all services share: PostgreSQL and berth's servers.
+type site struct {
+	database string
+	db       *sql.DB
+	servers  []string
+	// These are the paths of the application, built against this tree and against 0.7.0.
+	program, baselineProgram string
+}
+
+func newSite(b *testing.B, speed syncSpeed) *site {
+	s := &site{}
+	s.build(b) // first, because the builds need no slow disk
+	if speed == slowSyncs {
+		runtime.LockOSThread() // for ever
+		delayer, err := slowdisk.Start()
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { _ = delayer.Kill() })
+	}
+	s.database = proctest.StartPostgres(b, "fsync=on", "max_connections=500")
+	lab := proctest.New(b)
+	for _, server := range lab.NewServers(3, "--member-ttl="+lease.String()) {
+		lab.Must(server.StartOnThisThread())
+	}
+	s.servers = lab.Servers
+
+	db, err := sql.Open("pgx", s.database)
+	lab.Must(err)
+	b.Cleanup(func() { _ = db.Close() })
+	_, err = db.Exec(statelessSchema)
+	lab.Must(err)
+	s.db = db
+	return s
+}
+
+func (s *site) build(b *testing.B) {
+	proctest.Binary(b)
+	s.program = proctest.RepoPath(".ci/cache/carts")
+	output(b, "go", "-C", "test/database", "build", "-buildvcs=false", "-o", s.program, "./bench/carts")
+
+	files, _ := filepath.Glob(proctest.RepoPath("test/database/bench/carts/*.go")) // the pattern is valid
+	files = slices.DeleteFunc(files, func(path string) bool { return filepath.Base(path) == "current.go" })
+	module := filepath.Join(output(b, ".ci/scripts/earlier-source", baselineCommit), "test/fence") // this module, in that release
+	s.baselineProgram = s.program + "-baseline"
+	output(b, append([]string{"go", "-C", module, "build", "-o", s.baselineProgram}, files...)...)
+}
+
+// output runs a command in the root of the repository.
+func output(b *testing.B, args ...string) string {
+	cmd := exec.Command(args[0], args[1:]...)
+	var stderr strings.Builder
+	cmd.Dir, cmd.Stderr = proctest.RepoPath("."), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		b.Fatalf("%q: %v\n%s", args, err, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}

@@ -1,0 +1,228 @@
+package database
+
+import (
+	"flag"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"text/tabwriter"
+	"time"
+)
+
+// This file defines the table of database faults, and its rule: in each row, the working tree is as
+// good as the better of 0.6.0 and 0.7.0, within noise. `make database-faults` prints the whole table.
+
+var (
+	rowPattern = flag.String("rows", `^(failover-0s|switchover|proxy-restart|disk-stall)/(pgxpool|pq)-4$`,
+		"TestFaults measures the rows whose fault/pool matches")
+	versionPattern = flag.String("versions", "", "TestFaults measures the versions that match")
+	attemptsMax    = flag.Int("attempts", 3, "how often TestFaults measures a row that breaks the rule")
+)
+
+// version is a column of the table. Without a commit, it is the working tree.
+type version struct{ name, commit, options string }
+
+var versions = []version{
+	{"0.6.0", "9b1a4b1b", "{}"},
+	{"0.7.0", "b74ae19b", "{}"},
+	{"tree", "", "{}"},
+	{"grouped", "", `{"GroupCommit":true}`},
+}
+
+// faultPool has flags of faultwriter. Zero means no limit, or no timeout.
+type faultPool struct {
+	name, driver          string
+	limit, connectTimeout int
+}
+
+var faultPools = []faultPool{
+	{"pgxpool-4", "pgxpool", 4, 0},
+	{"pgxpool-4-timeout", "pgxpool", 4, 3},
+	{"wrapper-4", "wrapper", 4, 0},
+	{"pgx", "pgx", 0, 0},
+	{"pgx-4-timeout", "pgx", 4, 3},
+	{"pq", "pq", 0, 0},
+	{"pq-4", "pq", 4, 0},
+	{"pq-4-timeout", "pq", 4, 3},
+	{"mysql", "mysql", 0, 0},
+	{"mysql-4-timeout", "mysql", 4, 3},
+}
+
+type fault struct {
+	name             string
+	outage, duration time.Duration // of the fault, and of the writes
+	rate             int           // writes per second
+	network          string        // see faultwriter's type network
+	begin, end       func(*faultServer) error
+	isPostgresOnly   bool
+	// probes is how many connections the tree may open to look for a writable server. 0.6.0 opens none,
+	// and therefore never recovers from a switchover.
+	probes int
+}
+
+// faults has the longest first, because only some run at a time.
+var faults = []fault{
+	{name: "failover-40s", outage: 40 * time.Second, duration: 145 * time.Second, rate: 2, network: "silent"},
+	{name: "failover-15s", outage: 15 * time.Second, duration: 145 * time.Second, rate: 2, network: "silent"},
+	{name: "two-hosts", duration: 35 * time.Second, rate: 2, network: "first-host", isPostgresOnly: true},
+	{name: "disk-stall", outage: 23 * time.Second, duration: 25 * time.Second, rate: 2,
+		begin: (*faultServer).stallDisk, end: (*faultServer).resumeDisk},
+	{name: "failover-0s", duration: 20 * time.Second, rate: 2, network: "silent"},
+	{name: "read-only", outage: 20 * time.Second, duration: 24 * time.Second, rate: 2, isPostgresOnly: true, probes: 30,
+		begin: (*faultServer).forbidWrites, end: (*faultServer).allowWrites},
+	{name: "switchover-10s", outage: 10 * time.Second, duration: 15 * time.Second, rate: 2,
+		begin: (*faultServer).reconnectReadOnly, end: (*faultServer).allowNewWriters},
+	{name: "restart", outage: 3 * time.Second, duration: 12 * time.Second, rate: 2,
+		begin: (*faultServer).shutDown, end: (*faultServer).start},
+	{name: "switchover", duration: 6 * time.Second, rate: 2, isPostgresOnly: true, begin: (*faultServer).switchOver},
+	{name: "proxy-restart", outage: 200 * time.Millisecond, duration: 2 * time.Second, rate: 20, network: "closed"},
+}
+
+// cell is what one version did with one pool during one fault.
+type cell struct {
+	version version
+	pool    faultPool
+
+	Resumed        time.Duration // see faultwriter's type result
+	Failed, Opened int
+	held           int // the most connections that the server had at a time
+}
+
+func (c *cell) String() string {
+	resumed := "never"
+	if c.Resumed > 0 {
+		resumed = fmt.Sprintf("%.1fs", c.Resumed.Seconds())
+	}
+	return fmt.Sprintf("%6s %3d %3d %2d", resumed, c.Failed, c.Opened, c.held)
+}
+
+// faultRow has a cell for each version.
+type faultRow []*cell
+
+// The noise. A dial that begins just before the end of an outage costs one more connect timeout.
+const (
+	resumedNoise     = 3 * time.Second
+	failedNoise      = 4
+	connectionsNoise = 4
+)
+
+func (c *cell) resumesLaterThan(other *cell) bool {
+	return other.Resumed > 0 && (c.Resumed == 0 || c.Resumed > other.Resumed+resumedNoise)
+}
+
+func (c *cell) failsMoreThan(other *cell) bool { return c.Failed > other.Failed+failedNoise }
+
+// worseThan returns the measures in which c is worse than a release.
+func (c *cell) worseThan(release *cell, f fault) (measures []string) {
+	if c.resumesLaterThan(release) {
+		measures = append(measures, "resumed")
+	}
+	if c.failsMoreThan(release) {
+		measures = append(measures, "failed")
+	}
+	if release.resumesLaterThan(c) || release.failsMoreThan(c) {
+		return measures // the release saves connections by not recovering
+	}
+	if c.Opened > release.Opened+f.probes+max(connectionsNoise, release.Opened/4) {
+		measures = append(measures, "opened")
+	}
+	if c.held > release.held+max(connectionsNoise, release.held/4) {
+		measures = append(measures, "held")
+	}
+	return measures
+}
+
+// violations applies the rule to a row.
+func (r faultRow) violations(f fault) (found []string) {
+	for _, c := range r {
+		for _, release := range r {
+			if c.version.commit != "" || release.version.commit == "" {
+				continue
+			}
+			if measures := c.worseThan(release, f); len(measures) > 0 {
+				found = append(found, fmt.Sprintf("%s is worse than %s in %v", c.version.name, release.version.name, measures))
+			}
+		}
+	}
+	return found
+}
+
+// rows returns the empty rows that the flags select.
+func (f fault) rows(columns []version) (rows []faultRow) {
+	selected := regexp.MustCompile(*rowPattern)
+	for _, pool := range faultPools {
+		isMySQL := pool.driver == "mysql"
+		if !selected.MatchString(f.name+"/"+pool.name) || (isMySQL && f.isPostgresOnly) {
+			continue
+		}
+		var row faultRow
+		for _, v := range columns {
+			if !isMySQL || v.name != "grouped" {
+				row = append(row, &cell{version: v, pool: pool})
+			}
+		}
+		if len(row) > 0 {
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+// faultsAtOnce keeps the load low enough for two cores.
+const faultsAtOnce = 4
+
+func TestFaults(t *testing.T) {
+	selected := regexp.MustCompile(*versionPattern)
+	columns := slices.DeleteFunc(slices.Clone(versions), func(v version) bool { return !selected.MatchString(v.name) })
+	programs := buildFaultWriters(t, columns)
+	turns := make(chan struct{}, faultsAtOnce)
+	var running sync.WaitGroup
+	defer running.Wait()
+	for _, f := range faults {
+		rows := f.rows(columns)
+		if len(rows) == 0 {
+			continue
+		}
+		turns <- struct{}{}
+		running.Go(func() {
+			defer func() { <-turns }()
+			t.Run(f.name, func(t *testing.T) { testFault(t, f, rows, programs) })
+		})
+	}
+}
+
+// testFault measures a row again if it breaks the rule, because the machine may have paused a process.
+func testFault(t *testing.T, f fault, rows []faultRow, programs map[string]string) {
+	for range max(1, *attemptsMax) {
+		measureFault(t, f, slices.Concat(rows...), programs)
+		t.Log(formatRows(f, rows))
+		rows = slices.DeleteFunc(rows, func(r faultRow) bool { return len(r.violations(f)) == 0 })
+		if len(rows) == 0 {
+			return
+		}
+	}
+	for _, row := range rows {
+		t.Errorf("%s: %s", row[0].pool.name, strings.Join(row.violations(f), "; "))
+	}
+}
+
+func formatRows(f fault, rows []faultRow) string {
+	var text strings.Builder
+	w := tabwriter.NewWriter(&text, 0, 0, 1, ' ', 0)
+	fmt.Fprintf(w, "time until writes resume, failed writes, connections opened and held\n%s", f.name)
+	for _, c := range rows[0] {
+		fmt.Fprintf(w, "\t| %s", c.version.name)
+	}
+	for _, row := range rows {
+		fmt.Fprintf(w, "\n%s", row[0].pool.name)
+		for _, c := range row {
+			fmt.Fprintf(w, "\t| %v", c)
+		}
+		fmt.Fprintf(w, "  %s", strings.Join(row.violations(f), "; "))
+	}
+	_ = w.Flush()
+	return text.String()
+}

@@ -1,0 +1,210 @@
+package database
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/lookupclient/sqlstate"
+	"github.com/berth/berth/placement"
+)
+
+// TestReleases checks several releases and applications in one database, and docs/stored-state.md.
+func TestReleases(t *testing.T) {
+	runCases(t, stores, map[string]func(*testing.T, *site){
+		"rollback":         testRollback,
+		"tables":           testTables,
+		"migrate and list": testMigrateAndList,
+		"purge":            testPurge,
+	})
+}
+
+func openWith[T any](t *testing.T, site *site, options sqlstate.Options) (s *lookupclient.State[T]) {
+	t.Helper()
+	var err error
+	if site.name == "OpenPgx" {
+		s, err = sqlstate.OpenPgxWith[T](t.Context(), site.machine(t).pool(t), options)
+	} else {
+		s, err = sqlstate.OpenWith[T](t.Context(), site.admin, options)
+	}
+	check(t, err)
+	return s
+}
+
+// rows returns the rows of a query, with spaces between their columns.
+func (s *site) rows(t *testing.T, query string) (list []string) {
+	t.Helper()
+	rows, err := s.admin.Query(query)
+	check(t, err)
+	defer rows.Close()
+	columns, err := rows.Columns()
+	check(t, err)
+	for rows.Next() {
+		texts, targets := make([]string, len(columns)), make([]any, len(columns))
+		for i := range texts {
+			targets[i] = &texts[i]
+		}
+		check(t, rows.Scan(targets...))
+		list = append(list, strings.Join(texts, " "))
+	}
+	check(t, rows.Err())
+	slices.Sort(list)
+	return list
+}
+
+func (s *site) wantRows(t *testing.T, query string, want ...string) {
+	t.Helper()
+	if got := s.rows(t, query); !slices.Equal(got, want) {
+		t.Errorf("%s: got %q, want %q", query, got, want)
+	}
+}
+
+func testRollback(t *testing.T, site *site) {
+	var releases []*state
+	for _, schema := range []int{0, 2, 10} {
+		releases = append(releases, openWith[[]string](t, site, sqlstate.Options{Schema: schema}))
+	}
+	claim(t, releases[0], 1, 1, "")
+	check(t, write(t, releases[0], 1, 1, "a"))
+	site.wantRows(t, "SELECT value FROM berth_state", `["a"]`) // as 0.5.0 reads and writes it
+	claim(t, releases[2], 1, 2, "a")
+	check(t, write(t, releases[2], 1, 2, "a", "b"))
+	for i, older := range releases[:2] {
+		if _, err := older.Claim(t.Context(), cart(1), placement.Epoch(3+i)); !errors.Is(err, sqlstate.ErrValue) || !strings.Contains(err.Error(), "schema 10") {
+			t.Errorf("got %v, want ErrValue with the schema", err)
+		}
+	}
+	if stored := site.rows(t, "SELECT value FROM berth_state")[0]; json.Valid([]byte(stored)) {
+		t.Errorf("0.5.0 would load and overwrite %s", stored)
+	}
+	claim(t, releases[2], 1, 5, "a b")
+	check(t, write(t, releases[2], 1, 5))
+	claim(t, releases[0], 1, 6, "") // a deleted value has nothing to lose
+}
+
+func testTables(t *testing.T, site *site) {
+	shop, err := openShopCarts(t.Context(), site.admin)
+	check(t, err)
+	applications := []*state{shop, site.start(t)}
+	for _, name := range []string{"order", "excluded_berth_state", strings.Repeat("x", 63)} {
+		applications = append(applications, openWith[[]string](t, site, sqlstate.Options{Table: name}))
+	}
+	for i, s := range applications {
+		claim(t, s, 1, 7, "")
+		check(t, write(t, s, 1, 7, fmt.Sprint(i)))
+	}
+	for i, s := range applications {
+		claim(t, s, 1, 8, fmt.Sprint(i))
+	}
+	for _, options := range []sqlstate.Options{{Table: "a b"}, {Table: `a"`}, {Table: "Shop"}, {Table: "1"}, {Table: strings.Repeat("x", 64)}, {Schema: -1}} {
+		if _, err := sqlstate.OpenWith[int](t.Context(), site.admin, options); !errors.Is(err, lookupclient.ErrInvalid) {
+			t.Errorf("%+v: got %v, want ErrInvalid", options, err)
+		}
+	}
+}
+
+// manualBlock returns the code block of docs/stored-state.md that begins with a text.
+func manualBlock(t *testing.T, beginning string) string {
+	t.Helper()
+	_, rest, found := strings.Cut(text("../../docs/stored-state.md"), "\n"+beginning)
+	if !found {
+		t.Fatalf("the manual has no block that begins with %q", beginning)
+	}
+	block, _, _ := strings.Cut(rest, "\n```")
+	return beginning + block
+}
+
+func testMigrateAndList(t *testing.T, site *site) {
+	type oldShow struct{ Buyer string }
+	id := placement.Identity{Kind: "show", Key: "1"}
+	old := openWith[oldShow](t, site, sqlstate.Options{})
+	_, err := old.Claim(t.Context(), id, 7)
+	check(t, errors.Join(err, old.Write(t.Context(), id, 7, oldShow{"Zoë"})))
+	site.wantRows(t, manualBlock(t, "-- Values before"), "show/1")
+
+	shows, err := openShows(t.Context(), site.admin)
+	check(t, err)
+	show, err := shows.Claim(t.Context(), id, 8)
+	check(t, errors.Join(err, shows.Write(t.Context(), id, 8, show)))
+	site.wantRows(t, manualBlock(t, "-- Values before"))
+
+	site.exec(t, `INSERT INTO berth_state VALUES ('show/2', 1, 1, '{"Buyers":["v1:"]}'), ('show/3', 1, 1, NULL), ('cart/1', 1, 1, '1')`)
+	withNUL := placement.Identity{Kind: "show", Key: "4"}
+	_, err = shows.Claim(t.Context(), withNUL, 7)
+	check(t, errors.Join(err, shows.Write(t.Context(), withNUL, 7, Show{[]string{`\u0000`, "a\x00\x00", "\\\x00"}})))
+	titles := map[string]string{"pgx": "-- PostgreSQL", "postgres": "-- PostgreSQL", "mysql": "-- MySQL", "sqlite": "-- SQLite"}
+	site.wantRows(t, manualBlock(t, titles[site.driver]), "show/1 Zoë", "show/2 v1:", `show/4 \u0000`)
+}
+
+func testPurge(t *testing.T, site *site) {
+	h := newHost(t, site.start(t))
+	read := func(context.Context, *lookupclient.Activation) error { return nil }
+	_, addErr := h.add(t, "stored", "a")
+	_, readErr := h.do(t, "empty", read)
+	largest := site.rows(t, manualBlock(t, "-- The largest epoch"))[0]
+	_, recentErr := h.do(t, "recent", read)
+	check(t, errors.Join(addErr, readErr, recentErr))
+	site.exec(t, strings.Replace(manualBlock(t, "-- Purge"), "57344", largest, 1))
+	site.wantRows(t, "SELECT identity FROM berth_state", "cart/recent", "cart/stored")
+	if _, err := h.add(t, "empty", "a"); !errors.Is(err, lookupclient.ErrNotWritten) {
+		t.Errorf("the first write after the purge: got %v, want ErrNotWritten", err)
+	}
+	epoch, err := h.add(t, "empty", "b")
+	check(t, err)
+	claim(t, h.carts, "empty", epoch, "b")
+}
+
+// logLines collects what a member logs.
+type logLines chan string
+
+func (l logLines) Write(p []byte) (int, error) {
+	select {
+	case l <- string(p):
+	default:
+	}
+	return len(p), nil
+}
+
+// with removes all lines, and returns those that have a text.
+func (l logLines) with(text string) (lines []string) {
+	for len(l) > 0 {
+		if line := <-l; strings.Contains(line, text) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+func TestReleases_DroppedFieldsAreLoggedOnce(t *testing.T) {
+	t.Parallel()
+	site := newSite(t, subject{driver: "sqlite"})
+	shows := openWith[struct{ Sold int }](t, site, sqlstate.Options{})
+	const value = `'{"Sold":1,"Waitlist":["ann"]}'`
+	ids := []placement.Identity{{Kind: "show", Key: "1"}, {Kind: "show", Key: "2"}, {Kind: "tour", Key: "1"}}
+	for _, id := range ids {
+		site.exec(t, "INSERT INTO berth_state VALUES ('"+id.String()+"', 1, 1, "+value+")")
+	}
+	logs := make(logLines, 1000)
+	config := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute}).Config("m")
+	config.Logger = slog.New(slog.NewTextHandler(logs, nil))
+	client, err := lookupclient.Open(config)
+	check(t, err)
+	defer client.Close()
+	kinds := map[string]lookupclient.Kind{"show": shows.Kind(lookupclient.Kind{}), "tour": shows.Kind(lookupclient.Kind{})}
+	member, err := client.Join(t.Context(), lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: kinds})
+	check(t, err)
+	defer member.Close()
+	_, err = client.PlaceAll(t.Context(), ids)
+	check(t, err)
+	if got := logs.with("fields=[Waitlist]"); len(got) != 2 {
+		t.Errorf("got %q, want one line for each kind", got)
+	}
+}
