@@ -263,7 +263,8 @@ func (c *SetKind) append(b []byte) []byte {
 	b = appendBool(appendUint(b, 7, uint64(s.MemberCapacity)), 8, c.Unset.MemberCapacity)
 	b = appendBool(appendUint(b, 9, uint64(s.ConfirmMs)), 10, c.Unset.ConfirmMs)
 	b = appendUint(b, 50, uint64(s.MinMembers))
-	return appendBool(appendBool(b, 60, s.Rebalance), 61, c.Unset.Rebalance)
+	b = appendBool(appendBool(b, 60, s.Rebalance), 61, c.Unset.Rebalance)
+	return appendText(b, 62, string(s.RebalanceBy))
 }
 
 func appendSubject(b []byte, s snapshot.Subject) []byte {

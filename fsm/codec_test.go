@@ -68,7 +68,7 @@ func message(c Command) *commandpb.Command {
 		k := &commandpb.SetKind{
 			Kind: b.Kind, Strategy: b.Settings.Strategy, Attempts: uint32(b.Settings.Attempts), Settle: uint32(b.Settings.Settle), NoRequire: b.Unset.Require,
 			MemberCapacity: b.Settings.MemberCapacity, NoMemberCapacity: b.Unset.MemberCapacity, ConfirmMs: b.Settings.ConfirmMs, NoConfirmMs: b.Unset.ConfirmMs,
-			Rebalance: b.Settings.Rebalance, NoRebalance: b.Unset.Rebalance,
+			Rebalance: b.Settings.Rebalance, NoRebalance: b.Unset.Rebalance, RebalanceBy: string(b.Settings.RebalanceBy),
 			MinMembers: b.Settings.MinMembers,
 		}
 		for _, l := range b.Settings.Required() {

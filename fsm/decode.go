@@ -300,6 +300,8 @@ func decodeSetKind(b []byte) (c SetKind, err error) {
 			c.Settings.Rebalance = f.value != 0
 		case f.is(61, protowire.VarintType):
 			c.Unset.Rebalance = f.value != 0
+		case f.is(62, protowire.BytesType):
+			c.Settings.RebalanceBy = placement.RebalanceBy(f.bytes)
 		default:
 			return f.unknown("a SetKind")
 		}

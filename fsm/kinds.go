@@ -18,6 +18,9 @@ func (m *Machine) applySetKind(b []byte) (Result, error) {
 	if (c.Settings.Rebalance || c.Unset.Rebalance || c.Settings.MinMembers != 0) && v.Cluster.FeatureLevel < LifecycleLevel {
 		return Result{Verdict: placement.LevelNotReached}, nil
 	}
+	if c.Settings.RebalanceBy != "" && v.Cluster.FeatureLevel < BalanceLevel {
+		return Result{Verdict: placement.LevelNotReached}, nil
+	}
 	old := v.KindSettings(c.Kind)
 	next := c.Unset.apply(c.Settings.Over(old))
 	next.Normalize()

@@ -10,7 +10,7 @@ import (
 
 // FeatureLevel is the highest feature level that this version supports. A level is a set of
 // commands and fields.
-const FeatureLevel = 5
+const FeatureLevel = 6
 
 // CallerLevel is the feature level from which a command may have a [Command.Caller]. It adds
 // nothing else.
@@ -26,6 +26,13 @@ const OfferLevel = 4
 
 // AlarmLevel is the feature level from which an identity may have an alarm.
 const AlarmLevel = 5
+
+// BalanceLevel is the feature level from which a kind may have the strategy balanced, or be
+// rebalanced by requests.
+const BalanceLevel = 6
+
+// RebalanceByRequestsFeature is the name of the [Feature] that [placement.RebalanceByRequests] needs.
+const RebalanceByRequestsFeature = "rebalancing by requests"
 
 // FinalizedLevel is the first feature level that no use of a feature raises a cluster to. Only a new
 // cluster reaches it by itself. An upgraded one needs an operator to finalize the upgrade.
@@ -46,6 +53,7 @@ var features = []Feature{
 	{OfferLevel, "recording that a kind waits for members after an outage"},
 	{OfferLevel, "ignoring a remove with an outdated epoch during a move"},
 	{AlarmLevel, AlarmFeature},
+	{BalanceLevel, RebalanceByRequestsFeature},
 }
 
 // Feature is a behavior that a cluster has from a feature level on.

@@ -24,6 +24,7 @@ type KindInfo struct {
 	ConfirmWithin  time.Duration
 	MinMembers     int
 	Rebalance      bool
+	RebalanceBy    placement.RebalanceBy // empty for the default
 
 	// Members is the number of live members that host the kind, regardless of their labels.
 	Members int
@@ -37,6 +38,7 @@ func kindInfoOf(k *apiv1.Kind) KindInfo {
 		Name: k.GetName(), Strategy: k.GetStrategy(), Attempts: int(k.GetAttempts()), Settle: placement.SettleModeNamed(k.GetSettle()),
 		Require: k.GetRequire(), MemberCapacity: int(k.GetMemberCapacity()), ConfirmWithin: k.GetConfirmWithin().AsDuration(),
 		MinMembers: int(k.GetMinMembers()), Rebalance: k.GetRebalance(), Members: int(k.GetMembers()), AwaitsMembers: k.GetAwaitsMembers(),
+		RebalanceBy: placement.RebalanceBy(k.GetRebalanceBy()),
 	}
 }
 
@@ -63,6 +65,9 @@ type KindUpdate struct {
 	MinMembers *int
 	// Rebalance lets the leader move identities of the kind to even out the members.
 	Rebalance *bool
+	// RebalanceBy is what the leader evens out while Rebalance is on: "identities", which is the
+	// default, or "requests", which needs feature level 6.
+	RebalanceBy placement.RebalanceBy
 }
 
 // request converts the update. The server validates whatever the message can represent.
@@ -80,6 +85,7 @@ func (u *KindUpdate) request(name string) (req *apiv1.SetKindRequest, err error)
 		Name: name, Strategy: u.Strategy, Attempts: *count("Attempts", &u.Attempts), Settle: u.Settle.String(),
 		Require: u.Require, NoRequire: u.Require != nil && len(u.Require) == 0,
 		MemberCapacity: count("MemberCapacity", u.MemberCapacity), MinMembers: count("MinMembers", u.MinMembers), Rebalance: u.Rebalance,
+		RebalanceBy: string(u.RebalanceBy),
 	}
 	if u.ConfirmWithin != nil {
 		req.ConfirmWithin = durationpb.New(*u.ConfirmWithin)

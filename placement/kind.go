@@ -74,6 +74,9 @@ type KindSettings struct {
 	// placed. After that, it applies again only once all its members were down. Zero and one
 	// mean no minimum.
 	MinMembers uint32
+	// RebalanceBy is what the leader evens out if Rebalance is set. Empty means
+	// [RebalanceByIdentities].
+	RebalanceBy RebalanceBy
 }
 
 // Normalize fills in the defaults and sorts the labels, so that equivalent settings compare equal.
@@ -89,6 +92,9 @@ func (s *KindSettings) Normalize() {
 	}
 	if s.MinMembers == 1 {
 		s.MinMembers = 0
+	}
+	if s.RebalanceBy == RebalanceByIdentities {
+		s.RebalanceBy = ""
 	}
 	s.sortRequired()
 }
@@ -129,11 +135,17 @@ func (s KindSettings) Over(old KindSettings) KindSettings {
 		s.ConfirmMs = old.ConfirmMs
 	}
 	s.Rebalance = s.Rebalance || old.Rebalance
+	s.RebalanceBy = cmp.Or(s.RebalanceBy, old.RebalanceBy)
 	if s.MinMembers == 0 {
 		s.MinMembers = old.MinMembers
 	}
 	s.sortRequired()
 	return s
+}
+
+// RebalancesRequests reports whether the rebalancer is on, and evens out requests.
+func (s KindSettings) RebalancesRequests() bool {
+	return s.Rebalance && s.RebalanceBy == RebalanceByRequests
 }
 
 // Required returns the labels that a member must have. The labels in s must be sorted, and the
@@ -174,6 +186,9 @@ func (s *KindSettings) Validate() error {
 	}
 	if s.MinMembers > MinMembersMax {
 		return &KindError{"min members", fmt.Sprintf("%d exceeds the maximum of %d", s.MinMembers, MinMembersMax)}
+	}
+	if by := s.RebalanceBy; by != "" && by != RebalanceByIdentities && by != RebalanceByRequests {
+		return &KindError{"rebalance by", fmt.Sprintf("%.80q is neither %s nor %s", by, RebalanceByIdentities, RebalanceByRequests)}
 	}
 	ordered := *s
 	ordered.sortRequired()

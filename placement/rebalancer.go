@@ -23,6 +23,18 @@ const (
 // or requests.
 const ReportedLoadMax = 1_000_000_000_000_000
 
+// RebalanceBy is what the rebalancer evens out for a kind. The values are stored in the log and in
+// snapshots.
+type RebalanceBy string
+
+const (
+	// RebalanceByIdentities evens out the number of identities, adjusted by the members' load
+	// figures. It is the default, which a kind's settings show as the empty string.
+	RebalanceByIdentities RebalanceBy = "identities"
+	// RebalanceByRequests evens out the rate of requests, which members count by themselves.
+	RebalanceByRequests RebalanceBy = "requests"
+)
+
 // RebalancerSettings configure the leader's rebalancer for all kinds. A zero field selects its
 // default.
 type RebalancerSettings struct {

@@ -4,6 +4,9 @@ package snapshot
 // that level. It omits what later levels have added. Level 0 counts as 1. AtLevel returns v itself
 // if v is not above the level, or is at a level that this version cannot convert.
 func (v *View) AtLevel(level uint32) *View {
+	if v.Cluster.FeatureLevel == 6 && level < 6 {
+		v = v.atLevel5()
+	}
 	if v.Cluster.FeatureLevel == 5 && level < 5 {
 		v = v.withoutAlarms()
 	}
@@ -17,6 +20,18 @@ func (v *View) AtLevel(level uint32) *View {
 		v = v.WithoutCallers()
 	}
 	return v
+}
+
+// atLevel5 converts a state from level 6 to level 5. The settings of level 6 get their defaults.
+func (v *View) atLevel5() *View {
+	e := NewEditor(v)
+	e.v.Cluster.FeatureLevel = 5
+	for name := range v.settings.all() {
+		s := v.KindSettings(name)
+		s.RebalanceBy = ""
+		_ = e.SetKind(name, s) // the kind exists, so it cannot exceed the limit
+	}
+	return e.Publish()
 }
 
 // withoutAlarms converts a state from level 5 to level 4.

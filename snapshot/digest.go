@@ -40,6 +40,7 @@ const (
 	tagAwaitsMembers = 51
 	tagMinMembers    = 50 << 40
 	tagRebalance     = 60
+	tagRebalanceBy   = 61
 
 	// Of a member.
 	tagDrained   = 1
@@ -180,6 +181,9 @@ func foldSettings(x uint64, s *placement.KindSettings) uint64 {
 	}
 	if s.Rebalance {
 		x = fold(x, tagRebalance)
+	}
+	if s.RebalanceBy != "" {
+		x = foldText(fold(x, tagRebalanceBy), string(s.RebalanceBy))
 	}
 	for _, l := range s.Required() {
 		x = foldText(foldText(x, l.Name), l.Value)

@@ -9,7 +9,7 @@ import (
 func kindMessage(number int, name string, s *placement.KindSettings) *snapshotpb.Kind {
 	k := &snapshotpb.Kind{
 		Number: uint32(number), Name: name, Strategy: s.Strategy, Attempts: uint32(s.Attempts), MemberCapacity: s.MemberCapacity, ConfirmMs: s.ConfirmMs,
-		Rebalance: s.Rebalance,
+		Rebalance: s.Rebalance, RebalanceBy: string(s.RebalanceBy),
 	}
 	k.MinMembers = s.MinMembers
 	if s.Settle != placement.SettleOnConfirm { // omit the default, as files from before this field did
@@ -25,7 +25,7 @@ func kindMessage(number int, name string, s *placement.KindSettings) *snapshotpb
 func settingsOf(k *snapshotpb.Kind) (s placement.KindSettings, ok bool) {
 	s = placement.KindSettings{
 		Strategy: k.Strategy, Attempts: uint8(min(k.Attempts, 255)), Settle: placement.SettleMode(min(k.Settle, 255)),
-		MemberCapacity: k.MemberCapacity, ConfirmMs: k.ConfirmMs, Rebalance: k.Rebalance,
+		MemberCapacity: k.MemberCapacity, ConfirmMs: k.ConfirmMs, Rebalance: k.Rebalance, RebalanceBy: placement.RebalanceBy(k.RebalanceBy),
 	}
 	s.MinMembers = k.MinMembers
 	for i, l := range k.Require {

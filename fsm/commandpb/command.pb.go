@@ -2112,8 +2112,10 @@ type SetKind struct {
 	// level 3.
 	MinMembers uint32 `protobuf:"varint,50,opt,name=min_members,json=minMembers,proto3" json:"min_members,omitempty"`
 	// Switch the rebalancer on or off for the kind. Feature level 3.
-	Rebalance     bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
-	NoRebalance   bool `protobuf:"varint,61,opt,name=no_rebalance,json=noRebalance,proto3" json:"no_rebalance,omitempty"`
+	Rebalance   bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
+	NoRebalance bool `protobuf:"varint,61,opt,name=no_rebalance,json=noRebalance,proto3" json:"no_rebalance,omitempty"`
+	// What the rebalancer evens out: identities or requests. Feature level 6.
+	RebalanceBy   string `protobuf:"bytes,62,opt,name=rebalance_by,json=rebalanceBy,proto3" json:"rebalance_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2237,6 +2239,13 @@ func (x *SetKind) GetNoRebalance() bool {
 		return x.NoRebalance
 	}
 	return false
+}
+
+func (x *SetKind) GetRebalanceBy() string {
+	if x != nil {
+		return x.RebalanceBy
+	}
+	return ""
 }
 
 // Block adds a member name or an identity to the block list.
@@ -3256,7 +3265,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rfeature_level\x18\x06 \x01(\rR\ffeatureLevel\x12\x18\n" +
 	"\aversion\x18\a \x01(\tR\aversion\"\"\n" +
 	"\fRemoveServer\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xbb\x03\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xde\x03\n" +
 	"\aSetKind\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +
@@ -3274,7 +3283,8 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\vmin_members\x182 \x01(\rR\n" +
 	"minMembers\x12\x1c\n" +
 	"\trebalance\x18< \x01(\bR\trebalance\x12!\n" +
-	"\fno_rebalance\x18= \x01(\bR\vnoRebalance\"\xa3\x01\n" +
+	"\fno_rebalance\x18= \x01(\bR\vnoRebalance\x12!\n" +
+	"\frebalance_by\x18> \x01(\tR\vrebalanceBy\"\xa3\x01\n" +
 	"\x05Block\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +

@@ -495,7 +495,7 @@ func (x AlarmReport_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AlarmReport_Type.Descriptor instead.
 func (AlarmReport_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 0}
 }
 
 type Warning_Code int32
@@ -594,7 +594,7 @@ func (x Warning_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Warning_Code.Descriptor instead.
 func (Warning_Code) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131, 0}
 }
 
 type LockChange_Type int32
@@ -646,7 +646,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 0}
 }
 
 type SnapshotChange_Type int32
@@ -704,7 +704,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -771,7 +771,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
 }
 
 type PlacementEvent_Type int32
@@ -834,7 +834,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 0}
 }
 
 type WatchReset_Why int32
@@ -894,7 +894,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165, 0}
 }
 
 type Event_Type int32
@@ -1046,7 +1046,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167, 0}
 }
 
 type Identity struct {
@@ -5305,7 +5305,7 @@ func (x *UnblockResponse) GetRead() *Read {
 type Kind struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// How the owner is chosen: rendezvous, least-loaded, prefer-local, random-by-index or
+	// How the owner is chosen: rendezvous, balanced, least-loaded, prefer-local, random-by-index or
 	// protoactor-go/1.
 	Strategy string `protobuf:"bytes,2,opt,name=strategy,proto3" json:"strategy,omitempty"`
 	// The number of candidates tried in sequence before a placement fails.
@@ -5325,7 +5325,9 @@ type Kind struct {
 	// Whether the kind has not started, so that Place fails with TOO_FEW_MEMBERS.
 	AwaitsMembers bool `protobuf:"varint,51,opt,name=awaits_members,json=awaitsMembers,proto3" json:"awaits_members,omitempty"`
 	// The leader moves identities of this kind to even out the members. See the service Rebalancer.
-	Rebalance     bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
+	Rebalance bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
+	// What the rebalancer evens out: "requests", or empty for the default, which is identities.
+	RebalanceBy   string `protobuf:"bytes,61,opt,name=rebalance_by,json=rebalanceBy,proto3" json:"rebalance_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5435,6 +5437,13 @@ func (x *Kind) GetRebalance() bool {
 		return x.Rebalance
 	}
 	return false
+}
+
+func (x *Kind) GetRebalanceBy() string {
+	if x != nil {
+		return x.RebalanceBy
+	}
+	return ""
 }
 
 type ListKindsRequest struct {
@@ -5586,7 +5595,10 @@ type SetKindRequest struct {
 	// no minimum. Unset leaves the setting unchanged.
 	MinMembers *uint32 `protobuf:"varint,50,opt,name=min_members,json=minMembers,proto3,oneof" json:"min_members,omitempty"`
 	// Switches the rebalancer on or off for the kind. Unset leaves the setting unchanged.
-	Rebalance     *bool `protobuf:"varint,60,opt,name=rebalance,proto3,oneof" json:"rebalance,omitempty"`
+	Rebalance *bool `protobuf:"varint,60,opt,name=rebalance,proto3,oneof" json:"rebalance,omitempty"`
+	// What the rebalancer evens out while it is on: identities or requests. Requests need feature
+	// level 6. Empty leaves the setting unchanged.
+	RebalanceBy   string `protobuf:"bytes,61,opt,name=rebalance_by,json=rebalanceBy,proto3" json:"rebalance_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5696,6 +5708,13 @@ func (x *SetKindRequest) GetRebalance() bool {
 		return *x.Rebalance
 	}
 	return false
+}
+
+func (x *SetKindRequest) GetRebalanceBy() string {
+	if x != nil {
+		return x.RebalanceBy
+	}
+	return ""
 }
 
 type SetKindResponse struct {
@@ -6014,7 +6033,14 @@ type KindBalance struct {
 	MemberCount uint32 `protobuf:"varint,4,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"`
 	Uneven      uint32 `protobuf:"varint,5,opt,name=uneven,proto3" json:"uneven,omitempty"`
 	// The 100 members that are furthest from their share, sorted by name.
-	Members       []*KindBalance_Member `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
+	Members []*KindBalance_Member `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
+	// As in Kind. The fields below are set only if it is "requests".
+	RebalanceBy string `protobuf:"bytes,7,opt,name=rebalance_by,json=rebalanceBy,proto3" json:"rebalance_by,omitempty"`
+	// At most 10, busiest first.
+	BusyKeys []*KindBalance_BusyKey `protobuf:"bytes,8,rep,name=busy_keys,json=busyKeys,proto3" json:"busy_keys,omitempty"`
+	// The first 100 members that report no requests, sorted by name. Members up to 0.8.0 are too old
+	// for that. Nothing moves to or from them.
+	NotReporting  []string `protobuf:"bytes,9,rep,name=not_reporting,json=notReporting,proto3" json:"not_reporting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6087,6 +6113,27 @@ func (x *KindBalance) GetUneven() uint32 {
 func (x *KindBalance) GetMembers() []*KindBalance_Member {
 	if x != nil {
 		return x.Members
+	}
+	return nil
+}
+
+func (x *KindBalance) GetRebalanceBy() string {
+	if x != nil {
+		return x.RebalanceBy
+	}
+	return ""
+}
+
+func (x *KindBalance) GetBusyKeys() []*KindBalance_BusyKey {
+	if x != nil {
+		return x.BusyKeys
+	}
+	return nil
+}
+
+func (x *KindBalance) GetNotReporting() []string {
+	if x != nil {
+		return x.NotReporting
 	}
 	return nil
 }
@@ -8469,7 +8516,9 @@ type Keepalive struct {
 	Nonce uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// How busy the member is, for the rebalancer: 0 to 1e15, in a unit that all members share. The
 	// leader ignores any other value.
-	Load          *float64 `protobuf:"fixed64,60,opt,name=load,proto3,oneof" json:"load,omitempty"`
+	Load *float64 `protobuf:"fixed64,60,opt,name=load,proto3,oneof" json:"load,omitempty"`
+	// One for each kind in the latest Alive.count_requests, even if it had no requests.
+	Requests      []*KindRequests `protobuf:"bytes,61,rep,name=requests,proto3" json:"requests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8518,6 +8567,105 @@ func (x *Keepalive) GetLoad() float64 {
 	return 0
 }
 
+func (x *Keepalive) GetRequests() []*KindRequests {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+// KindRequests reports the requests that a member has served for one kind. The leader ignores a
+// report that is invalid, or that it has not requested.
+type KindRequests struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The number of requests since the previous report, and the time since then.
+	Count  uint64               `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Period *durationpb.Duration `protobuf:"bytes,3,opt,name=period,proto3" json:"period,omitempty"`
+	// The keys with the most requests in the past three to six leases, busiest first. The leader
+	// keeps 64 of a kind. All kinds of a member share 32 KiB equally, where a key counts as its
+	// length plus 32 bytes.
+	Busiest []*KindRequests_Key `protobuf:"bytes,4,rep,name=busiest,proto3" json:"busiest,omitempty"`
+	// The number of requests for all keys in the time that busiest covers.
+	BusiestOf uint64 `protobuf:"varint,5,opt,name=busiest_of,json=busiestOf,proto3" json:"busiest_of,omitempty"`
+	// The rebalancer's status must not name the kind's keys.
+	SecretKeys    bool `protobuf:"varint,6,opt,name=secret_keys,json=secretKeys,proto3" json:"secret_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindRequests) Reset() {
+	*x = KindRequests{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindRequests) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindRequests) ProtoMessage() {}
+
+func (x *KindRequests) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindRequests.ProtoReflect.Descriptor instead.
+func (*KindRequests) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *KindRequests) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *KindRequests) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *KindRequests) GetPeriod() *durationpb.Duration {
+	if x != nil {
+		return x.Period
+	}
+	return nil
+}
+
+func (x *KindRequests) GetBusiest() []*KindRequests_Key {
+	if x != nil {
+		return x.Busiest
+	}
+	return nil
+}
+
+func (x *KindRequests) GetBusiestOf() uint64 {
+	if x != nil {
+		return x.BusiestOf
+	}
+	return 0
+}
+
+func (x *KindRequests) GetSecretKeys() bool {
+	if x != nil {
+		return x.SecretKeys
+	}
+	return false
+}
+
 // Confirm reports that activations are ready. They must not act until the response arrives.
 type Confirm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8530,7 +8678,7 @@ type Confirm struct {
 
 func (x *Confirm) Reset() {
 	*x = Confirm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8542,7 +8690,7 @@ func (x *Confirm) String() string {
 func (*Confirm) ProtoMessage() {}
 
 func (x *Confirm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8555,7 +8703,7 @@ func (x *Confirm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirm.ProtoReflect.Descriptor instead.
 func (*Confirm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Confirm) GetHeld() []*Held {
@@ -8582,7 +8730,7 @@ type Failed struct {
 
 func (x *Failed) Reset() {
 	*x = Failed{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8594,7 +8742,7 @@ func (x *Failed) String() string {
 func (*Failed) ProtoMessage() {}
 
 func (x *Failed) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8607,7 +8755,7 @@ func (x *Failed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failed.ProtoReflect.Descriptor instead.
 func (*Failed) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Failed) GetFailures() []*Failure {
@@ -8635,7 +8783,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8647,7 +8795,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8660,7 +8808,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Failure) GetHeld() *Held {
@@ -8711,7 +8859,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8723,7 +8871,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8736,7 +8884,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Released) GetHeld() []*Held {
@@ -8764,7 +8912,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8776,7 +8924,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8789,7 +8937,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Drain) GetRate() uint32 {
@@ -8809,7 +8957,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8821,7 +8969,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8834,7 +8982,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
 }
 
 // Starting follows a Resume. It lists the activations that the member is starting and, during the
@@ -8850,7 +8998,7 @@ type Starting struct {
 
 func (x *Starting) Reset() {
 	*x = Starting{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8862,7 +9010,7 @@ func (x *Starting) String() string {
 func (*Starting) ProtoMessage() {}
 
 func (x *Starting) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8875,7 +9023,7 @@ func (x *Starting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Starting.ProtoReflect.Descriptor instead.
 func (*Starting) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Starting) GetHeld() []*Held {
@@ -8897,7 +9045,7 @@ type Started struct {
 
 func (x *Started) Reset() {
 	*x = Started{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8909,7 +9057,7 @@ func (x *Started) String() string {
 func (*Started) ProtoMessage() {}
 
 func (x *Started) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8922,7 +9070,7 @@ func (x *Started) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Started.ProtoReflect.Descriptor instead.
 func (*Started) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Started) GetHeld() []*Held {
@@ -8944,7 +9092,7 @@ type Overflow struct {
 
 func (x *Overflow) Reset() {
 	*x = Overflow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8956,7 +9104,7 @@ func (x *Overflow) String() string {
 func (*Overflow) ProtoMessage() {}
 
 func (x *Overflow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8969,7 +9117,7 @@ func (x *Overflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overflow.ProtoReflect.Descriptor instead.
 func (*Overflow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Overflow) GetHeld() []*Held {
@@ -8991,7 +9139,7 @@ type DeclareStopped struct {
 
 func (x *DeclareStopped) Reset() {
 	*x = DeclareStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9003,7 +9151,7 @@ func (x *DeclareStopped) String() string {
 func (*DeclareStopped) ProtoMessage() {}
 
 func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9016,7 +9164,7 @@ func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStopped.ProtoReflect.Descriptor instead.
 func (*DeclareStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DeclareStopped) GetIncarnation() uint64 {
@@ -9039,7 +9187,7 @@ type DeclaredStopped struct {
 
 func (x *DeclaredStopped) Reset() {
 	*x = DeclaredStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9051,7 +9199,7 @@ func (x *DeclaredStopped) String() string {
 func (*DeclaredStopped) ProtoMessage() {}
 
 func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9064,7 +9212,7 @@ func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclaredStopped.ProtoReflect.Descriptor instead.
 func (*DeclaredStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *DeclaredStopped) GetIncarnation() uint64 {
@@ -9113,7 +9261,7 @@ type ToMember struct {
 
 func (x *ToMember) Reset() {
 	*x = ToMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9125,7 +9273,7 @@ func (x *ToMember) String() string {
 func (*ToMember) ProtoMessage() {}
 
 func (x *ToMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9138,7 +9286,7 @@ func (x *ToMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToMember.ProtoReflect.Descriptor instead.
 func (*ToMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ToMember) GetMessage() isToMember_Message {
@@ -9371,7 +9519,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9383,7 +9531,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9396,7 +9544,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Welcome) GetIncarnation() uint64 {
@@ -9463,14 +9611,17 @@ type Alive struct {
 	Nonce uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	Ttl   *durationpb.Duration   `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// Set in the first Alive of a stream and whenever the servers have changed.
-	Servers       *Servers `protobuf:"bytes,3,opt,name=servers,proto3" json:"servers,omitempty"`
+	Servers *Servers `protobuf:"bytes,3,opt,name=servers,proto3" json:"servers,omitempty"`
+	// The member's kinds that are rebalanced by requests. It should report them in each Keepalive,
+	// until an Alive no longer lists them.
+	CountRequests []string `protobuf:"bytes,60,rep,name=count_requests,json=countRequests,proto3" json:"count_requests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9482,7 +9633,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9495,7 +9646,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Alive) GetNonce() uint64 {
@@ -9519,6 +9670,13 @@ func (x *Alive) GetServers() *Servers {
 	return nil
 }
 
+func (x *Alive) GetCountRequests() []string {
+	if x != nil {
+		return x.CountRequests
+	}
+	return nil
+}
+
 // Gone reports that the incarnation has ended or cannot be renewed. The member must stop all its
 // activations and join again. It must also do so if its lease expires and no Gone arrives.
 type Gone struct {
@@ -9530,7 +9688,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9542,7 +9700,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9555,7 +9713,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Gone) GetReason() string {
@@ -9576,7 +9734,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9588,7 +9746,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9601,7 +9759,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Activate) GetHeld() []*Held {
@@ -9623,7 +9781,7 @@ type Owned struct {
 
 func (x *Owned) Reset() {
 	*x = Owned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9635,7 +9793,7 @@ func (x *Owned) String() string {
 func (*Owned) ProtoMessage() {}
 
 func (x *Owned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9648,7 +9806,7 @@ func (x *Owned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owned.ProtoReflect.Descriptor instead.
 func (*Owned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Owned) GetHeld() []*Held {
@@ -9669,7 +9827,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9681,7 +9839,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9694,7 +9852,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Stop) GetHeld() []*Held {
@@ -9718,7 +9876,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9730,7 +9888,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9743,7 +9901,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
@@ -9774,7 +9932,7 @@ type HeldOutcome struct {
 
 func (x *HeldOutcome) Reset() {
 	*x = HeldOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9786,7 +9944,7 @@ func (x *HeldOutcome) String() string {
 func (*HeldOutcome) ProtoMessage() {}
 
 func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9799,7 +9957,7 @@ func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldOutcome.ProtoReflect.Descriptor instead.
 func (*HeldOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *HeldOutcome) GetHeld() *Held {
@@ -9849,7 +10007,7 @@ type AlarmOrders struct {
 
 func (x *AlarmOrders) Reset() {
 	*x = AlarmOrders{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9861,7 +10019,7 @@ func (x *AlarmOrders) String() string {
 func (*AlarmOrders) ProtoMessage() {}
 
 func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9874,7 +10032,7 @@ func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrders.ProtoReflect.Descriptor instead.
 func (*AlarmOrders) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *AlarmOrders) GetOrders() []*AlarmOrder {
@@ -9895,7 +10053,7 @@ type AlarmOrder struct {
 
 func (x *AlarmOrder) Reset() {
 	*x = AlarmOrder{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9907,7 +10065,7 @@ func (x *AlarmOrder) String() string {
 func (*AlarmOrder) ProtoMessage() {}
 
 func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9920,7 +10078,7 @@ func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrder.ProtoReflect.Descriptor instead.
 func (*AlarmOrder) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *AlarmOrder) GetHeld() *Held {
@@ -9950,7 +10108,7 @@ type AlarmReports struct {
 
 func (x *AlarmReports) Reset() {
 	*x = AlarmReports{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9962,7 +10120,7 @@ func (x *AlarmReports) String() string {
 func (*AlarmReports) ProtoMessage() {}
 
 func (x *AlarmReports) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9975,7 +10133,7 @@ func (x *AlarmReports) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReports.ProtoReflect.Descriptor instead.
 func (*AlarmReports) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *AlarmReports) GetReports() []*AlarmReport {
@@ -10004,7 +10162,7 @@ type AlarmReport struct {
 
 func (x *AlarmReport) Reset() {
 	*x = AlarmReport{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10016,7 +10174,7 @@ func (x *AlarmReport) String() string {
 func (*AlarmReport) ProtoMessage() {}
 
 func (x *AlarmReport) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10029,7 +10187,7 @@ func (x *AlarmReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReport.ProtoReflect.Descriptor instead.
 func (*AlarmReport) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *AlarmReport) GetType() AlarmReport_Type {
@@ -10077,7 +10235,7 @@ type AlarmOutcomes struct {
 
 func (x *AlarmOutcomes) Reset() {
 	*x = AlarmOutcomes{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10089,7 +10247,7 @@ func (x *AlarmOutcomes) String() string {
 func (*AlarmOutcomes) ProtoMessage() {}
 
 func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10102,7 +10260,7 @@ func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcomes.ProtoReflect.Descriptor instead.
 func (*AlarmOutcomes) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *AlarmOutcomes) GetOutcomes() []*AlarmOutcome {
@@ -10134,7 +10292,7 @@ type AlarmOutcome struct {
 
 func (x *AlarmOutcome) Reset() {
 	*x = AlarmOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10146,7 +10304,7 @@ func (x *AlarmOutcome) String() string {
 func (*AlarmOutcome) ProtoMessage() {}
 
 func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10159,7 +10317,7 @@ func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcome.ProtoReflect.Descriptor instead.
 func (*AlarmOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *AlarmOutcome) GetNonce() uint64 {
@@ -10208,7 +10366,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10220,7 +10378,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10233,7 +10391,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Redirect) GetServer() string {
@@ -10261,7 +10419,7 @@ type Left struct {
 
 func (x *Left) Reset() {
 	*x = Left{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10273,7 +10431,7 @@ func (x *Left) String() string {
 func (*Left) ProtoMessage() {}
 
 func (x *Left) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10286,7 +10444,7 @@ func (x *Left) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Left.ProtoReflect.Descriptor instead.
 func (*Left) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Left) GetDraining() bool {
@@ -10306,7 +10464,7 @@ type Cordon struct {
 
 func (x *Cordon) Reset() {
 	*x = Cordon{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10318,7 +10476,7 @@ func (x *Cordon) String() string {
 func (*Cordon) ProtoMessage() {}
 
 func (x *Cordon) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10331,7 +10489,7 @@ func (x *Cordon) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordon.ProtoReflect.Descriptor instead.
 func (*Cordon) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 type Cordoned struct {
@@ -10345,7 +10503,7 @@ type Cordoned struct {
 
 func (x *Cordoned) Reset() {
 	*x = Cordoned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10357,7 +10515,7 @@ func (x *Cordoned) String() string {
 func (*Cordoned) ProtoMessage() {}
 
 func (x *Cordoned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10370,7 +10528,7 @@ func (x *Cordoned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordoned.ProtoReflect.Descriptor instead.
 func (*Cordoned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Cordoned) GetUnsupported() string {
@@ -10388,7 +10546,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10400,7 +10558,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10413,7 +10571,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 type StatusResponse struct {
@@ -10474,7 +10632,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10486,7 +10644,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10499,7 +10657,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -10719,7 +10877,7 @@ type KeptWait struct {
 
 func (x *KeptWait) Reset() {
 	*x = KeptWait{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10731,7 +10889,7 @@ func (x *KeptWait) String() string {
 func (*KeptWait) ProtoMessage() {}
 
 func (x *KeptWait) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10744,7 +10902,7 @@ func (x *KeptWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptWait.ProtoReflect.Descriptor instead.
 func (*KeptWait) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *KeptWait) GetKind() string {
@@ -10790,7 +10948,7 @@ type PendingUpgrade struct {
 
 func (x *PendingUpgrade) Reset() {
 	*x = PendingUpgrade{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10802,7 +10960,7 @@ func (x *PendingUpgrade) String() string {
 func (*PendingUpgrade) ProtoMessage() {}
 
 func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10815,7 +10973,7 @@ func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingUpgrade.ProtoReflect.Descriptor instead.
 func (*PendingUpgrade) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *PendingUpgrade) GetFeatureLevel() uint32 {
@@ -10854,7 +11012,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10866,7 +11024,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10879,7 +11037,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Warning) GetCode() Warning_Code {
@@ -10924,7 +11082,7 @@ type CallerRate struct {
 
 func (x *CallerRate) Reset() {
 	*x = CallerRate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10936,7 +11094,7 @@ func (x *CallerRate) String() string {
 func (*CallerRate) ProtoMessage() {}
 
 func (x *CallerRate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10949,7 +11107,7 @@ func (x *CallerRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
 func (*CallerRate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *CallerRate) GetCaller() string {
@@ -10988,7 +11146,7 @@ type RequestFailures struct {
 
 func (x *RequestFailures) Reset() {
 	*x = RequestFailures{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11000,7 +11158,7 @@ func (x *RequestFailures) String() string {
 func (*RequestFailures) ProtoMessage() {}
 
 func (x *RequestFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11013,7 +11171,7 @@ func (x *RequestFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestFailures.ProtoReflect.Descriptor instead.
 func (*RequestFailures) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *RequestFailures) GetMethod() string {
@@ -11072,7 +11230,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11084,7 +11242,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11097,7 +11255,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -11194,7 +11352,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11206,7 +11364,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11219,7 +11377,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ServerStatusRequest) GetListServers() bool {
@@ -11272,7 +11430,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11284,7 +11442,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11297,7 +11455,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -11469,7 +11627,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11481,7 +11639,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11494,7 +11652,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 type DiscoverResponse struct {
@@ -11507,7 +11665,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11519,7 +11677,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11532,7 +11690,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -11555,7 +11713,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11567,7 +11725,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11580,7 +11738,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -11605,7 +11763,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11617,7 +11775,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11630,7 +11788,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 type WatchLeaderResponse struct {
@@ -11648,7 +11806,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11660,7 +11818,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11673,7 +11831,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -11713,7 +11871,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11725,7 +11883,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11738,7 +11896,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -11757,7 +11915,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11769,7 +11927,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11782,7 +11940,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -11802,7 +11960,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11814,7 +11972,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11827,7 +11985,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -11846,7 +12004,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11858,7 +12016,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11871,7 +12029,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -11889,7 +12047,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11901,7 +12059,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11914,7 +12072,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -11932,7 +12090,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11944,7 +12102,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11957,7 +12115,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -12008,7 +12166,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12020,7 +12178,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12033,7 +12191,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -12073,7 +12231,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12085,7 +12243,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12098,7 +12256,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -12152,7 +12310,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12164,7 +12322,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12177,7 +12335,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -12381,7 +12539,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12393,7 +12551,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12406,7 +12564,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -12492,7 +12650,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12504,7 +12662,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12517,7 +12675,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -12626,7 +12784,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12638,7 +12796,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12651,7 +12809,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -12704,7 +12862,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12716,7 +12874,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12729,7 +12887,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -12824,7 +12982,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12836,7 +12994,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12849,7 +13007,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *Plan) GetCluster() string {
@@ -12926,7 +13084,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12938,7 +13096,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12951,7 +13109,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -13024,7 +13182,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13036,7 +13194,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13049,7 +13207,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -13158,7 +13316,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13170,7 +13328,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13183,7 +13341,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -13266,7 +13424,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13278,7 +13436,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13291,7 +13449,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -13347,7 +13505,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13359,7 +13517,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13372,7 +13530,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -13441,7 +13599,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13453,7 +13611,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13466,7 +13624,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -13587,7 +13745,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13599,7 +13757,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13612,7 +13770,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -13691,7 +13849,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13703,7 +13861,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13716,7 +13874,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -13771,7 +13929,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13783,7 +13941,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13796,7 +13954,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -13846,7 +14004,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13858,7 +14016,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13871,7 +14029,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -13904,7 +14062,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13916,7 +14074,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13929,7 +14087,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -14030,7 +14188,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14042,7 +14200,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14055,7 +14213,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -14241,7 +14399,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14253,7 +14411,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14266,7 +14424,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -14320,7 +14478,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14332,7 +14490,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14345,7 +14503,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -14416,7 +14574,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14428,7 +14586,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14441,7 +14599,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *Call) GetId() uint64 {
@@ -14513,7 +14671,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14525,7 +14683,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14538,7 +14696,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -14597,7 +14755,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14609,7 +14767,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14622,7 +14780,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -14666,7 +14824,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14678,7 +14836,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14691,7 +14849,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -14756,7 +14914,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14768,7 +14926,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14781,7 +14939,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -14865,7 +15023,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14877,7 +15035,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14956,19 +15114,24 @@ type KindBalance_Member struct {
 	Weight uint32                 `protobuf:"varint,2,opt,name=weight,proto3" json:"weight,omitempty"`
 	// The identities of the kind that it owns, including those that are moving to it.
 	Owned uint32 `protobuf:"varint,3,opt,name=owned,proto3" json:"owned,omitempty"`
-	// How many it should own, by weight, load and capacity.
+	// How many it should own, by weight, load and capacity. It equals owned if the kind is
+	// rebalanced by requests.
 	Share uint32 `protobuf:"varint,4,opt,name=share,proto3" json:"share,omitempty"`
 	// The mean of its recent load figures. Unset if it reports none.
 	Load *float64 `protobuf:"fixed64,5,opt,name=load,proto3,oneof" json:"load,omitempty"`
 	// It recently reported a figure that was negative, not a number or above 1e15.
-	LoadIgnored   bool `protobuf:"varint,6,opt,name=load_ignored,json=loadIgnored,proto3" json:"load_ignored,omitempty"`
+	LoadIgnored bool `protobuf:"varint,6,opt,name=load_ignored,json=loadIgnored,proto3" json:"load_ignored,omitempty"`
+	// If the kind is rebalanced by requests: the requests per second that the member serves, and
+	// how many it should serve. Each is unset until it is known.
+	RequestRate   *float64 `protobuf:"fixed64,7,opt,name=request_rate,json=requestRate,proto3,oneof" json:"request_rate,omitempty"`
+	RequestShare  *float64 `protobuf:"fixed64,8,opt,name=request_share,json=requestShare,proto3,oneof" json:"request_share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14980,7 +15143,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15038,6 +15201,135 @@ func (x *KindBalance_Member) GetLoadIgnored() bool {
 	return false
 }
 
+func (x *KindBalance_Member) GetRequestRate() float64 {
+	if x != nil && x.RequestRate != nil {
+		return *x.RequestRate
+	}
+	return 0
+}
+
+func (x *KindBalance_Member) GetRequestShare() float64 {
+	if x != nil && x.RequestShare != nil {
+		return *x.RequestShare
+	}
+	return 0
+}
+
+// BusyKey is a key that alone fills a member, so that moving it would not help.
+type KindBalance_BusyKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if the kind's keys are secret, as those from cookies are.
+	Key    string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Member string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
+	// Requests per second.
+	RequestRate   float64 `protobuf:"fixed64,3,opt,name=request_rate,json=requestRate,proto3" json:"request_rate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindBalance_BusyKey) Reset() {
+	*x = KindBalance_BusyKey{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindBalance_BusyKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindBalance_BusyKey) ProtoMessage() {}
+
+func (x *KindBalance_BusyKey) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindBalance_BusyKey.ProtoReflect.Descriptor instead.
+func (*KindBalance_BusyKey) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63, 1}
+}
+
+func (x *KindBalance_BusyKey) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *KindBalance_BusyKey) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *KindBalance_BusyKey) GetRequestRate() float64 {
+	if x != nil {
+		return x.RequestRate
+	}
+	return 0
+}
+
+type KindRequests_Key struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindRequests_Key) Reset() {
+	*x = KindRequests_Key{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindRequests_Key) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindRequests_Key) ProtoMessage() {}
+
+func (x *KindRequests_Key) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindRequests_Key.ProtoReflect.Descriptor instead.
+func (*KindRequests_Key) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96, 0}
+}
+
+func (x *KindRequests_Key) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *KindRequests_Key) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 type SnapshotInfo_KindCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -15049,7 +15341,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15061,7 +15353,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15074,7 +15366,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -15118,7 +15410,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15130,7 +15422,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15143,7 +15435,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -15206,7 +15498,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15218,7 +15510,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15231,7 +15523,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -15265,7 +15557,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15277,7 +15569,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15290,7 +15582,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -15344,7 +15636,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15356,7 +15648,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15369,7 +15661,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -15433,7 +15725,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15445,7 +15737,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15458,7 +15750,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -15523,7 +15815,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15535,7 +15827,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15548,7 +15840,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -15588,7 +15880,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15600,7 +15892,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15613,7 +15905,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -15659,7 +15951,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15671,7 +15963,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15684,7 +15976,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -16117,7 +16409,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05retry\x18\x04 \x01(\v2\x0f.berth.v1.RetryR\x05retry\"O\n" +
 	"\x0fUnblockResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\"\n" +
-	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xc8\x03\n" +
+	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xeb\x03\n" +
 	"\x04Kind\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +
@@ -16130,7 +16422,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\vmin_members\x182 \x01(\rR\n" +
 	"minMembers\x12%\n" +
 	"\x0eawaits_members\x183 \x01(\bR\rawaitsMembers\x12\x1c\n" +
-	"\trebalance\x18< \x01(\bR\trebalance\x1a:\n" +
+	"\trebalance\x18< \x01(\bR\trebalance\x12!\n" +
+	"\frebalance_by\x18= \x01(\tR\vrebalanceBy\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"z\n" +
@@ -16142,7 +16435,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x11ListKindsResponse\x12$\n" +
 	"\x05kinds\x18\x01 \x03(\v2\x0e.berth.v1.KindR\x05kinds\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xa2\x04\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xc5\x04\n" +
 	"\x0eSetKindRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +
@@ -16156,7 +16449,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0econfirm_within\x18\t \x01(\v2\x19.google.protobuf.DurationR\rconfirmWithin\x12$\n" +
 	"\vmin_members\x182 \x01(\rH\x01R\n" +
 	"minMembers\x88\x01\x01\x12!\n" +
-	"\trebalance\x18< \x01(\bH\x02R\trebalance\x88\x01\x01\x1a:\n" +
+	"\trebalance\x18< \x01(\bH\x02R\trebalance\x88\x01\x01\x12!\n" +
+	"\frebalance_by\x18= \x01(\tR\vrebalanceBy\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
@@ -16186,22 +16480,33 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06failed\x18\x05 \x01(\x04R\x06failed\x12+\n" +
 	"\x05kinds\x18\x06 \x03(\v2\x15.berth.v1.KindBalanceR\x05kinds\x12&\n" +
 	"\x0fnext_page_token\x18\a \x01(\tR\rnextPageToken\x12\"\n" +
-	"\x04read\x18\b \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xcf\x03\n" +
+	"\x04read\x18\b \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xa0\x06\n" +
 	"\vKindBalance\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1b.berth.v1.KindBalance.StateR\x05state\x12\x1b\n" +
 	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\x12!\n" +
 	"\fmember_count\x18\x04 \x01(\rR\vmemberCount\x12\x16\n" +
 	"\x06uneven\x18\x05 \x01(\rR\x06uneven\x126\n" +
-	"\amembers\x18\x06 \x03(\v2\x1c.berth.v1.KindBalance.MemberR\amembers\x1a\xa5\x01\n" +
+	"\amembers\x18\x06 \x03(\v2\x1c.berth.v1.KindBalance.MemberR\amembers\x12!\n" +
+	"\frebalance_by\x18\a \x01(\tR\vrebalanceBy\x12:\n" +
+	"\tbusy_keys\x18\b \x03(\v2\x1d.berth.v1.KindBalance.BusyKeyR\bbusyKeys\x12#\n" +
+	"\rnot_reporting\x18\t \x03(\tR\fnotReporting\x1a\x9a\x02\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x14\n" +
 	"\x05owned\x18\x03 \x01(\rR\x05owned\x12\x14\n" +
 	"\x05share\x18\x04 \x01(\rR\x05share\x12\x17\n" +
 	"\x04load\x18\x05 \x01(\x01H\x00R\x04load\x88\x01\x01\x12!\n" +
-	"\fload_ignored\x18\x06 \x01(\bR\vloadIgnoredB\a\n" +
-	"\x05_load\"A\n" +
+	"\fload_ignored\x18\x06 \x01(\bR\vloadIgnored\x12&\n" +
+	"\frequest_rate\x18\a \x01(\x01H\x01R\vrequestRate\x88\x01\x01\x12(\n" +
+	"\rrequest_share\x18\b \x01(\x01H\x02R\frequestShare\x88\x01\x01B\a\n" +
+	"\x05_loadB\x0f\n" +
+	"\r_request_rateB\x10\n" +
+	"\x0e_request_share\x1aV\n" +
+	"\aBusyKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\x12!\n" +
+	"\frequest_rate\x18\x03 \x01(\x01R\vrequestRate\"A\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04EVEN\x10\x01\x12\v\n" +
@@ -16404,11 +16709,24 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a@\n" +
 	"\x12IdleTimeoutMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"C\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"w\n" +
 	"\tKeepalive\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x17\n" +
-	"\x04load\x18< \x01(\x01H\x00R\x04load\x88\x01\x01B\a\n" +
-	"\x05_load\"T\n" +
+	"\x04load\x18< \x01(\x01H\x00R\x04load\x88\x01\x01\x122\n" +
+	"\brequests\x18= \x03(\v2\x16.berth.v1.KindRequestsR\brequestsB\a\n" +
+	"\x05_load\"\x90\x02\n" +
+	"\fKindRequests\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x121\n" +
+	"\x06period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06period\x124\n" +
+	"\abusiest\x18\x04 \x03(\v2\x1a.berth.v1.KindRequests.KeyR\abusiest\x12\x1d\n" +
+	"\n" +
+	"busiest_of\x18\x05 \x01(\x04R\tbusiestOf\x12\x1f\n" +
+	"\vsecret_keys\x18\x06 \x01(\bR\n" +
+	"secretKeys\x1a-\n" +
+	"\x03Key\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\"T\n" +
 	"\aConfirm\x12\"\n" +
 	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\x12%\n" +
 	"\x0enonces_suffice\x18\x02 \x01(\bR\rnoncesSuffice\"7\n" +
@@ -16461,11 +16779,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05nonce\x18\x05 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04term\x18\x06 \x01(\x04R\x04term\x12+\n" +
 	"\aservers\x18\a \x01(\v2\x11.berth.v1.ServersR\aservers\x12!\n" +
-	"\fknows_alarms\x18< \x01(\bR\vknowsAlarms\"w\n" +
+	"\fknows_alarms\x18< \x01(\bR\vknowsAlarms\"\x9e\x01\n" +
 	"\x05Alive\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12+\n" +
-	"\aservers\x18\x03 \x01(\v2\x11.berth.v1.ServersR\aservers\"\x1e\n" +
+	"\aservers\x18\x03 \x01(\v2\x11.berth.v1.ServersR\aservers\x12%\n" +
+	"\x0ecount_requests\x18< \x03(\tR\rcountRequests\"\x1e\n" +
 	"\x04Gone\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\".\n" +
 	"\bActivate\x12\"\n" +
@@ -17148,7 +17467,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 194)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 197)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -17261,136 +17580,139 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*Join)(nil),                       // 108: berth.v1.Join
 	(*Resume)(nil),                     // 109: berth.v1.Resume
 	(*Keepalive)(nil),                  // 110: berth.v1.Keepalive
-	(*Confirm)(nil),                    // 111: berth.v1.Confirm
-	(*Failed)(nil),                     // 112: berth.v1.Failed
-	(*Failure)(nil),                    // 113: berth.v1.Failure
-	(*Released)(nil),                   // 114: berth.v1.Released
-	(*Drain)(nil),                      // 115: berth.v1.Drain
-	(*Leave)(nil),                      // 116: berth.v1.Leave
-	(*Starting)(nil),                   // 117: berth.v1.Starting
-	(*Started)(nil),                    // 118: berth.v1.Started
-	(*Overflow)(nil),                   // 119: berth.v1.Overflow
-	(*DeclareStopped)(nil),             // 120: berth.v1.DeclareStopped
-	(*DeclaredStopped)(nil),            // 121: berth.v1.DeclaredStopped
-	(*ToMember)(nil),                   // 122: berth.v1.ToMember
-	(*Welcome)(nil),                    // 123: berth.v1.Welcome
-	(*Alive)(nil),                      // 124: berth.v1.Alive
-	(*Gone)(nil),                       // 125: berth.v1.Gone
-	(*Activate)(nil),                   // 126: berth.v1.Activate
-	(*Owned)(nil),                      // 127: berth.v1.Owned
-	(*Stop)(nil),                       // 128: berth.v1.Stop
-	(*Outcome)(nil),                    // 129: berth.v1.Outcome
-	(*HeldOutcome)(nil),                // 130: berth.v1.HeldOutcome
-	(*AlarmOrders)(nil),                // 131: berth.v1.AlarmOrders
-	(*AlarmOrder)(nil),                 // 132: berth.v1.AlarmOrder
-	(*AlarmReports)(nil),               // 133: berth.v1.AlarmReports
-	(*AlarmReport)(nil),                // 134: berth.v1.AlarmReport
-	(*AlarmOutcomes)(nil),              // 135: berth.v1.AlarmOutcomes
-	(*AlarmOutcome)(nil),               // 136: berth.v1.AlarmOutcome
-	(*Redirect)(nil),                   // 137: berth.v1.Redirect
-	(*Left)(nil),                       // 138: berth.v1.Left
-	(*Cordon)(nil),                     // 139: berth.v1.Cordon
-	(*Cordoned)(nil),                   // 140: berth.v1.Cordoned
-	(*StatusRequest)(nil),              // 141: berth.v1.StatusRequest
-	(*StatusResponse)(nil),             // 142: berth.v1.StatusResponse
-	(*KeptWait)(nil),                   // 143: berth.v1.KeptWait
-	(*PendingUpgrade)(nil),             // 144: berth.v1.PendingUpgrade
-	(*Warning)(nil),                    // 145: berth.v1.Warning
-	(*CallerRate)(nil),                 // 146: berth.v1.CallerRate
-	(*RequestFailures)(nil),            // 147: berth.v1.RequestFailures
-	(*ServerInfo)(nil),                 // 148: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 149: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 150: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 151: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 152: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 153: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 154: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 155: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 156: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 157: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 158: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 159: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 160: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 161: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 162: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 163: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 164: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 165: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 166: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 167: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 168: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 169: berth.v1.Plan
-	(*PlanMove)(nil),                   // 170: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 171: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 172: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 173: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 174: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 175: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 176: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 177: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 178: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 179: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 180: berth.v1.WatchRecord
-	(*Event)(nil),                      // 181: berth.v1.Event
-	(*CallBatch)(nil),                  // 182: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 183: berth.v1.CallGroup
-	(*Call)(nil),                       // 184: berth.v1.Call
-	(*ResultBatch)(nil),                // 185: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 186: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 187: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 188: berth.v1.CallResult
-	nil,                                // 189: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 190: berth.v1.Explanation.Candidate
-	nil,                                // 191: berth.v1.Member.LabelsEntry
-	nil,                                // 192: berth.v1.Kind.RequireEntry
-	nil,                                // 193: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 194: berth.v1.KindBalance.Member
-	nil,                                // 195: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 196: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 197: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 198: berth.v1.Resume.IdleTimeoutMsEntry
-	nil,                                // 199: berth.v1.ServerStatusResponse.SettingsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 200: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 201: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 202: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 203: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 204: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 205: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 206: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 207: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 208: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 209: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 210: google.protobuf.Duration
+	(*KindRequests)(nil),               // 111: berth.v1.KindRequests
+	(*Confirm)(nil),                    // 112: berth.v1.Confirm
+	(*Failed)(nil),                     // 113: berth.v1.Failed
+	(*Failure)(nil),                    // 114: berth.v1.Failure
+	(*Released)(nil),                   // 115: berth.v1.Released
+	(*Drain)(nil),                      // 116: berth.v1.Drain
+	(*Leave)(nil),                      // 117: berth.v1.Leave
+	(*Starting)(nil),                   // 118: berth.v1.Starting
+	(*Started)(nil),                    // 119: berth.v1.Started
+	(*Overflow)(nil),                   // 120: berth.v1.Overflow
+	(*DeclareStopped)(nil),             // 121: berth.v1.DeclareStopped
+	(*DeclaredStopped)(nil),            // 122: berth.v1.DeclaredStopped
+	(*ToMember)(nil),                   // 123: berth.v1.ToMember
+	(*Welcome)(nil),                    // 124: berth.v1.Welcome
+	(*Alive)(nil),                      // 125: berth.v1.Alive
+	(*Gone)(nil),                       // 126: berth.v1.Gone
+	(*Activate)(nil),                   // 127: berth.v1.Activate
+	(*Owned)(nil),                      // 128: berth.v1.Owned
+	(*Stop)(nil),                       // 129: berth.v1.Stop
+	(*Outcome)(nil),                    // 130: berth.v1.Outcome
+	(*HeldOutcome)(nil),                // 131: berth.v1.HeldOutcome
+	(*AlarmOrders)(nil),                // 132: berth.v1.AlarmOrders
+	(*AlarmOrder)(nil),                 // 133: berth.v1.AlarmOrder
+	(*AlarmReports)(nil),               // 134: berth.v1.AlarmReports
+	(*AlarmReport)(nil),                // 135: berth.v1.AlarmReport
+	(*AlarmOutcomes)(nil),              // 136: berth.v1.AlarmOutcomes
+	(*AlarmOutcome)(nil),               // 137: berth.v1.AlarmOutcome
+	(*Redirect)(nil),                   // 138: berth.v1.Redirect
+	(*Left)(nil),                       // 139: berth.v1.Left
+	(*Cordon)(nil),                     // 140: berth.v1.Cordon
+	(*Cordoned)(nil),                   // 141: berth.v1.Cordoned
+	(*StatusRequest)(nil),              // 142: berth.v1.StatusRequest
+	(*StatusResponse)(nil),             // 143: berth.v1.StatusResponse
+	(*KeptWait)(nil),                   // 144: berth.v1.KeptWait
+	(*PendingUpgrade)(nil),             // 145: berth.v1.PendingUpgrade
+	(*Warning)(nil),                    // 146: berth.v1.Warning
+	(*CallerRate)(nil),                 // 147: berth.v1.CallerRate
+	(*RequestFailures)(nil),            // 148: berth.v1.RequestFailures
+	(*ServerInfo)(nil),                 // 149: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 150: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 151: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 152: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 153: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 154: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 155: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 156: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 157: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 158: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 159: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 160: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 161: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 162: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 163: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 164: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 165: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 166: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 167: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 168: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 169: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 170: berth.v1.Plan
+	(*PlanMove)(nil),                   // 171: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 172: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 173: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 174: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 175: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 176: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 177: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 178: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 179: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 180: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 181: berth.v1.WatchRecord
+	(*Event)(nil),                      // 182: berth.v1.Event
+	(*CallBatch)(nil),                  // 183: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 184: berth.v1.CallGroup
+	(*Call)(nil),                       // 185: berth.v1.Call
+	(*ResultBatch)(nil),                // 186: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 187: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 188: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 189: berth.v1.CallResult
+	nil,                                // 190: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 191: berth.v1.Explanation.Candidate
+	nil,                                // 192: berth.v1.Member.LabelsEntry
+	nil,                                // 193: berth.v1.Kind.RequireEntry
+	nil,                                // 194: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 195: berth.v1.KindBalance.Member
+	(*KindBalance_BusyKey)(nil),        // 196: berth.v1.KindBalance.BusyKey
+	nil,                                // 197: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 198: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 199: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 200: berth.v1.Resume.IdleTimeoutMsEntry
+	(*KindRequests_Key)(nil),           // 201: berth.v1.KindRequests.Key
+	nil,                                // 202: berth.v1.ServerStatusResponse.SettingsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 203: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 204: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 205: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 206: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 207: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 208: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 209: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 210: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 211: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 212: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 213: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	209, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	212, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	210, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	210, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	189, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	210, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	213, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	213, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	190, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	213, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	210, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	213, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	209, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	209, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	209, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	209, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	190, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	209, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	212, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	212, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	212, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	212, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	191, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	212, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	41,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	44,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	210, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	210, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	210, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	213, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	213, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	213, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	210, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	213, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -17404,15 +17726,15 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 38: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	34,  // 39: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	19,  // 40: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	187, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	188, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
 	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	210, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	213, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	210, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	213, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -17422,20 +17744,20 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	24,  // 56: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
 	16,  // 57: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	29,  // 58: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	209, // 59: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	212, // 59: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	2,   // 60: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
 	41,  // 61: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	19,  // 62: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	209, // 63: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	210, // 64: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	212, // 63: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	213, // 64: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	2,   // 65: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
 	44,  // 66: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	19,  // 67: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
 	28,  // 68: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
 	19,  // 69: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
-	191, // 70: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	192, // 70: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 71: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	210, // 72: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	213, // 72: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	2,   // 73: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
 	49,  // 74: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	19,  // 75: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
@@ -17445,326 +17767,330 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 79: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	49,  // 80: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	19,  // 81: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	210, // 82: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	213, // 82: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	19,  // 83: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	19,  // 84: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
 	61,  // 85: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
 	61,  // 86: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	209, // 87: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	209, // 88: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	212, // 87: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	212, // 88: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	2,   // 89: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
 	63,  // 90: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	19,  // 91: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	210, // 92: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	213, // 92: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	28,  // 93: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	63,  // 94: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	16,  // 95: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
 	19,  // 96: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
 	28,  // 97: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 98: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	192, // 99: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	210, // 100: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	193, // 99: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	213, // 100: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	2,   // 101: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
 	70,  // 102: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	19,  // 103: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	28,  // 104: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	193, // 105: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	210, // 106: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	194, // 105: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	213, // 106: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	70,  // 107: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	19,  // 108: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	210, // 109: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	213, // 109: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
 	75,  // 110: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	78,  // 111: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
 	19,  // 112: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
 	4,   // 113: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	194, // 114: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	210, // 115: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
-	28,  // 116: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
-	75,  // 117: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	19,  // 118: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	210, // 119: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	210, // 120: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	210, // 121: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	28,  // 122: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
-	81,  // 123: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
-	19,  // 124: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	210, // 125: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
-	86,  // 126: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
-	28,  // 127: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
-	19,  // 128: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
-	2,   // 129: berth.v1.ListSessionsRequest.level:type_name -> berth.v1.Level.Name
-	81,  // 130: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
-	19,  // 131: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
-	93,  // 132: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
-	5,   // 133: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
-	6,   // 134: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	210, // 135: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	209, // 136: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
-	5,   // 137: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	210, // 138: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	210, // 139: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
-	28,  // 140: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	210, // 141: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	210, // 142: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
-	19,  // 143: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	210, // 144: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
-	86,  // 145: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
-	28,  // 146: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
-	19,  // 147: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
-	28,  // 148: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
-	92,  // 149: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	210, // 150: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
-	19,  // 151: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
-	2,   // 152: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
-	92,  // 153: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
-	19,  // 154: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
-	2,   // 155: berth.v1.ListLocksRequest.level:type_name -> berth.v1.Level.Name
-	92,  // 156: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
-	19,  // 157: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
-	108, // 158: berth.v1.FromMember.join:type_name -> berth.v1.Join
-	109, // 159: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
-	110, // 160: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
-	111, // 161: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
-	112, // 162: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
-	114, // 163: berth.v1.FromMember.released:type_name -> berth.v1.Released
-	115, // 164: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
-	116, // 165: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	139, // 166: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
-	117, // 167: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	118, // 168: berth.v1.FromMember.started:type_name -> berth.v1.Started
-	119, // 169: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
-	120, // 170: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	133, // 171: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
-	49,  // 172: berth.v1.Join.member:type_name -> berth.v1.Member
-	28,  // 173: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	195, // 174: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	196, // 175: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	197, // 176: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	198, // 177: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
-	106, // 178: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	113, // 179: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	106, // 180: berth.v1.Failure.held:type_name -> berth.v1.Held
-	106, // 181: berth.v1.Released.held:type_name -> berth.v1.Held
-	113, // 182: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	106, // 183: berth.v1.Starting.held:type_name -> berth.v1.Held
-	106, // 184: berth.v1.Started.held:type_name -> berth.v1.Held
-	106, // 185: berth.v1.Overflow.held:type_name -> berth.v1.Held
-	123, // 186: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	124, // 187: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	125, // 188: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	126, // 189: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	128, // 190: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	129, // 191: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	137, // 192: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	138, // 193: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	140, // 194: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
-	121, // 195: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	127, // 196: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
-	131, // 197: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
-	135, // 198: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	210, // 199: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	153, // 200: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
-	210, // 201: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	153, // 202: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	106, // 203: berth.v1.Activate.held:type_name -> berth.v1.Held
-	106, // 204: berth.v1.Owned.held:type_name -> berth.v1.Held
-	106, // 205: berth.v1.Stop.held:type_name -> berth.v1.Held
-	130, // 206: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	106, // 207: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	132, // 208: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
-	106, // 209: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
-	134, // 210: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
-	7,   // 211: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
-	106, // 212: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
-	136, // 213: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	148, // 214: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	19,  // 215: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	24,  // 216: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	143, // 217: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	145, // 218: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	209, // 219: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	147, // 220: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	144, // 221: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	146, // 222: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	8,   // 223: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 224: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	210, // 225: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 226: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	209, // 227: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	210, // 228: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	210, // 229: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	148, // 230: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	199, // 231: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
-	153, // 232: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	19,  // 233: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 234: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 235: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	200, // 236: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	49,  // 237: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	70,  // 238: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	164, // 239: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	164, // 240: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	164, // 241: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	201, // 242: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	201, // 243: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	202, // 244: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	203, // 245: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	167, // 246: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 247: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	93,  // 248: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	93,  // 249: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 250: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 251: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 252: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	167, // 253: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	202, // 254: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	203, // 255: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	204, // 256: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	205, // 257: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	206, // 258: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	207, // 259: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	172, // 260: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 261: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 262: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 263: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	175, // 264: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 265: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	209, // 266: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 267: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 268: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	179, // 269: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	180, // 270: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	181, // 271: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	178, // 272: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	209, // 273: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 274: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 275: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	49,  // 276: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	92,  // 277: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	81,  // 278: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	70,  // 279: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	63,  // 280: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	209, // 281: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 282: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	49,  // 283: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 284: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	63,  // 285: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	209, // 286: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	184, // 287: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	183, // 288: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	184, // 289: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 290: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 291: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	94,  // 292: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	98,  // 293: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	188, // 294: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 295: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	187, // 296: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	186, // 297: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 298: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 299: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 300: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 301: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	95,  // 302: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	99,  // 303: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	70,  // 304: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	70,  // 305: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	208, // 306: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 307: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 308: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 309: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 310: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 311: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 312: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 313: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	42,  // 314: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	45,  // 315: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	47,  // 316: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	173, // 317: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	176, // 318: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	50,  // 319: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	52,  // 320: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	54,  // 321: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	56,  // 322: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	58,  // 323: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	107, // 324: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	60,  // 325: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	64,  // 326: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	66,  // 327: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	68,  // 328: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	71,  // 329: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	73,  // 330: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	76,  // 331: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	79,  // 332: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	82,  // 333: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	84,  // 334: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	87,  // 335: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	89,  // 336: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	94,  // 337: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	96,  // 338: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	98,  // 339: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	100, // 340: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	102, // 341: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	104, // 342: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	141, // 343: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	149, // 344: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	151, // 345: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	154, // 346: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	156, // 347: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	158, // 348: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	160, // 349: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	162, // 350: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	182, // 351: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 352: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 353: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 354: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 355: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 356: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 357: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 358: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	43,  // 359: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	46,  // 360: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	48,  // 361: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	174, // 362: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	177, // 363: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	51,  // 364: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	53,  // 365: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	55,  // 366: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	57,  // 367: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	59,  // 368: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	122, // 369: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	62,  // 370: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	65,  // 371: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	67,  // 372: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	69,  // 373: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	72,  // 374: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	74,  // 375: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	77,  // 376: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	80,  // 377: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	83,  // 378: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	85,  // 379: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	88,  // 380: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	90,  // 381: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	95,  // 382: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	97,  // 383: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	99,  // 384: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	101, // 385: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	103, // 386: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	105, // 387: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	142, // 388: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	150, // 389: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	152, // 390: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	155, // 391: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	157, // 392: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	159, // 393: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	161, // 394: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	163, // 395: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	185, // 396: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	352, // [352:397] is the sub-list for method output_type
-	307, // [307:352] is the sub-list for method input_type
-	307, // [307:307] is the sub-list for extension type_name
-	307, // [307:307] is the sub-list for extension extendee
-	0,   // [0:307] is the sub-list for field type_name
+	195, // 114: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	196, // 115: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
+	213, // 116: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	28,  // 117: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
+	75,  // 118: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	19,  // 119: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
+	213, // 120: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	213, // 121: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	213, // 122: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	28,  // 123: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
+	81,  // 124: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
+	19,  // 125: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
+	213, // 126: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	86,  // 127: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 128: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
+	19,  // 129: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
+	2,   // 130: berth.v1.ListSessionsRequest.level:type_name -> berth.v1.Level.Name
+	81,  // 131: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
+	19,  // 132: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
+	93,  // 133: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
+	5,   // 134: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
+	6,   // 135: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
+	213, // 136: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	212, // 137: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	5,   // 138: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
+	213, // 139: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	213, // 140: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	28,  // 141: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
+	213, // 142: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	213, // 143: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	19,  // 144: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
+	213, // 145: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	86,  // 146: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 147: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
+	19,  // 148: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
+	28,  // 149: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
+	92,  // 150: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
+	213, // 151: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	19,  // 152: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
+	2,   // 153: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
+	92,  // 154: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
+	19,  // 155: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
+	2,   // 156: berth.v1.ListLocksRequest.level:type_name -> berth.v1.Level.Name
+	92,  // 157: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
+	19,  // 158: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
+	108, // 159: berth.v1.FromMember.join:type_name -> berth.v1.Join
+	109, // 160: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
+	110, // 161: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
+	112, // 162: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
+	113, // 163: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
+	115, // 164: berth.v1.FromMember.released:type_name -> berth.v1.Released
+	116, // 165: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
+	117, // 166: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
+	140, // 167: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
+	118, // 168: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
+	119, // 169: berth.v1.FromMember.started:type_name -> berth.v1.Started
+	120, // 170: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
+	121, // 171: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	134, // 172: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
+	49,  // 173: berth.v1.Join.member:type_name -> berth.v1.Member
+	28,  // 174: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	197, // 175: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	198, // 176: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	199, // 177: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	200, // 178: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	111, // 179: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
+	213, // 180: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
+	201, // 181: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
+	106, // 182: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	114, // 183: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	106, // 184: berth.v1.Failure.held:type_name -> berth.v1.Held
+	106, // 185: berth.v1.Released.held:type_name -> berth.v1.Held
+	114, // 186: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	106, // 187: berth.v1.Starting.held:type_name -> berth.v1.Held
+	106, // 188: berth.v1.Started.held:type_name -> berth.v1.Held
+	106, // 189: berth.v1.Overflow.held:type_name -> berth.v1.Held
+	124, // 190: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	125, // 191: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	126, // 192: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	127, // 193: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	129, // 194: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	130, // 195: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	138, // 196: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	139, // 197: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	141, // 198: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
+	122, // 199: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	128, // 200: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
+	132, // 201: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
+	136, // 202: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
+	213, // 203: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	154, // 204: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
+	213, // 205: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	154, // 206: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	106, // 207: berth.v1.Activate.held:type_name -> berth.v1.Held
+	106, // 208: berth.v1.Owned.held:type_name -> berth.v1.Held
+	106, // 209: berth.v1.Stop.held:type_name -> berth.v1.Held
+	131, // 210: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	106, // 211: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	133, // 212: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	106, // 213: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	135, // 214: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	7,   // 215: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	106, // 216: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	137, // 217: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	149, // 218: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	19,  // 219: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	24,  // 220: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	144, // 221: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	146, // 222: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	212, // 223: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	148, // 224: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	145, // 225: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	147, // 226: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	8,   // 227: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 228: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	213, // 229: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 230: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	212, // 231: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	213, // 232: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	213, // 233: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	149, // 234: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	202, // 235: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	154, // 236: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	19,  // 237: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 238: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 239: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	203, // 240: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	49,  // 241: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	70,  // 242: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	165, // 243: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	165, // 244: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	165, // 245: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	204, // 246: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	204, // 247: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	205, // 248: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	206, // 249: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	168, // 250: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 251: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	93,  // 252: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	93,  // 253: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 254: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 255: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 256: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	168, // 257: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	205, // 258: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	206, // 259: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	207, // 260: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	208, // 261: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	209, // 262: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	210, // 263: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	173, // 264: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 265: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 266: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 267: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	176, // 268: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 269: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	212, // 270: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 271: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 272: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	180, // 273: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	181, // 274: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	182, // 275: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	179, // 276: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	212, // 277: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 278: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 279: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	49,  // 280: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	92,  // 281: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	81,  // 282: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	70,  // 283: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	63,  // 284: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	212, // 285: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 286: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	49,  // 287: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 288: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	63,  // 289: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	212, // 290: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	185, // 291: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	184, // 292: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	185, // 293: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 294: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 295: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	94,  // 296: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	98,  // 297: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	189, // 298: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 299: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	188, // 300: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	187, // 301: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 302: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 303: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 304: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 305: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	95,  // 306: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	99,  // 307: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	70,  // 308: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	70,  // 309: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	211, // 310: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 311: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 312: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 313: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 314: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 315: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 316: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 317: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	42,  // 318: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	45,  // 319: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	47,  // 320: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	174, // 321: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	177, // 322: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	50,  // 323: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	52,  // 324: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	54,  // 325: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	56,  // 326: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	58,  // 327: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	107, // 328: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	60,  // 329: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	64,  // 330: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	66,  // 331: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	68,  // 332: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	71,  // 333: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	73,  // 334: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	76,  // 335: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	79,  // 336: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	82,  // 337: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	84,  // 338: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	87,  // 339: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	89,  // 340: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	94,  // 341: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	96,  // 342: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	98,  // 343: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	100, // 344: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	102, // 345: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	104, // 346: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	142, // 347: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	150, // 348: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	152, // 349: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	155, // 350: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	157, // 351: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	159, // 352: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	161, // 353: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	163, // 354: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	183, // 355: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 356: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 357: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 358: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 359: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 360: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 361: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 362: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	43,  // 363: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	46,  // 364: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	48,  // 365: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	175, // 366: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	178, // 367: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	51,  // 368: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	53,  // 369: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	55,  // 370: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	57,  // 371: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	59,  // 372: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	123, // 373: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	62,  // 374: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	65,  // 375: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	67,  // 376: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	69,  // 377: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	72,  // 378: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	74,  // 379: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	77,  // 380: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	80,  // 381: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	83,  // 382: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	85,  // 383: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	88,  // 384: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	90,  // 385: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	95,  // 386: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	97,  // 387: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	99,  // 388: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	101, // 389: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	103, // 390: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	105, // 391: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	143, // 392: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	151, // 393: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	153, // 394: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	156, // 395: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	158, // 396: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	160, // 397: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	162, // 398: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	164, // 399: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	186, // 400: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	356, // [356:401] is the sub-list for method output_type
+	311, // [311:356] is the sub-list for method input_type
+	311, // [311:311] is the sub-list for extension type_name
+	311, // [311:311] is the sub-list for extension extendee
+	0,   // [0:311] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -17791,7 +18117,7 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_AlarmReports)(nil),
 	}
 	file_lookupclient_apiv1_berth_proto_msgTypes[95].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[107].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[108].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
 		(*ToMember_Alive)(nil),
 		(*ToMember_Gone)(nil),
@@ -17806,17 +18132,17 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_AlarmOrders)(nil),
 		(*ToMember_AlarmOutcomes)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[127].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[135].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[161].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[179].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[128].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[136].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[162].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[180].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   194,
+			NumMessages:   197,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

@@ -1,6 +1,9 @@
 package apiv1
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // CheckIgnored returns UNSUPPORTED_VERSION if a successful response shows that the leader has ignored
 // a field of the request, because its version predates that field. The rest of the request was
@@ -31,6 +34,10 @@ func ignoredField(request, response any) string {
 		}
 		if req.GetMinMembers() > 1 && resp.GetKind().GetMinMembers() == 0 {
 			return "min_members"
+		}
+		by := strings.ToLower(strings.TrimSpace(req.GetRebalanceBy()))
+		if by != "" && by != "identities" && resp.GetKind().GetRebalanceBy() == "" {
+			return "rebalance_by"
 		}
 	}
 	return ""

@@ -652,7 +652,9 @@ type Kind struct {
 	MinMembers    uint32 `protobuf:"varint,50,opt,name=min_members,json=minMembers,proto3" json:"min_members,omitempty"`
 	AwaitsMembers bool   `protobuf:"varint,51,opt,name=awaits_members,json=awaitsMembers,proto3" json:"awaits_members,omitempty"`
 	// The leader rebalances the kind. Feature level 3.
-	Rebalance     bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
+	Rebalance bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
+	// "requests" if the rebalancer evens out requests instead of identities. Feature level 6.
+	RebalanceBy   string `protobuf:"bytes,61,opt,name=rebalance_by,json=rebalanceBy,proto3" json:"rebalance_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -762,6 +764,13 @@ func (x *Kind) GetRebalance() bool {
 		return x.Rebalance
 	}
 	return false
+}
+
+func (x *Kind) GetRebalanceBy() string {
+	if x != nil {
+		return x.RebalanceBy
+	}
+	return ""
 }
 
 type Server struct {
@@ -2288,7 +2297,7 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x06health\x18\x02 \x01(\rR\x06health\"1\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xe4\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\x87\x03\n" +
 	"\x04Kind\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -2302,7 +2311,8 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\vmin_members\x182 \x01(\rR\n" +
 	"minMembers\x12%\n" +
 	"\x0eawaits_members\x183 \x01(\bR\rawaitsMembers\x12\x1c\n" +
-	"\trebalance\x18< \x01(\bR\trebalance\"\x80\x02\n" +
+	"\trebalance\x18< \x01(\bR\trebalance\x12!\n" +
+	"\frebalance_by\x18= \x01(\tR\vrebalanceBy\"\x80\x02\n" +
 	"\x06Server\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12!\n" +

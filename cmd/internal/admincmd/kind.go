@@ -56,10 +56,13 @@ applies again after all its members were down at the same time.`
   berth kind set cart --strategy rendezvous --attempts 3
   berth kind set cart --require zone=a --require disk=ssd --member-capacity 10000 --confirm-within 2s
   berth kind set cart --min-members 3
+  berth kind set cart --rebalance --rebalance-by requests
   berth kind set cart --require none --member-capacity 0 --confirm-within 0s`
 	set.Flags().StringVar(&req.Strategy, "strategy", "", "strategy for choosing the owner: "+strings.Join(placement.StrategyNames(), ", "))
 	cli.SetEnum(set.Flags(), "strategy", placement.StrategyNames()...)
 	set.Flags().Uint32Var(&req.Attempts, "attempts", 0, "number of candidate members to try before a placement fails, 1 to 16")
+	set.Flags().StringVar(&req.RebalanceBy, "rebalance-by", "", "what --rebalance evens out: identities (initially) or requests")
+	cli.SetEnum(set.Flags(), "rebalance-by", string(placement.RebalanceByIdentities), string(placement.RebalanceByRequests))
 	flags.addTo(set)
 	state.AddTo(list)
 	a.AddClientFlags(list, set)
@@ -103,6 +106,6 @@ func (cmd *kindCmd) setKind(ctx context.Context, c *lookupclient.Client, req *ap
 func kindTable(r *output.Rows, kinds ...*apiv1.Kind) {
 	r.Row("KIND", "STRATEGY", "ATTEMPTS", "MEMBERS", "SETTLE", "REQUIRE", "MEMBER CAPACITY", "CONFIRM WITHIN", "REBALANCE", "MIN MEMBERS")
 	for _, k := range kinds {
-		r.Row(k.Name, k.Strategy, k.Attempts, k.Members, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), onOff(k.Rebalance), minMembersText(k))
+		r.Row(k.Name, k.Strategy, k.Attempts, k.Members, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), rebalanceText(k), minMembersText(k))
 	}
 }

@@ -112,6 +112,13 @@ func confirmText(d *durationpb.Duration) string {
 	return fmt.Sprint(d.AsDuration())
 }
 
+func rebalanceText(k *apiv1.Kind) string {
+	if k.RebalanceBy == "" {
+		return onOff(k.Rebalance)
+	}
+	return onOff(k.Rebalance) + ", by " + k.RebalanceBy
+}
+
 func onOff(on bool) string {
 	if on {
 		return "on"

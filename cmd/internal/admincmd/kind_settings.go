@@ -16,6 +16,7 @@ import (
 func kindSettings(name string, s placement.KindSettings) *apiv1.Kind {
 	k := &apiv1.Kind{Name: name, Strategy: s.Strategy, Attempts: uint32(s.Attempts), Settle: s.Settle.String(), MemberCapacity: s.MemberCapacity, Rebalance: s.Rebalance}
 	k.MinMembers = s.MinMembers
+	k.RebalanceBy = string(s.RebalanceBy)
 	for _, l := range s.Required() {
 		if k.Require == nil {
 			k.Require = map[string]string{}
@@ -57,5 +58,5 @@ func settingsHeader(r *output.Rows) {
 }
 
 func settingsRow(r *output.Rows, k *apiv1.Kind) {
-	r.Row(k.Name, k.Strategy, k.Attempts, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), onOff(k.Rebalance), minMembersText(k))
+	r.Row(k.Name, k.Strategy, k.Attempts, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), rebalanceText(k), minMembersText(k))
 }

@@ -88,6 +88,12 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 	if req.Rebalance != nil {
 		c.Settings.Rebalance, c.Unset.Rebalance = *req.Rebalance, !*req.Rebalance
 	}
+	by, known := parse.Enum(req.RebalanceBy, string(placement.RebalanceByIdentities), string(placement.RebalanceByRequests))
+	if req.RebalanceBy != "" && !known {
+		return nil, apimsg.Invalid("invalid rebalance by %.80q: must be %s or %s",
+			req.RebalanceBy, placement.RebalanceByIdentities, placement.RebalanceByRequests)
+	}
+	c.Settings.RebalanceBy = placement.RebalanceBy(by)
 	return c, nil
 }
 
@@ -105,7 +111,7 @@ func (s *kindService) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	if resp, err := s.prepareLifecycleSettings(ctx, t, body); resp != nil || err != nil {
+	if resp, err := s.prepareSettings(ctx, t, body); resp != nil || err != nil {
 		return resp, err
 	}
 	command.Body = body
@@ -125,21 +131,33 @@ func (s *kindService) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*
 	}, nil
 }
 
-// prepareLifecycleSettings makes sure that all servers can apply what c says about the settings of
-// [fsm.LifecycleLevel]. Below that level every kind has them off, so switching one off is dropped
-// from c instead of raising the level. If that leaves nothing to do, it returns the call's response.
-func (s *kindService) prepareLifecycleSettings(ctx context.Context, t serving.Leader, c *fsm.SetKind) (*apiv1.SetKindResponse, error) {
-	if !c.Settings.Rebalance && !c.Unset.Rebalance && c.Settings.MinMembers == 0 {
-		return nil, nil
+// requireLevelFor returns an error unless the cluster has the feature level for what s switches on.
+// The highest level comes first, so that a rejected request does not raise the cluster to a lower one.
+func requireLevelFor(ctx context.Context, t serving.Leader, s *placement.KindSettings) error {
+	switch {
+	case s.RebalanceBy == placement.RebalanceByRequests:
+		return t.RequireLevel(ctx, fsm.BalanceLevel, fsm.RebalanceByRequestsFeature)
+	case s.Rebalance:
+		return t.RequireLevel(ctx, fsm.LifecycleLevel, "the rebalancer")
+	case s.MinMembers > 1:
+		return t.RequireLevel(ctx, fsm.LifecycleLevel, "a minimum of members")
 	}
+	return nil
+}
+
+// prepareSettings makes sure that all servers can apply c. Below a setting's feature level every
+// kind has its default, so restoring the default is dropped from c instead of needing the level. If
+// that leaves nothing to do, it returns the call's response.
+func (s *kindService) prepareSettings(ctx context.Context, t serving.Leader, c *fsm.SetKind) (*apiv1.SetKindResponse, error) {
 	if err := c.Validate(); err != nil {
 		return nil, apimsg.Invalid("%v", err)
 	}
-	if c.Settings.Rebalance {
-		return nil, t.RequireLevel(ctx, fsm.LifecycleLevel, "the rebalancer")
+	if err := requireLevelFor(ctx, t, &c.Settings); err != nil {
+		return nil, err
 	}
-	if c.Settings.MinMembers > 1 {
-		return nil, t.RequireLevel(ctx, fsm.LifecycleLevel, "a minimum of members")
+	restoresDefault := c.Unset.Rebalance || c.Settings.MinMembers == 1 || c.Settings.RebalanceBy == placement.RebalanceByIdentities
+	if !restoresDefault {
+		return nil, nil
 	}
 	v, err := s.ReadView(ctx)
 	if err != nil {
@@ -147,6 +165,9 @@ func (s *kindService) prepareLifecycleSettings(ctx context.Context, t serving.Le
 	}
 	if v.Cluster.FeatureLevel < fsm.LifecycleLevel {
 		c.Unset.Rebalance, c.Settings.MinMembers = false, 0
+	}
+	if v.Cluster.FeatureLevel < fsm.BalanceLevel {
+		c.Settings.RebalanceBy = ""
 	}
 	if *c != (fsm.SetKind{Kind: c.Kind}) {
 		return nil, nil

@@ -83,7 +83,7 @@ func Kind(v *snapshot.View, name string, members uint32) *apiv1.Kind {
 	k := v.KindSettings(name)
 	out := &apiv1.Kind{
 		Name: name, Strategy: k.Strategy, Attempts: uint32(k.Attempts), Members: members, Settle: k.Settle.String(), MemberCapacity: k.MemberCapacity,
-		Rebalance: k.Rebalance,
+		Rebalance: k.Rebalance, RebalanceBy: string(k.RebalanceBy),
 	}
 	out.MinMembers, out.AwaitsMembers = k.MinMembers, v.AwaitsMembers(name)
 	for _, l := range k.Required() {

@@ -2,7 +2,9 @@ package forward
 
 import (
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/parse"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
@@ -20,6 +22,9 @@ func leaderLevelFor(req any) (level uint32, part string) {
 			return fsm.LifecycleLevel, "keep"
 		}
 	case *apiv1.SetKindRequest: // switching a setting off holds for an old leader, too
+		if _, isDefault := parse.Enum(r.GetRebalanceBy(), "", string(placement.RebalanceByIdentities)); !isDefault {
+			return fsm.BalanceLevel, "rebalance_by"
+		}
 		if r.GetRebalance() {
 			return fsm.LifecycleLevel, "rebalance"
 		}
