@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
@@ -15,17 +16,14 @@ import (
 
 // However many identities wait to be loaded, a write waits only for those that are activating.
 func TestBacklog_LoadsDoNotStarveWrites(t *testing.T) {
-	withDatabase(t, func(t *testing.T, db *database, _ *atomic.Int64) {
+	synctest.Test(t, func(t *testing.T) {
 		var statements atomic.Int64
-		exec := func(context.Context, string, ...any) (int64, error) {
+		server := &fakeServer{exec: func() error {
 			time.Sleep(10 * time.Millisecond)
 			statements.Add(1)
-			return 1, nil
-		}
-		db.connect = func(context.Context) (connection, error) {
-			return connection{exec: exec, release: func(bool) {}}, nil
-		}
-		s := &store[int]{rows: &singleRows{db: db, table: postgres.table(defaultTable)}}
+			return nil
+		}}
+		s := &store[int]{rows: &singleRows{db: server.open(t), table: postgres.table(defaultTable)}}
 		claim := func(ctx context.Context, id placement.Identity, epoch placement.Epoch) (int, error) {
 			_, err := s.rows.claim(ctx, id, epoch)
 			return 0, err
@@ -47,6 +45,7 @@ func TestBacklog_LoadsDoNotStarveWrites(t *testing.T) {
 		if err := s.write(t.Context(), placement.Identity{Kind: "cart", Key: "running"}, 1, 1); err != nil {
 			t.Fatal(err)
 		}
+		const serverConnections = 16 // as Open documents
 		const limit = lookupclient.MaxConcurrentActivations + serverConnections
 		if got := statements.Load() - before; got <= serverConnections || got > limit {
 			t.Errorf("the write took as long as %d statements, want %d to %d", got, serverConnections+1, limit)

@@ -1,4 +1,5 @@
-package sqlstate
+// Package weakmap attaches state to objects of other packages, such as an application's *sql.DB.
+package weakmap
 
 import (
 	"runtime"
@@ -6,15 +7,15 @@ import (
 	"weak"
 )
 
-// weakMap attaches values to objects, and does not keep the objects from being collected. A value
+// Map attaches values to objects, and does not keep the objects from being collected. A value
 // must not refer to its object.
-type weakMap[K, V any] struct {
+type Map[K, V any] struct {
 	mu     sync.Mutex
 	values map[weak.Pointer[K]]V
 }
 
-// get returns the value of an object. The first call creates it.
-func (m *weakMap[K, V]) get(object *K, create func() V) V {
+// Get returns the value of an object. The first call creates it.
+func (m *Map[K, V]) Get(object *K, create func() V) V {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.values == nil {
@@ -28,7 +29,7 @@ func (m *weakMap[K, V]) get(object *K, create func() V) V {
 	return m.values[key]
 }
 
-func (m *weakMap[K, V]) delete(key weak.Pointer[K]) {
+func (m *Map[K, V]) delete(key weak.Pointer[K]) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.values, key)
