@@ -74,10 +74,8 @@ func testResumesAfterOneTimeout(t *testing.T, parent *site) {
 func startStandby(t *testing.T, name string) (socket string) {
 	primary := servers["postgres"].command()
 	dir := filepath.Join(databasePaths["postgres"], name)
-	postgres, err := filepath.EvalSymlinks(primary.Path) // PATH may have links to only some programs
-	check(t, err)
 	command := func(program string, args ...string) *exec.Cmd {
-		c := exec.Command(filepath.Join(filepath.Dir(postgres), program), args...)
+		c := exec.Command(filepath.Join(filepath.Dir(primary.Path), program), args...)
 		c.SysProcAttr = new(*primary.SysProcAttr)
 		c.Dir = primary.Dir
 		return c

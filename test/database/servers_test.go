@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/proctest"
 )
 
 // databasePaths maps each database name to its path.
@@ -126,46 +126,17 @@ func start(c *exec.Cmd, stopSignal syscall.Signal) (stop func(), err error) {
 	}, nil
 }
 
-// newPostgres creates a database in dir. Its server runs as a non-root user, and listens only on a
-// Unix socket. Its synchronous standby is down, but only a session with synchronous_commit=on waits for it.
+// newPostgres creates a database in dir. Its synchronous standby is down, but only a session with
+// synchronous_commit=on waits for it.
 func newPostgres(dir string) (*server, error) {
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
-	initdb, err := exec.LookPath("initdb")
-	if err != nil && len(found) == 0 {
-		return nil, errors.New("there is no PostgreSQL; `make databases` installs it")
-	}
+	postgres, err := proctest.InitPostgres(dir, "fence")
 	if err != nil {
-		initdb = found[len(found)-1]
-	}
-	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	as := &syscall.SysProcAttr{}
-	if os.Getuid() == 0 {
-		u, err := user.Lookup("postgres")
-		if err != nil {
-			return nil, err
-		}
-		uid, _ := strconv.Atoi(u.Uid)
-		gid, _ := strconv.Atoi(u.Gid)
-		as.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-		if err := os.Chown(dir, uid, gid); err != nil {
-			return nil, err
-		}
+	command := func() *exec.Cmd {
+		return postgres.Server("max_connections=500", "synchronous_standby_names=absent", "synchronous_commit=local")
 	}
-	data := filepath.Join(dir, "data")
-	c := exec.Command(initdb, "-D", data, "-U", "fence", "--auth=trust", "--no-sync")
-	c.SysProcAttr, c.Dir = as, dir
-	if out, err := c.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("initdb: %w\n%s", err, out)
-	}
-	s := &server{stopSignal: syscall.SIGINT, command: func() *exec.Cmd {
-		c := exec.Command(filepath.Join(filepath.Dir(initdb), "postgres"), "-D", data, "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off",
-			"-c", "max_connections=500", "-c", "synchronous_standby_names=absent", "-c", "synchronous_commit=local")
-		c.SysProcAttr, c.Dir = as, dir
-		return c
-	}}
-	return s, nil
+	return &server{stopSignal: syscall.SIGINT, command: command}, nil
 }
 
 // newMariaDB returns a server without accounts in the directory of its socket. Its default
