@@ -33,9 +33,17 @@ func BenchmarkStrategies(b *testing.B) {
 	const batch, entries = 500, 200
 	for _, strategy := range placement.StrategyNames() {
 		b.Run(strategy, func(b *testing.B) {
-			set, err := Encode(Command{Body: &SetKind{Kind: "shipment", Settings: placement.KindSettings{Strategy: strategy}}})
-			if err != nil {
-				b.Fatal(err)
+			var setup [][]byte
+			for _, body := range []Body{
+				&RegisterServer{snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: FeatureLevel}},
+				&SetFeatureLevel{FeatureLevel},
+				&SetKind{Kind: "shipment", Settings: placement.KindSettings{Strategy: strategy}},
+			} {
+				c, err := Encode(Command{Body: body})
+				if err != nil {
+					b.Fatal(err)
+				}
+				setup = append(setup, c)
 			}
 			var log [][]byte
 			for e := range entries {
@@ -49,7 +57,7 @@ func BenchmarkStrategies(b *testing.B) {
 			}
 			begin := func() *Machine {
 				m := benchMachine(b, 16)
-				if _, err := m.Apply(3, 1, AppendEntry(nil, Batch{Term: 1}, [][]byte{set})); err != nil {
+				if _, err := m.Apply(3, 1, AppendEntry(nil, Batch{Term: 1}, setup)); err != nil {
 					b.Fatal(err)
 				}
 				return m

@@ -115,6 +115,7 @@ func Encode(c Command) ([]byte, error) {
 		b = appendUint(b, 3, c.Since)
 	}
 	b = appendFixed(c.Offer.append(appendText(b, 4, c.Caller)), 31, uint64(c.Prefer))
+	b = appendBool(b, 6, c.Displaced)
 	b = protowire.AppendTag(b, c.Body.op(), protowire.BytesType)
 	// Write the body in place after one byte for its length, and move it if the length needs more.
 	start := len(b)

@@ -19,7 +19,7 @@ import (
 
 // message converts c to the generated type.
 func message(c Command) *commandpb.Command {
-	m := &commandpb.Command{FirstSince: c.Since, Prefer: uint64(c.Prefer)}
+	m := &commandpb.Command{FirstSince: c.Since, Prefer: uint64(c.Prefer), Displaced: c.Displaced}
 	if o := c.Offer; o != (Offer{}) {
 		m.Offer = &commandpb.Offer{Owner: uint64(o.Owner), Epoch: uint64(o.Epoch), Reason: uint32(o.Reason), Confirmed: o.Confirmed}
 	}
@@ -191,6 +191,7 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	commands = append(commands, oneOfEachRebalancer()...)
 	owner := AlarmOwner{cart1, 7, 8}
 	commands = append(commands, Command{Body: &SetAlarm{owner, 1, 2}}, Command{Body: &EndAlarm{owner, 3, 4}}, Command{Body: &ClearAlarm{cart1}})
+	commands = append(commands, Command{Body: &Place{Identity: cart1}, Displaced: true})
 	commands = append(commands, Command{Body: &AwaitMembers{"cart"}}, Command{Body: &Place{Identity: cart1}, Prefer: 9})
 	commands = append(commands, Command{Body: &Place{Identity: cart1}, Prefer: 9, Offer: Offer{9, 1 << 40, placement.ReasonLocal, true}})
 	for range 500 {

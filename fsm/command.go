@@ -48,6 +48,9 @@ type Command struct {
 	// Offer is the placement that a [Place] makes if it still holds. Like Prefer, it is not part of the
 	// body, and must be zero until the cluster has reached [OfferLevel].
 	Offer Offer
+	// Displaced becomes the [placement.Query.Displaced] of a [Place]. Like Prefer, it is not part of the
+	// body. It must be false until the cluster has reached [BalanceLevel].
+	Displaced bool
 }
 
 // Body is the operation of a command: [Join], [Leave], [Expire], [Drain], [Place], [Confirm],

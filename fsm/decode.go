@@ -86,7 +86,7 @@ type command struct {
 	op      op
 	body    []byte
 	caller  []byte
-	prefer  placement.Incarnation
+	hints   hints
 	offer   Offer
 }
 
@@ -121,7 +121,9 @@ func decodeCommand(b []byte) (c command, err error) {
 				return c, err
 			}
 		case f.is(31, protowire.Fixed64Type):
-			c.prefer = placement.Incarnation(f.value)
+			c.hints.prefer = placement.Incarnation(f.value)
+		case f.is(6, protowire.VarintType):
+			c.hints.displaced = f.value != 0
 		case f.number >= opJoin && f.kind == protowire.BytesType:
 			if c.op != 0 {
 				return c, fmt.Errorf("a command has two bodies, %d and %d", c.op, f.number)

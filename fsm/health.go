@@ -117,13 +117,21 @@ func (p *plan) choose(q *placement.Query) placement.Choice {
 
 // chooseHealthy returns the strategy's choice among healthy, which is all the healthy candidates.
 func (p *plan) chooseHealthy(q *placement.Query, healthy []*placement.Member) placement.Choice {
-	if _, ok := p.strategy.(placement.Rendezvous); !ok {
-		return p.strategy.Choose(q, healthy)
+	switch p.strategy.(type) {
+	case placement.Rendezvous:
+		return p.tableOf(healthy).Choose(q)
+	case placement.Balanced:
+		return p.tableOf(healthy).ChooseBalanced(q)
 	}
+	return p.strategy.Choose(q, healthy)
+}
+
+// tableOf returns the table of healthy, which is all the healthy candidates.
+func (p *plan) tableOf(healthy []*placement.Member) *placement.RendezvousTable {
 	if p.table == nil {
 		p.table = placement.NewRendezvousTable(healthy)
 	}
-	return p.table.Choose(q)
+	return p.table
 }
 
 // healthyMembers returns the members that are eligible and healthy for a kind, sorted by name.

@@ -8,7 +8,7 @@ import (
 )
 
 // placeKept applies a Place that has Keep or IfKept set.
-func (m *Machine) placeKept(c *Place, prefer placement.Incarnation) Result {
+func (m *Machine) placeKept(c *Place, h hints) Result {
 	v := m.edit.View()
 	if v.Cluster.FeatureLevel < LifecycleLevel {
 		return Result{Verdict: placement.LevelNotReached}
@@ -19,14 +19,14 @@ func (m *Machine) placeKept(c *Place, prefer placement.Incarnation) Result {
 		return Result{Verdict: placement.NotPlaced}
 	case c.IfKept:
 		c.Near = k.Near
-		return m.place(c, prefer)
+		return m.place(c, h)
 	case !kept && v.KeptCount() >= snapshot.KeptMax:
 		return Result{Verdict: placement.LimitReached}
 	}
 	if _, blocked := v.Block(snapshot.Subject{Identity: c.Identity}); blocked {
 		return Result{Verdict: placement.Blocked} // even if its owner has yet to release it
 	}
-	r := m.place(c, prefer)
+	r := m.place(c, h)
 	if !r.Verdict.OK() {
 		return r
 	}

@@ -57,6 +57,13 @@ func (u KindUnset) apply(s placement.KindSettings) placement.KindSettings {
 // not depend on which strategies this binary has, or replicas would diverge during an upgrade. A
 // strategy that is added later must be rejected until the cluster reaches its level.
 func strategySupported(level uint32, strategy string) bool {
-	const first = 1 // the level of all existing strategies
-	return level >= first && placement.StrategyNamed(strategy) != nil
+	return level >= strategyLevel(strategy) && placement.StrategyNamed(strategy) != nil
+}
+
+// strategyLevel returns the feature level that has added a strategy.
+func strategyLevel(strategy string) uint32 {
+	if strategy == (placement.Balanced{}).Name() {
+		return BalanceLevel
+	}
+	return firstLevel
 }

@@ -31,6 +31,9 @@ const AlarmLevel = 5
 // rebalanced by requests.
 const BalanceLevel = 6
 
+// BalancedFeature is the name of the [Feature] that [placement.Balanced] needs.
+const BalancedFeature = "the strategy balanced"
+
 // RebalanceByRequestsFeature is the name of the [Feature] that [placement.RebalanceByRequests] needs.
 const RebalanceByRequestsFeature = "rebalancing by requests"
 
@@ -53,6 +56,7 @@ var features = []Feature{
 	{OfferLevel, "recording that a kind waits for members after an outage"},
 	{OfferLevel, "ignoring a remove with an outdated epoch during a move"},
 	{AlarmLevel, AlarmFeature},
+	{BalanceLevel, BalancedFeature},
 	{BalanceLevel, RebalanceByRequestsFeature},
 }
 

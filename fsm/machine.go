@@ -260,7 +260,7 @@ func (m *Machine) dispatch(c *command) (Result, error) {
 	}
 	switch c.op {
 	case opPlace:
-		return m.applyPlace(c.body, c.prefer, &c.offer)
+		return m.applyPlace(c.body, c.hints, &c.offer)
 	case opConfirm:
 		return m.applyConfirm(c.body)
 	case opFail:

@@ -529,10 +529,7 @@ func (a *applier) one(c Command) Result { a.t.Helper(); return a.all([]Command{c
 func TestFail_DrainingCandidate(t *testing.T) {
 	for _, strategy := range placement.StrategyNames() {
 		for _, attempts := range []uint8{1, 2, 3} {
-			a := newApplier(t)
-			for _, name := range []placement.MemberID{"m1", "m2", "m3"} {
-				a.one(Command{Body: &Join{placement.Member{ID: name, Address: "h:1", Kinds: []string{"cart"}}}})
-			}
+			a := newOfferApplier(t, strategyLevel(strategy))
 			a.one(Command{Body: &SetKind{Kind: "cart", Settings: placement.KindSettings{Strategy: strategy, Attempts: attempts}}})
 			e := a.one(Command{Body: &Place{Identity: cart1}}).Entry
 			a.one(Command{Body: &Drain{Incarnation: e.Owner}})

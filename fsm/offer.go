@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"slices"
-
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/berth/berth/placement"
@@ -67,7 +65,7 @@ func decodeOffer(b []byte) (o Offer, err error) {
 func (m *Machine) placeOffered(c *Place, o *Offer) (r Result, ok bool) {
 	v := m.edit.View()
 	earlier := o.Epoch != 0 && o.Epoch < placement.MakeEpoch(v.Cluster.Generation, v.Index-v.Cluster.EpochBase, 0)
-	if !earlier || !m.atOfferLevel() || o.Reason == placement.ReasonNone || o.Reason >= placement.ReasonMoved || !isPlain(v, c) {
+	if !earlier || !m.atOfferLevel() || !isOfferReason(v, o.Reason) || !isPlain(v, c) {
 		return r, false
 	}
 	if owner := m.aliveMember(o.Owner); owner == nil || !m.isEligible(owner, c.Identity) { // O3
@@ -83,6 +81,14 @@ func (m *Machine) placeOffered(c *Place, o *Offer) (r Result, ok bool) {
 		m.splitConfirmation()
 	}
 	return r, true
+}
+
+// isOfferReason reports whether an offer may have the reason at v's feature level.
+func isOfferReason(v *snapshot.View, r placement.Reason) bool {
+	if r == placement.ReasonEmptierOfTwo || r == placement.ReasonEmptiest {
+		return v.Cluster.FeatureLevel >= BalanceLevel
+	}
+	return r != placement.ReasonNone && r < placement.ReasonMoved
 }
 
 // splitConfirmation reports the last change, which settled an absent identity, as the two changes of
@@ -108,66 +114,4 @@ func isPlain(v *snapshot.View, c *Place) bool {
 	_, crashed := v.Crash(c.Identity)
 	_, blocked := v.Block(snapshot.Subject{Identity: c.Identity})
 	return !kept && !moving && !crashed && !blocked && !v.AwaitsMembers(c.Identity.Kind)
-}
-
-// Offerer chooses the owners of offers as the machine would choose them in one view. It is not safe
-// for concurrent use.
-type Offerer struct {
-	view  *snapshot.View
-	plans map[string]*plan // by kind; nil for a kind that gets no offers
-	query placement.Query
-}
-
-// NewOfferer returns an offerer for v.
-func NewOfferer(v *snapshot.View) *Offerer {
-	o := &Offerer{view: v, plans: map[string]*plan{}}
-	o.query.Load = func(m *placement.Member) uint32 { return v.Owned(m.Incarnation) }
-	return o
-}
-
-// Offer returns an offer with the given epoch for c, which must be valid. ok is false unless c is the
-// first attempt of a plain Place of an absent identity that needs a confirmation.
-//
-// No member's load includes its open offers. So ok is also false if the choice depends on loads: with
-// the least-loaded strategy, or if the kind or the chosen member has a capacity.
-func (o *Offerer) Offer(c *Command, epoch placement.Epoch) (offer Offer, ok bool) {
-	place, _ := c.Body.(*Place)
-	if place == nil || c.Again || o.view.Cluster.FeatureLevel < OfferLevel {
-		return Offer{}, false
-	}
-	if c.Since != 0 && o.view.ForgottenIndex() >= c.Since { // the verdict will be Late
-		return Offer{}, false
-	}
-	p := o.plan(place.Identity.Kind)
-	if p == nil {
-		return Offer{}, false
-	}
-	if e, _ := o.view.Lookup(place.Identity); e.Phase != placement.Absent || !isPlain(o.view, place) {
-		return Offer{}, false
-	}
-	choice := placement.Choice{Owner: c.Prefer, Reason: placement.ReasonNextCandidate}
-	if c.Prefer == 0 {
-		o.query.Identity, o.query.Near, o.query.Epoch = place.Identity, place.Near, epoch
-		choice = p.choose(&o.query)
-	}
-	owner := o.view.Incarnation(choice.Owner)
-	if owner == nil || owner.Capacity != 0 || owner.Health(place.Identity.Kind) != placement.Healthy ||
-		c.Prefer != 0 && !slices.Contains(p.candidates, owner) {
-		return Offer{}, false
-	}
-	return Offer{Owner: choice.Owner, Epoch: epoch, Reason: choice.Reason}, true
-}
-
-func (o *Offerer) plan(kind string) *plan {
-	p, ok := o.plans[kind]
-	if ok || !o.view.HasKind(kind) {
-		return p
-	}
-	s := o.view.KindSettings(kind)
-	if s.Settle != placement.SettleOnPlace && s.MemberCapacity == 0 && s.Strategy != (placement.LeastLoaded{}).Name() {
-		p = &plan{strategy: placement.StrategyNamed(s.Strategy), settings: s, candidates: o.view.Eligible(nil, kind)}
-		p.splitByHealth(kind)
-	}
-	o.plans[kind] = p
-	return p
 }

@@ -5,7 +5,13 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-func (m *Machine) applyPlace(b []byte, prefer placement.Incarnation, offer *Offer) (Result, error) {
+// hints is what the leader adds to a Place: [Command.Prefer] and [Command.Displaced].
+type hints struct {
+	prefer    placement.Incarnation
+	displaced bool
+}
+
+func (m *Machine) applyPlace(b []byte, h hints, offer *Offer) (Result, error) {
 	c, err := decodePlace(b)
 	if err != nil || c.Validate() != nil {
 		return Result{Verdict: placement.Invalid}, err
@@ -14,12 +20,12 @@ func (m *Machine) applyPlace(b []byte, prefer placement.Incarnation, offer *Offe
 		return r, nil
 	}
 	if c.Keep || c.IfKept {
-		return m.placeKept(&c, prefer), nil
+		return m.placeKept(&c, h), nil
 	}
-	return m.place(&c, prefer), nil
+	return m.place(&c, h), nil
 }
 
-func (m *Machine) place(c *Place, prefer placement.Incarnation) Result {
+func (m *Machine) place(c *Place, h hints) Result {
 	r := m.transition(c.Identity, func(e placement.Entry) (placement.Entry, placement.Verdict) {
 		if e.Phase != placement.Absent {
 			return e.Place(m.epoch(), false, nil)
@@ -41,10 +47,10 @@ func (m *Machine) place(c *Place, prefer placement.Incarnation) Result {
 			if choice, ok := m.chooseAfterCrash(p, c.Identity); ok {
 				return choice
 			}
-			if m.mayPrefer(prefer, c.Identity) {
-				return placement.Choice{Owner: prefer, Reason: placement.ReasonNextCandidate}
+			if m.mayPrefer(h.prefer, c.Identity) {
+				return placement.Choice{Owner: h.prefer, Reason: placement.ReasonNextCandidate}
 			}
-			return m.choose(p, placement.Query{Identity: c.Identity, Near: c.Near})
+			return m.choose(p, placement.Query{Identity: c.Identity, Near: c.Near, Displaced: h.displaced})
 		})
 	})
 	if r.Verdict == placement.Done {

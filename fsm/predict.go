@@ -66,7 +66,9 @@ func Predict(v *snapshot.View, w WhatIf) (*Prediction, error) {
 	}
 	slices.SortFunc(p.Ended, placement.Identity.Compare)
 	for _, id := range p.Ended {
-		if err := r.add(&Place{Identity: id, Near: w.Near}); err != nil {
+		before, _ := v.Lookup(id)
+		place := Command{Body: &Place{Identity: id, Near: w.Near}, Displaced: r.machine.aliveMember(before.Owner) == nil}
+		if err := r.addCommand(place); err != nil {
 			return nil, err
 		}
 	}
@@ -102,9 +104,12 @@ type dryRun struct {
 	commands [][]byte
 }
 
-// add appends a command to the next entry, and applies the entry if it is full.
-func (r *dryRun) add(body Body) error {
-	b, err := Encode(Command{Body: body})
+// add is like addCommand for a command that has only a body.
+func (r *dryRun) add(body Body) error { return r.addCommand(Command{Body: body}) }
+
+// addCommand appends a command to the next entry, and applies the entry if it is full.
+func (r *dryRun) addCommand(c Command) error {
+	b, err := Encode(c)
 	if err != nil {
 		return err
 	}
@@ -253,6 +258,9 @@ func (p *Prediction) isRandom(kind string) bool {
 // dependsOnLoad reports whether the kind's owners depend on the members' loads.
 func (p *Prediction) dependsOnLoad(kind string) bool {
 	candidates, settings := p.After.Eligible(nil, kind), p.After.KindSettings(kind)
-	return settings.MemberCapacity != 0 || slices.ContainsFunc(candidates, func(m *placement.Member) bool { return m.Capacity != 0 }) ||
-		settings.Strategy == placement.LeastLoaded{}.Name() && len(candidates) > 1
+	if settings.MemberCapacity != 0 || slices.ContainsFunc(candidates, func(m *placement.Member) bool { return m.Capacity != 0 }) {
+		return true
+	}
+	comparesLoads := settings.Strategy == placement.LeastLoaded{}.Name() || settings.Strategy == placement.Balanced{}.Name()
+	return comparesLoads && len(candidates) > 1
 }

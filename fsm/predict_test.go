@@ -17,6 +17,8 @@ type testCluster struct {
 	m     *Machine
 	index uint64
 	batch Batch
+	// displaced holds the identities that the leader would mark as such.
+	displaced map[placement.Identity]bool
 }
 
 func newTestCluster(t *testing.T) *testCluster {
@@ -32,7 +34,8 @@ func (w *testCluster) do(bodies ...Body) []Result {
 	w.t.Helper()
 	var commands [][]byte
 	for _, b := range bodies {
-		c, err := Encode(Command{Body: b})
+		place, _ := b.(*Place)
+		c, err := Encode(Command{Body: b, Displaced: place != nil && w.displaced[place.Identity]})
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -90,6 +93,7 @@ func randomNear(rng *rand.Rand) (n placement.Near) {
 // randomCluster returns a state with members in every state and placements in every phase.
 func randomCluster(t *testing.T, rng *rand.Rand, capacities bool) *snapshot.View {
 	w := newTestCluster(t)
+	w.do(&RegisterServer{snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: FeatureLevel}}, &SetFeatureLevel{FeatureLevel})
 	for _, s := range predictionKinds {
 		k := placement.KindSettings{Strategy: s, Attempts: 3, Settle: placement.SettleMode(1 + rng.IntN(2))}
 		if rng.IntN(4) == 0 {
@@ -227,10 +231,11 @@ func performWhatIf(t *testing.T, rng *rand.Rand, v *snapshot.View, what WhatIf, 
 	}
 	w.do(releases...)
 	w.complete()
-	now = w.m.Publish()
+	now, w.displaced = w.m.Publish(), map[placement.Identity]bool{}
 	for p := range v.Placements() {
 		if e, _ := now.Lookup(p.Identity); p.Owner != nil && e.Phase == placement.Absent {
 			free = append(free, p.Identity)
+			w.displaced[p.Identity] = slices.Contains(what.Remove, p.Owner.ID)
 		}
 	}
 	slices.SortFunc(free, placement.Identity.Compare)

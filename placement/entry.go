@@ -75,11 +75,16 @@ const (
 	ReasonProtoActorGo Reason = 7
 	// ReasonMoved means that an operator moved the identity to the member.
 	ReasonMoved Reason = 8
+	// ReasonEmptierOfTwo means that [Balanced] drew two members, and the other was no emptier.
+	ReasonEmptierOfTwo Reason = 9
+	// ReasonEmptiest means that the identity was displaced, and the member had the fewest of its kind
+	// relative to its weight.
+	ReasonEmptiest Reason = 10
 )
 
 var reasons = [...]string{
 	"none", "rendezvous", "only-eligible", "next-candidate", "least-loaded", "local", "random", "protoactor-go",
-	"moved",
+	"moved", "emptier-of-two", "emptiest",
 }
 
 // String returns the reason's name in lower case.

@@ -38,8 +38,9 @@ type Candidate struct {
 	// Load is the number of placements that the member owns.
 	Load uint32
 	// Score is the value that the strategy compares. Lower is better, except for protoactor-go/1.
-	// For least-loaded it is the resulting load per unit of weight, in units of 2^-20. For the
-	// strategies based on [Rendezvous] it is the waiting time, in units of 2^-52.
+	// For least-loaded it is the resulting load per unit of weight, in units of 2^-20. For balanced
+	// it is the same, but counts only the identity's kind. For the strategies based on [Rendezvous] it
+	// is the waiting time, in units of 2^-52.
 	Score uint64
 	// Distance is 0 for the member that the request came from, 1 for nearby members and 2 for all
 	// others. The prefer-local strategy compares it first.
@@ -130,6 +131,10 @@ func (RandomByIndex) score(q *Query, m *Member) uint64 {
 
 func (LeastLoaded) score(q *Query, m *Member) uint64 {
 	return (uint64(q.Load(m)) + 1) << 20 / uint64(m.Weight)
+}
+
+func (Balanced) score(q *Query, m *Member) uint64 {
+	return (uint64(q.kindLoad(m)) + 1) << 20 / uint64(m.Weight)
 }
 
 func (ProtoActorGo1) score(q *Query, m *Member) uint64 {

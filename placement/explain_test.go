@@ -38,6 +38,7 @@ func TestExplain_MatchesChoose(t *testing.T) {
 			Identity: Identity{Kind: "cart", Key: fmt.Sprint(rng.IntN(1000))}, Epoch: Epoch(rng.Uint64()), Near: Near{Label: Label{Name: "zone", Value: "a"}},
 			Load: func(m *Member) uint32 { return loads[m] },
 		}
+		q.KindLoad, q.Displaced = q.Load, true // only then does balanced compare all scores
 		for _, s := range strategies {
 			list := Explain(s, &q, &settings, members)
 			if len(list) != len(members) {

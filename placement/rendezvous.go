@@ -34,8 +34,14 @@ func (q *Query) chooseByRank(candidates []*Member, key uint64, reason Reason) Ch
 	if c, ok := q.nextCandidate(candidates); ok {
 		return c
 	}
+	best, eligible := q.firstInRank(candidates, key)
+	return q.newChoice(best, eligible, reason)
+}
+
+// firstInRank returns the member with the shortest wait for key among those that are not full, or nil,
+// and the number of those members.
+func (q *Query) firstInRank(candidates []*Member, key uint64) (first *Member, eligible int) {
 	var best score
-	eligible := 0
 	for _, m := range candidates {
 		if q.Full(m) {
 			continue
@@ -45,7 +51,7 @@ func (q *Query) chooseByRank(candidates []*Member, key uint64, reason Reason) Ch
 			best = s
 		}
 	}
-	return q.newChoice(best.member, eligible, reason)
+	return best.member, eligible
 }
 
 // score is one member's pseudo-random number for one identity.

@@ -38,12 +38,17 @@ func (t *RendezvousTable) Choose(q *Query) Choice {
 	key := rendezvousKey(q.Identity)
 	if q.Attempt == 0 {
 		best := t.best(key)
-		// The reason of the choice depends on whether another member has room.
-		if best != nil && !q.Full(best) && slices.ContainsFunc(t.members, func(m *Member) bool { return m != best && !q.Full(m) }) {
+		if best != nil && !q.Full(best) && t.anotherHasRoom(q, best) {
 			return Choice{Owner: best.Incarnation, Reason: ReasonRendezvous}
 		}
 	}
 	return q.chooseByRank(t.candidates, key, ReasonRendezvous)
+}
+
+// anotherHasRoom reports whether a member other than chosen is not full. The reason of a choice depends
+// on that.
+func (t *RendezvousTable) anotherHasRoom(q *Query, chosen *Member) bool {
+	return slices.ContainsFunc(t.members, func(m *Member) bool { return m != chosen && !q.Full(m) })
 }
 
 // best returns the member with the shortest wait for key, or nil if there is none.

@@ -16,7 +16,7 @@ func weightedMembers(rng *rand.Rand, n, weights int) []*Member {
 	return members
 }
 
-// The table makes the choices of Rendezvous, with any weights, capacities and failed candidates.
+// The table makes the choices of Rendezvous and Balanced, with any weights, capacities and failed candidates.
 func TestRendezvousTableMatchesStrategy(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	reasons := map[Reason]bool{}
@@ -43,6 +43,9 @@ func TestRendezvousTableMatchesStrategy(t *testing.T) {
 				t.Fatalf("round %d, query %d, %d members: got %+v, want %+v", round, i, len(members), got, want)
 			}
 			reasons[got.Reason] = true
+			if got, want := table.ChooseBalanced(q), (Balanced{}).Choose(q, members); got != want {
+				t.Fatalf("round %d, query %d, balanced: got %+v, want %+v", round, i, got, want)
+			}
 		}
 	}
 	for _, r := range []Reason{ReasonNone, ReasonRendezvous, ReasonOnly, ReasonNextCandidate} {

@@ -20,8 +20,10 @@ type Query struct {
 	// own. Zero means no limit.
 	KindCapacity uint32
 	// KindLoad returns the number of placements of the identity's kind that a member owns. It is
-	// called only if KindCapacity is set.
+	// called only if KindCapacity is set, and by [Balanced], for which nil means none.
 	KindLoad func(*Member) uint32
+	// Displaced indicates that the identity's previous owner has recently left, drained or died.
+	Displaced bool
 }
 
 // Near is a locality hint: it describes which members are close to the requester. The zero value
@@ -79,7 +81,7 @@ type Strategy interface {
 const StrategyDefault = "rendezvous"
 
 // strategies lists the built-in strategies, sorted by name.
-var strategies = [...]Strategy{LeastLoaded{}, PreferLocal{}, ProtoActorGo1{}, RandomByIndex{}, Rendezvous{}}
+var strategies = [...]Strategy{Balanced{}, LeastLoaded{}, PreferLocal{}, ProtoActorGo1{}, RandomByIndex{}, Rendezvous{}}
 
 // StrategyNamed returns the built-in strategy with the given name, or nil.
 func StrategyNamed(name string) Strategy {

@@ -40,7 +40,7 @@ func attempts(s Strategy, q Query, from []*Member, most int) (tried []*Member) {
 }
 
 func TestStrategyNamed(t *testing.T) {
-	want := []string{"least-loaded", "prefer-local", "protoactor-go/1", "random-by-index", "rendezvous"}
+	want := []string{"balanced", "least-loaded", "prefer-local", "protoactor-go/1", "random-by-index", "rendezvous"}
 	if got := StrategyNames(); !slices.Equal(got, want) {
 		t.Errorf("the strategies are %q, want %q: names are part of the log and of snapshots", got, want)
 	}
@@ -417,6 +417,7 @@ func TestStrategies_Golden(t *testing.T) {
 			load := func(m *Member) uint32 { return uint32(m.Incarnation) * 7 % 5 }
 			for i, key := range []string{"a", "42", "src/fmt/print.go", "日本語", "f81d4fae-7dec-11d0-a765-00a0c91e6bf6"} {
 				q := Query{Identity: Identity{"k", key}, Epoch: MakeEpoch(1, uint64(i), i), Near: Near{Label: Label{"zone", "b"}}, Load: load}
+				q.KindLoad, q.Displaced = load, i == 1
 				first, reason := pick(s, q, from)
 				var names []string
 				for _, m := range attempts(s, q, from, 3) {

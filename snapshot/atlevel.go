@@ -1,5 +1,7 @@
 package snapshot
 
+import "github.com/berth/berth/placement"
+
 // AtLevel returns the state as a lower feature level represents it, for a reader that supports only
 // that level. It omits what later levels have added. Level 0 counts as 1. AtLevel returns v itself
 // if v is not above the level, or is at a level that this version cannot convert.
@@ -29,6 +31,9 @@ func (v *View) atLevel5() *View {
 	for name := range v.settings.all() {
 		s := v.KindSettings(name)
 		s.RebalanceBy = ""
+		if s.Strategy == (placement.Balanced{}).Name() {
+			s.Strategy = placement.StrategyDefault
+		}
 		_ = e.SetKind(name, s) // the kind exists, so it cannot exceed the limit
 	}
 	return e.Publish()

@@ -208,6 +208,8 @@ type Command struct {
 	Offer *Offer `protobuf:"bytes,5,opt,name=offer,proto3" json:"offer,omitempty"`
 	// For a Place: the incarnation that becomes the owner, if it is eligible. Feature level 4.
 	Prefer uint64 `protobuf:"fixed64,31,opt,name=prefer,proto3" json:"prefer,omitempty"`
+	// For a Place: the identity's previous owner has recently left, drained or died. Feature level 6.
+	Displaced bool `protobuf:"varint,6,opt,name=displaced,proto3" json:"displaced,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Command_Join
@@ -316,6 +318,13 @@ func (x *Command) GetPrefer() uint64 {
 		return x.Prefer
 	}
 	return 0
+}
+
+func (x *Command) GetDisplaced() bool {
+	if x != nil {
+		return x.Displaced
+	}
+	return false
 }
 
 func (x *Command) GetBody() isCommand_Body {
@@ -3124,7 +3133,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rmember_ttl_ns\x18\x03 \x01(\x04R\vmemberTtlNs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xa7\x10\n" +
+	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xc5\x10\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1f\n" +
@@ -3134,7 +3143,8 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"firstSince\x12\x16\n" +
 	"\x06caller\x18\x04 \x01(\tR\x06caller\x12-\n" +
 	"\x05offer\x18\x05 \x01(\v2\x17.berth.command.v1.OfferR\x05offer\x12\x16\n" +
-	"\x06prefer\x18\x1f \x01(\x06R\x06prefer\x12,\n" +
+	"\x06prefer\x18\x1f \x01(\x06R\x06prefer\x12\x1c\n" +
+	"\tdisplaced\x18\x06 \x01(\bR\tdisplaced\x12,\n" +
 	"\x04join\x18\b \x01(\v2\x16.berth.command.v1.JoinH\x00R\x04join\x12/\n" +
 	"\x05leave\x18\t \x01(\v2\x17.berth.command.v1.LeaveH\x00R\x05leave\x122\n" +
 	"\x06expire\x18\n" +

@@ -594,7 +594,7 @@ func (x Warning_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Warning_Code.Descriptor instead.
 func (Warning_Code) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132, 0}
 }
 
 type LockChange_Type int32
@@ -646,7 +646,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 0}
 }
 
 type SnapshotChange_Type int32
@@ -704,7 +704,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -771,7 +771,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
 }
 
 type PlacementEvent_Type int32
@@ -834,7 +834,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 0}
 }
 
 type WatchReset_Why int32
@@ -894,7 +894,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166, 0}
 }
 
 type Event_Type int32
@@ -1046,7 +1046,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168, 0}
 }
 
 type Identity struct {
@@ -1699,7 +1699,10 @@ type Explanation struct {
 	// Set if the identity is kept.
 	Kept *KeptIdentity `protobuf:"bytes,50,opt,name=kept,proto3" json:"kept,omitempty"`
 	// Set if the identity has an alarm.
-	Alarm         *Alarm `protobuf:"bytes,60,opt,name=alarm,proto3" json:"alarm,omitempty"`
+	Alarm *Alarm `protobuf:"bytes,60,opt,name=alarm,proto3" json:"alarm,omitempty"`
+	// The identity's owner has recently left, drained or died, so the strategy balanced will choose the
+	// emptiest member. Set only if the leader responds. If unset, the ranks are those of a new identity.
+	Displaced     bool `protobuf:"varint,17,opt,name=displaced,proto3" json:"displaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1872,6 +1875,13 @@ func (x *Explanation) GetAlarm() *Alarm {
 		return x.Alarm
 	}
 	return nil
+}
+
+func (x *Explanation) GetDisplaced() bool {
+	if x != nil {
+		return x.Displaced
+	}
+	return false
 }
 
 // Hold describes what is holding back the barrier, and so delaying removals.
@@ -10626,8 +10636,10 @@ type StatusResponse struct {
 	// The number of live members that are unhealthy for at least one kind, and the first of their names.
 	MembersUnhealthy     uint32 `protobuf:"varint,82,opt,name=members_unhealthy,json=membersUnhealthy,proto3" json:"members_unhealthy,omitempty"`
 	FirstUnhealthyMember string `protobuf:"bytes,83,opt,name=first_unhealthy_member,json=firstUnhealthyMember,proto3" json:"first_unhealthy_member,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The largest of the caller's kinds that is very uneven, if any. It is advice, and no warning.
+	UnevenKind    *UnevenKind `protobuf:"bytes,90,opt,name=uneven_kind,json=unevenKind,proto3" json:"uneven_kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -10863,6 +10875,91 @@ func (x *StatusResponse) GetFirstUnhealthyMember() string {
 	return ""
 }
 
+func (x *StatusResponse) GetUnevenKind() *UnevenKind {
+	if x != nil {
+		return x.UnevenKind
+	}
+	return nil
+}
+
+// UnevenKind is a kind of which one member owns far more than its share.
+type UnevenKind struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Kind     string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Strategy string                 `protobuf:"bytes,2,opt,name=strategy,proto3" json:"strategy,omitempty"`
+	// The member that is furthest above its share, and both numbers of identities.
+	Member        string `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`
+	Owned         uint32 `protobuf:"varint,4,opt,name=owned,proto3" json:"owned,omitempty"`
+	Share         uint32 `protobuf:"varint,5,opt,name=share,proto3" json:"share,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnevenKind) Reset() {
+	*x = UnevenKind{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnevenKind) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnevenKind) ProtoMessage() {}
+
+func (x *UnevenKind) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnevenKind.ProtoReflect.Descriptor instead.
+func (*UnevenKind) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+}
+
+func (x *UnevenKind) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *UnevenKind) GetStrategy() string {
+	if x != nil {
+		return x.Strategy
+	}
+	return ""
+}
+
+func (x *UnevenKind) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *UnevenKind) GetOwned() uint32 {
+	if x != nil {
+		return x.Owned
+	}
+	return 0
+}
+
+func (x *UnevenKind) GetShare() uint32 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
 // KeptWait is a group of kept identities of one kind that wait for the same thing.
 type KeptWait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -10877,7 +10974,7 @@ type KeptWait struct {
 
 func (x *KeptWait) Reset() {
 	*x = KeptWait{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10889,7 +10986,7 @@ func (x *KeptWait) String() string {
 func (*KeptWait) ProtoMessage() {}
 
 func (x *KeptWait) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10902,7 +10999,7 @@ func (x *KeptWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptWait.ProtoReflect.Descriptor instead.
 func (*KeptWait) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *KeptWait) GetKind() string {
@@ -10948,7 +11045,7 @@ type PendingUpgrade struct {
 
 func (x *PendingUpgrade) Reset() {
 	*x = PendingUpgrade{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10960,7 +11057,7 @@ func (x *PendingUpgrade) String() string {
 func (*PendingUpgrade) ProtoMessage() {}
 
 func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10973,7 +11070,7 @@ func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingUpgrade.ProtoReflect.Descriptor instead.
 func (*PendingUpgrade) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *PendingUpgrade) GetFeatureLevel() uint32 {
@@ -11012,7 +11109,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11024,7 +11121,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11037,7 +11134,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *Warning) GetCode() Warning_Code {
@@ -11082,7 +11179,7 @@ type CallerRate struct {
 
 func (x *CallerRate) Reset() {
 	*x = CallerRate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11094,7 +11191,7 @@ func (x *CallerRate) String() string {
 func (*CallerRate) ProtoMessage() {}
 
 func (x *CallerRate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11107,7 +11204,7 @@ func (x *CallerRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
 func (*CallerRate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *CallerRate) GetCaller() string {
@@ -11146,7 +11243,7 @@ type RequestFailures struct {
 
 func (x *RequestFailures) Reset() {
 	*x = RequestFailures{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11158,7 +11255,7 @@ func (x *RequestFailures) String() string {
 func (*RequestFailures) ProtoMessage() {}
 
 func (x *RequestFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11171,7 +11268,7 @@ func (x *RequestFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestFailures.ProtoReflect.Descriptor instead.
 func (*RequestFailures) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *RequestFailures) GetMethod() string {
@@ -11230,7 +11327,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11242,7 +11339,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11255,7 +11352,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -11352,7 +11449,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11364,7 +11461,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11377,7 +11474,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ServerStatusRequest) GetListServers() bool {
@@ -11430,7 +11527,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11442,7 +11539,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11455,7 +11552,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -11627,7 +11724,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11639,7 +11736,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11652,7 +11749,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 type DiscoverResponse struct {
@@ -11665,7 +11762,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11677,7 +11774,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11690,7 +11787,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -11713,7 +11810,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11725,7 +11822,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11738,7 +11835,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -11763,7 +11860,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11775,7 +11872,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11788,7 +11885,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
 }
 
 type WatchLeaderResponse struct {
@@ -11806,7 +11903,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11818,7 +11915,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11831,7 +11928,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -11871,7 +11968,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11883,7 +11980,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11896,7 +11993,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -11915,7 +12012,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11927,7 +12024,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11940,7 +12037,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -11960,7 +12057,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11972,7 +12069,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11985,7 +12082,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -12004,7 +12101,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12016,7 +12113,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12029,7 +12126,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -12047,7 +12144,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12059,7 +12156,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12072,7 +12169,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -12090,7 +12187,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12102,7 +12199,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12115,7 +12212,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -12166,7 +12263,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12178,7 +12275,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12191,7 +12288,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -12231,7 +12328,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12243,7 +12340,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12256,7 +12353,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -12310,7 +12407,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12322,7 +12419,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12335,7 +12432,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -12539,7 +12636,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12551,7 +12648,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12564,7 +12661,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -12650,7 +12747,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12662,7 +12759,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12675,7 +12772,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -12784,7 +12881,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12796,7 +12893,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12809,7 +12906,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -12862,7 +12959,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12874,7 +12971,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12887,7 +12984,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -12982,7 +13079,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12994,7 +13091,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13007,7 +13104,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Plan) GetCluster() string {
@@ -13084,7 +13181,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13096,7 +13193,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13109,7 +13206,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -13182,7 +13279,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13194,7 +13291,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13207,7 +13304,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -13316,7 +13413,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13328,7 +13425,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13341,7 +13438,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -13424,7 +13521,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13436,7 +13533,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13449,7 +13546,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -13505,7 +13602,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13517,7 +13614,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13530,7 +13627,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -13599,7 +13696,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13611,7 +13708,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13624,7 +13721,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -13745,7 +13842,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13757,7 +13854,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13770,7 +13867,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -13849,7 +13946,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13861,7 +13958,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13874,7 +13971,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -13929,7 +14026,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13941,7 +14038,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13954,7 +14051,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -14004,7 +14101,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14016,7 +14113,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14029,7 +14126,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -14062,7 +14159,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14074,7 +14171,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14087,7 +14184,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -14188,7 +14285,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14200,7 +14297,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14213,7 +14310,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -14399,7 +14496,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14411,7 +14508,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14424,7 +14521,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -14478,7 +14575,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14490,7 +14587,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14503,7 +14600,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -14574,7 +14671,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14586,7 +14683,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14599,7 +14696,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *Call) GetId() uint64 {
@@ -14671,7 +14768,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14683,7 +14780,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14696,7 +14793,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -14755,7 +14852,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14767,7 +14864,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14780,7 +14877,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -14824,7 +14921,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14836,7 +14933,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14849,7 +14946,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -14914,7 +15011,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14926,7 +15023,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14939,7 +15036,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -15012,7 +15109,8 @@ type Explanation_Candidate struct {
 	Load   uint32 `protobuf:"varint,5,opt,name=load,proto3" json:"load,omitempty"`
 	Weight uint32 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
 	// The value that the strategy compares. The smallest wins, except with protoactor-go/1, where
-	// the largest wins. Scores of different strategies are not comparable.
+	// the largest wins. Scores of different strategies are not comparable. With balanced, only
+	// two members are compared unless the identity is displaced.
 	Score uint64 `protobuf:"varint,7,opt,name=score,proto3" json:"score,omitempty"`
 	// 0 for the member that the request came from, 1 for nearby members, 2 for all others. A lookup
 	// has no origin.
@@ -15023,7 +15121,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15035,7 +15133,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15131,7 +15229,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15143,7 +15241,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15229,7 +15327,7 @@ type KindBalance_BusyKey struct {
 
 func (x *KindBalance_BusyKey) Reset() {
 	*x = KindBalance_BusyKey{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15241,7 +15339,7 @@ func (x *KindBalance_BusyKey) String() string {
 func (*KindBalance_BusyKey) ProtoMessage() {}
 
 func (x *KindBalance_BusyKey) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15288,7 +15386,7 @@ type KindRequests_Key struct {
 
 func (x *KindRequests_Key) Reset() {
 	*x = KindRequests_Key{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15300,7 +15398,7 @@ func (x *KindRequests_Key) String() string {
 func (*KindRequests_Key) ProtoMessage() {}
 
 func (x *KindRequests_Key) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15341,7 +15439,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15353,7 +15451,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15366,7 +15464,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -15410,7 +15508,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15422,7 +15520,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15435,7 +15533,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -15498,7 +15596,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15510,7 +15608,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15523,7 +15621,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -15557,7 +15655,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15569,7 +15667,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15582,7 +15680,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -15636,7 +15734,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15648,7 +15746,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15661,7 +15759,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -15725,7 +15823,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15737,7 +15835,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15750,7 +15848,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -15815,7 +15913,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15827,7 +15925,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15840,7 +15938,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -15880,7 +15978,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15892,7 +15990,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15905,7 +16003,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -15951,7 +16049,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15963,7 +16061,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15976,7 +16074,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -16092,7 +16190,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0eLookupResponse\x121\n" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\"\n" +
 	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\x127\n" +
-	"\vexplanation\x18\x03 \x01(\v2\x15.berth.v1.ExplanationR\vexplanation\"\x8b\b\n" +
+	"\vexplanation\x18\x03 \x01(\v2\x15.berth.v1.ExplanationR\vexplanation\"\xa9\b\n" +
 	"\vExplanation\x12,\n" +
 	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x12!\n" +
 	"\fplaced_index\x18\x02 \x01(\x04R\vplacedIndex\x12;\n" +
@@ -16119,7 +16217,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x11last_crash_member\x18\x10 \x01(\tR\x0flastCrashMember\x12\"\n" +
 	"\x04hold\x18\x0f \x01(\v2\x0e.berth.v1.HoldR\x04hold\x12*\n" +
 	"\x04kept\x182 \x01(\v2\x16.berth.v1.KeptIdentityR\x04kept\x12%\n" +
-	"\x05alarm\x18< \x01(\v2\x0f.berth.v1.AlarmR\x05alarm\x1a\xd3\x01\n" +
+	"\x05alarm\x18< \x01(\v2\x0f.berth.v1.AlarmR\x05alarm\x12\x1c\n" +
+	"\tdisplaced\x18\x11 \x01(\bR\tdisplaced\x1a\xd3\x01\n" +
 	"\tCandidate\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +
@@ -16836,7 +16935,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06Cordon\",\n" +
 	"\bCordoned\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\tR\vunsupported\"\x0f\n" +
-	"\rStatusRequest\"\xde\b\n" +
+	"\rStatusRequest\"\x95\t\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -16871,8 +16970,17 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06alarms\x18P \x01(\x04R\x06alarms\x12\x16\n" +
 	"\x06health\x18Q \x01(\tR\x06health\x12+\n" +
 	"\x11members_unhealthy\x18R \x01(\rR\x10membersUnhealthy\x124\n" +
-	"\x16first_unhealthy_member\x18S \x01(\tR\x14firstUnhealthyMemberB\r\n" +
-	"\v_generation\"r\n" +
+	"\x16first_unhealthy_member\x18S \x01(\tR\x14firstUnhealthyMember\x125\n" +
+	"\vuneven_kind\x18Z \x01(\v2\x14.berth.v1.UnevenKindR\n" +
+	"unevenKindB\r\n" +
+	"\v_generation\"\x80\x01\n" +
+	"\n" +
+	"UnevenKind\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
+	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x16\n" +
+	"\x06member\x18\x03 \x01(\tR\x06member\x12\x14\n" +
+	"\x05owned\x18\x04 \x01(\rR\x05owned\x12\x14\n" +
+	"\x05share\x18\x05 \x01(\rR\x05share\"r\n" +
 	"\bKeptWait\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x1f\n" +
@@ -17467,7 +17575,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 197)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 198)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -17613,106 +17721,107 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*Cordoned)(nil),                   // 141: berth.v1.Cordoned
 	(*StatusRequest)(nil),              // 142: berth.v1.StatusRequest
 	(*StatusResponse)(nil),             // 143: berth.v1.StatusResponse
-	(*KeptWait)(nil),                   // 144: berth.v1.KeptWait
-	(*PendingUpgrade)(nil),             // 145: berth.v1.PendingUpgrade
-	(*Warning)(nil),                    // 146: berth.v1.Warning
-	(*CallerRate)(nil),                 // 147: berth.v1.CallerRate
-	(*RequestFailures)(nil),            // 148: berth.v1.RequestFailures
-	(*ServerInfo)(nil),                 // 149: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 150: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 151: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 152: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 153: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 154: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 155: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 156: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 157: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 158: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 159: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 160: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 161: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 162: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 163: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 164: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 165: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 166: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 167: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 168: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 169: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 170: berth.v1.Plan
-	(*PlanMove)(nil),                   // 171: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 172: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 173: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 174: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 175: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 176: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 177: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 178: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 179: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 180: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 181: berth.v1.WatchRecord
-	(*Event)(nil),                      // 182: berth.v1.Event
-	(*CallBatch)(nil),                  // 183: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 184: berth.v1.CallGroup
-	(*Call)(nil),                       // 185: berth.v1.Call
-	(*ResultBatch)(nil),                // 186: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 187: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 188: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 189: berth.v1.CallResult
-	nil,                                // 190: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 191: berth.v1.Explanation.Candidate
-	nil,                                // 192: berth.v1.Member.LabelsEntry
-	nil,                                // 193: berth.v1.Kind.RequireEntry
-	nil,                                // 194: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 195: berth.v1.KindBalance.Member
-	(*KindBalance_BusyKey)(nil),        // 196: berth.v1.KindBalance.BusyKey
-	nil,                                // 197: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 198: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 199: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 200: berth.v1.Resume.IdleTimeoutMsEntry
-	(*KindRequests_Key)(nil),           // 201: berth.v1.KindRequests.Key
-	nil,                                // 202: berth.v1.ServerStatusResponse.SettingsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 203: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 204: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 205: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 206: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 207: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 208: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 209: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 210: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 211: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 212: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 213: google.protobuf.Duration
+	(*UnevenKind)(nil),                 // 144: berth.v1.UnevenKind
+	(*KeptWait)(nil),                   // 145: berth.v1.KeptWait
+	(*PendingUpgrade)(nil),             // 146: berth.v1.PendingUpgrade
+	(*Warning)(nil),                    // 147: berth.v1.Warning
+	(*CallerRate)(nil),                 // 148: berth.v1.CallerRate
+	(*RequestFailures)(nil),            // 149: berth.v1.RequestFailures
+	(*ServerInfo)(nil),                 // 150: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 151: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 152: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 153: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 154: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 155: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 156: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 157: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 158: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 159: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 160: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 161: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 162: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 163: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 164: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 165: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 166: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 167: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 168: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 169: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 170: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 171: berth.v1.Plan
+	(*PlanMove)(nil),                   // 172: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 173: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 174: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 175: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 176: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 177: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 178: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 179: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 180: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 181: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 182: berth.v1.WatchRecord
+	(*Event)(nil),                      // 183: berth.v1.Event
+	(*CallBatch)(nil),                  // 184: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 185: berth.v1.CallGroup
+	(*Call)(nil),                       // 186: berth.v1.Call
+	(*ResultBatch)(nil),                // 187: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 188: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 189: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 190: berth.v1.CallResult
+	nil,                                // 191: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 192: berth.v1.Explanation.Candidate
+	nil,                                // 193: berth.v1.Member.LabelsEntry
+	nil,                                // 194: berth.v1.Kind.RequireEntry
+	nil,                                // 195: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 196: berth.v1.KindBalance.Member
+	(*KindBalance_BusyKey)(nil),        // 197: berth.v1.KindBalance.BusyKey
+	nil,                                // 198: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 199: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 200: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 201: berth.v1.Resume.IdleTimeoutMsEntry
+	(*KindRequests_Key)(nil),           // 202: berth.v1.KindRequests.Key
+	nil,                                // 203: berth.v1.ServerStatusResponse.SettingsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 204: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 205: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 206: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 207: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 208: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 209: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 210: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 211: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 212: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 213: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 214: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	212, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	213, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	213, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	213, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	190, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	213, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	214, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	214, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	191, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	214, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	213, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	214, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	212, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	212, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	212, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	212, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	191, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	212, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	213, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	213, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	213, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	213, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	192, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	213, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	41,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	44,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	213, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	213, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	213, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	214, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	214, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	214, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	213, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	214, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -17726,15 +17835,15 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 38: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	34,  // 39: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	19,  // 40: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	188, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	189, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
 	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	213, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	214, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	213, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	214, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -17744,20 +17853,20 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	24,  // 56: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
 	16,  // 57: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	29,  // 58: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	212, // 59: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	213, // 59: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	2,   // 60: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
 	41,  // 61: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	19,  // 62: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	212, // 63: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	213, // 64: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	213, // 63: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	214, // 64: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	2,   // 65: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
 	44,  // 66: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	19,  // 67: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
 	28,  // 68: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
 	19,  // 69: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
-	192, // 70: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	193, // 70: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 71: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	213, // 72: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	214, // 72: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	2,   // 73: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
 	49,  // 74: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	19,  // 75: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
@@ -17767,51 +17876,51 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 79: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	49,  // 80: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	19,  // 81: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	213, // 82: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	214, // 82: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	19,  // 83: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	19,  // 84: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
 	61,  // 85: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
 	61,  // 86: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	212, // 87: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	212, // 88: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	213, // 87: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	213, // 88: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	2,   // 89: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
 	63,  // 90: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	19,  // 91: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	213, // 92: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	214, // 92: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	28,  // 93: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	63,  // 94: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	16,  // 95: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
 	19,  // 96: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
 	28,  // 97: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 98: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	193, // 99: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	213, // 100: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	194, // 99: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	214, // 100: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	2,   // 101: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
 	70,  // 102: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	19,  // 103: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	28,  // 104: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	194, // 105: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	213, // 106: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	195, // 105: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	214, // 106: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	70,  // 107: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	19,  // 108: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	213, // 109: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	214, // 109: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
 	75,  // 110: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	78,  // 111: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
 	19,  // 112: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
 	4,   // 113: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	195, // 114: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	196, // 115: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
-	213, // 116: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	196, // 114: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	197, // 115: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
+	214, // 116: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
 	28,  // 117: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
 	75,  // 118: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	19,  // 119: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	213, // 120: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	213, // 121: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	213, // 122: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	214, // 120: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	214, // 121: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	214, // 122: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	28,  // 123: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	81,  // 124: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	19,  // 125: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	213, // 126: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	214, // 126: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	86,  // 127: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 128: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	19,  // 129: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -17821,22 +17930,22 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	93,  // 133: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	5,   // 134: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	6,   // 135: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	213, // 136: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	212, // 137: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	214, // 136: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	213, // 137: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
 	5,   // 138: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	213, // 139: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	213, // 140: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	214, // 139: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	214, // 140: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	28,  // 141: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	213, // 142: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	213, // 143: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	214, // 142: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	214, // 143: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	19,  // 144: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	213, // 145: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	214, // 145: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	86,  // 146: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 147: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 148: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	28,  // 149: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	92,  // 150: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	213, // 151: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	214, // 151: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	19,  // 152: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	2,   // 153: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
 	92,  // 154: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
@@ -17860,13 +17969,13 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	134, // 172: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
 	49,  // 173: berth.v1.Join.member:type_name -> berth.v1.Member
 	28,  // 174: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	197, // 175: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	198, // 176: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	199, // 177: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	200, // 178: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	198, // 175: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	199, // 176: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	200, // 177: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	201, // 178: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
 	111, // 179: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
-	213, // 180: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
-	201, // 181: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
+	214, // 180: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
+	202, // 181: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
 	106, // 182: berth.v1.Confirm.held:type_name -> berth.v1.Held
 	114, // 183: berth.v1.Failed.failures:type_name -> berth.v1.Failure
 	106, // 184: berth.v1.Failure.held:type_name -> berth.v1.Held
@@ -17888,10 +17997,10 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	128, // 200: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
 	132, // 201: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
 	136, // 202: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	213, // 203: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	154, // 204: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
-	213, // 205: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	154, // 206: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	214, // 203: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	155, // 204: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
+	214, // 205: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	155, // 206: berth.v1.Alive.servers:type_name -> berth.v1.Servers
 	106, // 207: berth.v1.Activate.held:type_name -> berth.v1.Held
 	106, // 208: berth.v1.Owned.held:type_name -> berth.v1.Held
 	106, // 209: berth.v1.Stop.held:type_name -> berth.v1.Held
@@ -17903,194 +18012,195 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	7,   // 215: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
 	106, // 216: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
 	137, // 217: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	149, // 218: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	150, // 218: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
 	19,  // 219: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
 	24,  // 220: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	144, // 221: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	146, // 222: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	212, // 223: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	148, // 224: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	145, // 225: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	147, // 226: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	8,   // 227: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 228: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	213, // 229: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 230: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	212, // 231: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	213, // 232: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	213, // 233: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	149, // 234: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	202, // 235: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
-	154, // 236: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	19,  // 237: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 238: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 239: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	203, // 240: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	49,  // 241: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	70,  // 242: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	165, // 243: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	165, // 244: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	165, // 245: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	204, // 246: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	204, // 247: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	205, // 248: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	206, // 249: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	168, // 250: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 251: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	93,  // 252: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	93,  // 253: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 254: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 255: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 256: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	168, // 257: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	205, // 258: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	206, // 259: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	207, // 260: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	208, // 261: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	209, // 262: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	210, // 263: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	173, // 264: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 265: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 266: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 267: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	176, // 268: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 269: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	212, // 270: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 271: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 272: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	180, // 273: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	181, // 274: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	182, // 275: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	179, // 276: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	212, // 277: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 278: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 279: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	49,  // 280: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	92,  // 281: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	81,  // 282: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	70,  // 283: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	63,  // 284: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	212, // 285: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 286: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	49,  // 287: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 288: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	63,  // 289: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	212, // 290: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	185, // 291: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	184, // 292: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	185, // 293: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 294: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 295: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	94,  // 296: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	98,  // 297: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	189, // 298: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 299: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	188, // 300: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	187, // 301: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 302: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 303: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 304: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 305: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	95,  // 306: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	99,  // 307: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	70,  // 308: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	70,  // 309: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	211, // 310: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 311: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 312: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 313: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 314: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 315: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 316: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 317: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	42,  // 318: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	45,  // 319: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	47,  // 320: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	174, // 321: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	177, // 322: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	50,  // 323: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	52,  // 324: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	54,  // 325: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	56,  // 326: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	58,  // 327: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	107, // 328: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	60,  // 329: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	64,  // 330: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	66,  // 331: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	68,  // 332: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	71,  // 333: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	73,  // 334: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	76,  // 335: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	79,  // 336: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	82,  // 337: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	84,  // 338: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	87,  // 339: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	89,  // 340: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	94,  // 341: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	96,  // 342: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	98,  // 343: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	100, // 344: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	102, // 345: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	104, // 346: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	142, // 347: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	150, // 348: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	152, // 349: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	155, // 350: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	157, // 351: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	159, // 352: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	161, // 353: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	163, // 354: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	183, // 355: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 356: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 357: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 358: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 359: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 360: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 361: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 362: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	43,  // 363: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	46,  // 364: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	48,  // 365: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	175, // 366: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	178, // 367: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	51,  // 368: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	53,  // 369: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	55,  // 370: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	57,  // 371: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	59,  // 372: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	123, // 373: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	62,  // 374: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	65,  // 375: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	67,  // 376: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	69,  // 377: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	72,  // 378: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	74,  // 379: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	77,  // 380: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	80,  // 381: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	83,  // 382: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	85,  // 383: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	88,  // 384: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	90,  // 385: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	95,  // 386: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	97,  // 387: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	99,  // 388: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	101, // 389: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	103, // 390: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	105, // 391: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	143, // 392: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	151, // 393: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	153, // 394: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	156, // 395: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	158, // 396: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	160, // 397: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	162, // 398: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	164, // 399: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	186, // 400: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	356, // [356:401] is the sub-list for method output_type
-	311, // [311:356] is the sub-list for method input_type
-	311, // [311:311] is the sub-list for extension type_name
-	311, // [311:311] is the sub-list for extension extendee
-	0,   // [0:311] is the sub-list for field type_name
+	145, // 221: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	147, // 222: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	213, // 223: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	149, // 224: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	146, // 225: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	148, // 226: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	144, // 227: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
+	8,   // 228: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 229: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	214, // 230: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 231: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	213, // 232: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	214, // 233: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	214, // 234: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	150, // 235: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	203, // 236: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	155, // 237: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	19,  // 238: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 239: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 240: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	204, // 241: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	49,  // 242: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	70,  // 243: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	166, // 244: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	166, // 245: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	166, // 246: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	205, // 247: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	205, // 248: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	206, // 249: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	207, // 250: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	169, // 251: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 252: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	93,  // 253: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	93,  // 254: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 255: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 256: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 257: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	169, // 258: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	206, // 259: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	207, // 260: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	208, // 261: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	209, // 262: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	210, // 263: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	211, // 264: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	174, // 265: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 266: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 267: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 268: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	177, // 269: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 270: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	213, // 271: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 272: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 273: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	181, // 274: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	182, // 275: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	183, // 276: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	180, // 277: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	213, // 278: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 279: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 280: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	49,  // 281: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	92,  // 282: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	81,  // 283: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	70,  // 284: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	63,  // 285: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	213, // 286: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 287: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	49,  // 288: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 289: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	63,  // 290: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	213, // 291: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	186, // 292: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	185, // 293: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	186, // 294: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 295: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 296: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	94,  // 297: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	98,  // 298: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	190, // 299: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 300: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	189, // 301: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	188, // 302: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 303: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 304: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 305: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 306: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	95,  // 307: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	99,  // 308: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	70,  // 309: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	70,  // 310: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	212, // 311: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 312: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 313: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 314: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 315: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 316: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 317: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 318: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	42,  // 319: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	45,  // 320: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	47,  // 321: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	175, // 322: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	178, // 323: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	50,  // 324: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	52,  // 325: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	54,  // 326: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	56,  // 327: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	58,  // 328: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	107, // 329: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	60,  // 330: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	64,  // 331: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	66,  // 332: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	68,  // 333: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	71,  // 334: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	73,  // 335: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	76,  // 336: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	79,  // 337: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	82,  // 338: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	84,  // 339: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	87,  // 340: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	89,  // 341: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	94,  // 342: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	96,  // 343: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	98,  // 344: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	100, // 345: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	102, // 346: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	104, // 347: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	142, // 348: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	151, // 349: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	153, // 350: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	156, // 351: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	158, // 352: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	160, // 353: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	162, // 354: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	164, // 355: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	184, // 356: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 357: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 358: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 359: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 360: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 361: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 362: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 363: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	43,  // 364: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	46,  // 365: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	48,  // 366: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	176, // 367: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	179, // 368: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	51,  // 369: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	53,  // 370: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	55,  // 371: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	57,  // 372: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	59,  // 373: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	123, // 374: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	62,  // 375: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	65,  // 376: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	67,  // 377: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	69,  // 378: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	72,  // 379: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	74,  // 380: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	77,  // 381: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	80,  // 382: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	83,  // 383: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	85,  // 384: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	88,  // 385: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	90,  // 386: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	95,  // 387: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	97,  // 388: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	99,  // 389: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	101, // 390: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	103, // 391: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	105, // 392: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	143, // 393: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	152, // 394: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	154, // 395: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	157, // 396: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	159, // 397: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	161, // 398: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	163, // 399: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	165, // 400: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	187, // 401: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	357, // [357:402] is the sub-list for method output_type
+	312, // [312:357] is the sub-list for method input_type
+	312, // [312:312] is the sub-list for extension type_name
+	312, // [312:312] is the sub-list for extension extendee
+	0,   // [0:312] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -18133,16 +18243,16 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_AlarmOutcomes)(nil),
 	}
 	file_lookupclient_apiv1_berth_proto_msgTypes[128].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[136].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[162].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[180].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[137].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[163].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[181].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   197,
+			NumMessages:   198,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

@@ -41,6 +41,7 @@ settings that are not given keep their values. A kind can be configured before a
 
 Strategies:
   rendezvous        by a hash of identity and member, in proportion to weight (the default)
+  balanced          even in each kind, by weight; a rollout moves each identity about once
   least-loaded      the member with the fewest placements relative to its weight
   prefer-local      a member near the request (berth place --near), otherwise rendezvous
   random-by-index   pseudo-random for each placement, in proportion to weight
@@ -52,7 +53,7 @@ it on first use.
 With --min-members, nothing is placed until that many members are eligible, so that the first one to
 start does not get every identity. Once the kind has started, it continues with fewer. The minimum
 applies again after all its members were down at the same time.`
-	set.Example = `  berth kind set cart --strategy least-loaded
+	set.Example = `  berth kind set cart --strategy balanced
   berth kind set cart --strategy rendezvous --attempts 3
   berth kind set cart --require zone=a --require disk=ssd --member-capacity 10000 --confirm-within 2s
   berth kind set cart --min-members 3

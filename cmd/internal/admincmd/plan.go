@@ -36,8 +36,8 @@ without load figures. --remove and --weight for the same member simulate its res
 
 The CERTAIN column shows how reliable the prediction is for each kind:
   always     the owners depend only on the members
-  in-order   the owners depend on load (least-loaded, capacities); the prediction assumes that
-             identities are placed in ascending order
+  in-order   the owners depend on load (balanced, least-loaded, capacities); the prediction assumes
+             that identities are placed in ascending order
   drawn      the owners depend on the log index (random-by-index) or on which identities the
              rebalancer picks, so this is only an example
 

@@ -8,9 +8,11 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 )
 
 // statusNotes returns the advice that ends the table of a leader's status. A note is no warning,
@@ -25,7 +27,21 @@ func statusNotes(ctx context.Context, c *lookupclient.Client, s *apiv1.StatusRes
 	if s.MembersUnhealthy > 0 {
 		notes = append(notes, unhealthyNote(s))
 	}
+	if s.UnevenKind != nil {
+		notes = append(notes, unevenNote(s.UnevenKind, s.FeatureLevel))
+	}
 	return notes
+}
+
+// unevenNote names the command that evens a kind out, and the one that keeps it even if that applies.
+func unevenNote(k *apiv1.UnevenKind, level uint32) string {
+	kind := safetext.Shell(k.Kind)
+	note := fmt.Sprintf("kind %s is uneven: %s owns %s identities, and its share is %s; to move some, run: berth rebalance --kind %s",
+		k.Kind, k.Member, humanize.Comma(int64(k.Owned)), humanize.Comma(int64(k.Share)), kind)
+	if level >= fsm.BalanceLevel && k.Strategy != (placement.Balanced{}).Name() {
+		note += fmt.Sprintf("; to keep rollouts even: berth kind set %s --strategy balanced", kind)
+	}
+	return note
 }
 
 func unhealthyNote(s *apiv1.StatusResponse) string {

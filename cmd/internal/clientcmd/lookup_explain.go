@@ -104,6 +104,9 @@ func explainTable(r *output.Rows, resp *apiv1.LookupResponse, took time.Duration
 	if x.Blocked != "" {
 		fact("blocked", "cannot be placed: %s", x.Blocked)
 	}
+	if x.Strategy == (placement.Balanced{}).Name() {
+		fact("ranked as", "%s", balancedRule(x.Displaced))
+	}
 	fact("strategy", "%s; as of now:", x.Strategy)
 	r.Line("")
 	r.Row("MEMBER", "RANK", "LOAD", "WEIGHT", scoreTitle(x.Strategy), "WHY NOT")
@@ -122,11 +125,21 @@ func explainTable(r *output.Rows, resp *apiv1.LookupResponse, took time.Duration
 	}
 }
 
+// balancedRule describes which rule of the balanced strategy the ranks follow.
+func balancedRule(displaced bool) string {
+	if displaced {
+		return "displaced: its owner has left, so it goes to the emptiest member"
+	}
+	return "new: the emptier of two drawn members; once the leader sees its owner leave, the emptiest of all"
+}
+
 // scoreTitle returns the column header for the value that a strategy compares.
 func scoreTitle(strategy string) string {
 	switch strategy {
 	case placement.LeastLoaded{}.Name():
 		return "LOAD BY WEIGHT"
+	case placement.Balanced{}.Name():
+		return "KIND BY WEIGHT"
 	case placement.ProtoActorGo1{}.Name():
 		return "SCORE"
 	}
@@ -136,7 +149,7 @@ func scoreTitle(strategy string) string {
 // scoreText converts a strategy's fixed-point score to text.
 func scoreText(strategy string, score uint64) string {
 	switch strategy {
-	case placement.LeastLoaded{}.Name():
+	case placement.LeastLoaded{}.Name(), placement.Balanced{}.Name():
 		return fmt.Sprintf("%.4f", float64(score)/(1<<20))
 	case placement.ProtoActorGo1{}.Name():
 		return fmt.Sprint(score)

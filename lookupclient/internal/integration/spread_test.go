@@ -11,16 +11,17 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 )
 
 // atBothLevels runs f in a cluster of one server, before and after its upgrade is finalized.
 func atBothLevels(t *testing.T, f func(t *testing.T, w *world, finalized bool)) {
-	for _, level := range []uint32{fsm.LifecycleLevel, fsm.FinalizedLevel} {
+	for _, level := range []uint32{fsm.LifecycleLevel, fsm.FeatureLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			bubbleWith(t, 1, func(c *raftnode.Config) { c.Seams.FeatureLevel = level }, func(t *testing.T, w *world) {
-				f(t, w, level == fsm.FinalizedLevel)
+				f(t, w, level >= fsm.FinalizedLevel)
 			})
 		})
 	}
@@ -88,8 +89,15 @@ func TestAdmission_ScaleOut(t *testing.T) {
 func TestAdmission_BatchAvoidsSaturatedMember(t *testing.T) {
 	for _, strategy := range placement.StrategyNames() {
 		t.Run(strategy, func(t *testing.T) {
-			atBothLevels(t, func(t *testing.T, w *world, _ bool) {
+			atBothLevels(t, func(t *testing.T, w *world, finalized bool) {
 				c := w.clientWith("client", func(c *lookupclient.Config) { c.Timeout, c.Attempts = 2*time.Second, 1 })
+				if strategy == "balanced" && !finalized {
+					_, err := c.SetKind(t.Context(), "cart", lookupclient.KindUpdate{Strategy: strategy})
+					if e, ok := errors.AsType[*lookupclient.Error](err); !ok || e.Reason != apiv1.ReasonUnsupportedVersion {
+						t.Errorf("got %v, want UNSUPPORTED_VERSION", err)
+					}
+					return
+				}
 				w.setCarts(c, lookupclient.KindUpdate{Strategy: strategy})
 				slow := slowKind(time.Second)
 				slow.MaxActivating = 1

@@ -95,7 +95,8 @@ func (c *ownerChooser) assign(k *kindCandidates, command *fsm.Command) {
 
 // unpredictable reports whether the strategy may choose a saturated member against the prediction.
 func (k *kindCandidates) unpredictable() bool {
-	return k.strategy == placement.RandomByIndex{} &&
+	// The prediction lacks the epoch, and the offers that balanced counts.
+	return (k.strategy == placement.RandomByIndex{} || k.strategy == placement.Balanced{}) &&
 		slices.ContainsFunc(k.members, func(m *placement.Member) bool { return k.backlogs[m.Incarnation].Saturation() >= orders.Busy })
 }
 
@@ -160,6 +161,7 @@ func (c *ownerChooser) candidates(p *fsm.Place) *kindCandidates {
 		return nil
 	}
 	k.query.Identity, k.query.Near = p.Identity, p.Near
+	k.query.Displaced = c.Driver.Displaced.Has(p.Identity)
 	k.query.Epoch++ // any epoch will do for a random strategy
 	return k
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/diagnosis"
+	"github.com/berth/berth/raftnode/internal/kindload"
 	"github.com/berth/berth/raftnode/internal/levels"
 	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/peerv1"
@@ -69,6 +70,11 @@ func (s *clusterService) Status(ctx context.Context, _ *apiv1.StatusRequest) (*a
 	resp.Problems = append(resp.Problems, reported...)
 	resp.Generation = new(uint32(v.Cluster.Generation))
 	caller := access.CallerOf(ctx)
+	if x, ok := kindload.FindExcess(v, caller.MayUse); ok {
+		resp.UnevenKind = &apiv1.UnevenKind{
+			Kind: x.Kind, Strategy: v.KindSettings(x.Kind).Strategy, Member: string(x.Member), Owned: x.Owned, Share: x.Share,
+		}
+	}
 	s.Backend.Monitor().Assess(resp, v, reports, caller.MayUse)
 	diagnosis.Network{Timing: t.Group.Timing(), MemberTTL: t.Driver.MemberTTL(), Ping: s.ping}.Assess(ctx, resp)
 	return resp, nil

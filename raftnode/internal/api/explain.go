@@ -42,6 +42,10 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 	if c, ok := v.Crash(id); ok {
 		x.Crashes, x.LastCrash, x.LastCrashMember = c.Count, apimsg.Timestamp(c.Last), string(c.Member)
 	}
+	if d := s.Backend.Driver(); d != nil && owner == nil {
+		x.Displaced = d.Displaced.Has(id)
+		q.Displaced = x.Displaced
+	}
 	var members []*placement.Member
 	for m := range v.Members() {
 		members = append(members, m)

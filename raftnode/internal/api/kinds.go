@@ -135,6 +135,8 @@ func (s *kindService) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*
 // The highest level comes first, so that a rejected request does not raise the cluster to a lower one.
 func requireLevelFor(ctx context.Context, t serving.Leader, s *placement.KindSettings) error {
 	switch {
+	case s.Strategy == placement.Balanced{}.Name():
+		return t.RequireLevel(ctx, fsm.BalanceLevel, fsm.BalancedFeature)
 	case s.RebalanceBy == placement.RebalanceByRequests:
 		return t.RequireLevel(ctx, fsm.BalanceLevel, fsm.RebalanceByRequestsFeature)
 	case s.Rebalance:

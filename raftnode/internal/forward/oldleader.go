@@ -25,6 +25,9 @@ func leaderLevelFor(req any) (level uint32, part string) {
 		if _, isDefault := parse.Enum(r.GetRebalanceBy(), "", string(placement.RebalanceByIdentities)); !isDefault {
 			return fsm.BalanceLevel, "rebalance_by"
 		}
+		if _, balanced := parse.Enum(r.GetStrategy(), placement.Balanced{}.Name()); balanced {
+			return fsm.BalanceLevel, fsm.BalancedFeature
+		}
 		if r.GetRebalance() {
 			return fsm.LifecycleLevel, "rebalance"
 		}

@@ -184,7 +184,7 @@ func TestHTTP_ErrorStatusAndReason(t *testing.T) {
 		{"PATCH", "/v1/kinds/bad%20kind", `{"attempts":1}`, 400, apiv1.ReasonInvalidArgument, "a kind is an ASCII letter"},
 		{"PATCH", "/v1/kinds/file", `{"attempts":17}`, 400, apiv1.ReasonInvalidArgument, "attempts 17"},
 		{"PATCH", "/v1/kinds/file", `{"attempts":300}`, 400, apiv1.ReasonInvalidArgument, "attempts 300"},
-		{"PATCH", "/v1/kinds/file", `{"strategy":"protoactor-go"}`, 400, apiv1.ReasonInvalidArgument, `unknown strategy "protoactor-go": must be supported by all servers and one of least-loaded, `},
+		{"PATCH", "/v1/kinds/file", `{"strategy":"protoactor-go"}`, 400, apiv1.ReasonInvalidArgument, `unknown strategy "protoactor-go": must be supported by all servers and one of balanced, least-loaded, `},
 		{"PATCH", "/v1/kinds/file", `{"strategy":"a b"}`, 400, apiv1.ReasonInvalidArgument, "strategy: it has a space"},
 		{"POST", "/v1/placements/file/x:place?wait=1s", "", 400, apiv1.ReasonInvalidArgument, `unknown parameter "wait"`},
 		{"GET", "/v1/placements?kind=%zz", "", 400, apiv1.ReasonInvalidArgument, ""},

@@ -16,7 +16,8 @@
 // keeper finds the kept identities that have no owner. Package orders holds the members' orders and
 // their deadlines, package starter paces the leader's own placements, package offer orders activations
 // before their commit, package locktimer times locks, package isolation finds faulty identities and
-// members, package alarms delivers alarms, and package rebalance chooses moves.
+// members, package alarms delivers alarms, package displaced remembers the identities of members that
+// have left, and package rebalance chooses moves.
 //
 // # Goroutines
 //
@@ -27,7 +28,7 @@
 //
 // The driver's mutex may be held while acquiring that of a session, of [Watches], of the offers
 // or of the lock timer. None of those is held while acquiring another. The mutex of the alarms is
-// taken without the driver's, and before that of a session.
+// taken without the driver's, and before that of a session. That of package displaced comes last.
 //
 // # Loads that hang
 //

@@ -13,6 +13,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader/alarms"
+	"github.com/berth/berth/raftnode/internal/leader/displaced"
 	"github.com/berth/berth/raftnode/internal/leader/isolation"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
@@ -67,6 +68,8 @@ type Driver struct {
 	Alarms *alarms.Dispatcher
 	// Takeovers ends the incarnations whose processes have exited.
 	Takeovers *Takeovers
+	// Displaced remembers the identities whose owners have left, for the balanced strategy.
+	Displaced displaced.Tracker
 
 	config    Config
 	tenure    *raftgroup.Tenure
@@ -82,6 +85,7 @@ type Driver struct {
 	record        recordUpdater                                                       // lowers the lease durations in the cluster record
 	isolating     serialTask                                                          // proposes what faults has found
 	waking        serialTask                                                          // places the identities whose alarms are due
+	displacing    serialTask                                                          // runs the steps of Displaced
 	outages       outageDetector                                                      // finds kinds whose members were all down at once
 	owned         ownedScanner                                                        // finds placements for which their owner gets no order
 	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]orders.Backlog] // by kind
@@ -120,7 +124,7 @@ func newDriver(t *raftgroup.Tenure, log offer.Tenure, g Group, c Config) *Driver
 	if c.Logger == nil {
 		d.config.Logger = slog.New(slog.DiscardHandler)
 	}
-	d.Offers = offer.NewTracker(log, offerOrders{d}, c.PlacementsMax)
+	d.Offers = offer.NewTracker(log, offerOrders{d}, d.Displaced.Has, c.PlacementsMax)
 	d.Rebalancer = &Rebalancer{config: &d.config, group: g, offers: d.Offers, connected: d.Attached}
 	d.Takeovers = &Takeovers{driver: d, lost: map[placement.Incarnation]*lostStream{}}
 	d.Watches = newWatches(g.View)
@@ -149,6 +153,7 @@ func (d *Driver) Tenure() *raftgroup.Tenure { return d.tenure }
 func (d *Driver) Run(feed *raftgroup.Feed) {
 	ctx := d.tenure.Context()
 	var clock sync.Once
+	var previous *snapshot.View // the state before changes
 	for {
 		d.pushBarrier(ctx)
 		changes, view, gap, err := feed.Next(ctx)
@@ -159,6 +164,10 @@ func (d *Driver) Run(feed *raftgroup.Feed) {
 			d.resync(view)
 			clock.Do(func() { d.tasks.Go(func() { d.runTimers(ctx) }) })
 		}
+		for _, entry := range changes { // first, because callers are already placing these identities again
+			d.Displaced.Observe(previous, entry)
+		}
+		previous = view
 		for _, entry := range changes { // release the lock between entries, because there may be many
 			d.applyChanges(entry)
 			d.Alarms.Observe(entry)

@@ -39,6 +39,9 @@ func (d *Driver) runTimers(ctx context.Context) {
 			d.keeper.task.start(&d.tasks, func() { d.keepStep(ctx) })
 		}
 		d.waking.start(&d.tasks, func() { alarmStep(ctx, d.Alarms, d.Offers) })
+		if d.Displaced.Active() {
+			d.displacing.start(&d.tasks, func() { d.Displaced.Step(ctx, d.group.View, now) })
+		}
 		d.updateRecord(ctx, now)
 		d.isolationStep(ctx, now)
 		if len(expired) > 0 {

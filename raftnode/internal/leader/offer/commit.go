@@ -149,7 +149,9 @@ func (tr *Tracker) propose(ctx context.Context, n int, command func(int) fsm.Com
 	var err error
 	encoded := make([][]byte, n)
 	for i := 0; i < n && err == nil; i++ {
-		encoded[i], err = fsm.Encode(command(i))
+		c := command(i)
+		tr.markDisplaced(&c)
+		encoded[i], err = fsm.Encode(c)
 	}
 	if err == nil {
 		outcomes, err = tr.tenure.ProposeAll(ctx, encoded)

@@ -51,6 +51,7 @@ type Orders interface {
 type Tracker struct {
 	tenure        Tenure
 	orders        Orders
+	displaced     func(placement.Identity) bool
 	placementsMax int
 
 	mu         sync.Mutex
@@ -60,6 +61,7 @@ type Tracker struct {
 	nextEpoch  placement.Epoch // no offer has had this epoch or a higher one
 	view       *snapshot.View  // of offerer
 	offerer    *fsm.Offerer
+	counted    []*offer // the offers that offerer has counted
 }
 
 // offer is a Place whose activation has been ordered. The tracker's mutex guards what changes.
@@ -91,9 +93,10 @@ type unresolvedCommand struct {
 
 // NewTracker returns the tracker of a tenure. placementsMax is the limit that the server checks against its
 // view, or zero. The view lacks offers, so the tracker makes none that could exceed that limit.
-func NewTracker(t Tenure, orders Orders, placementsMax int) *Tracker {
+// displaced returns the [fsm.Command.Displaced] of an identity, and must not call the tracker.
+func NewTracker(t Tenure, orders Orders, displaced func(placement.Identity) bool, placementsMax int) *Tracker {
 	return &Tracker{
-		tenure: t, orders: orders, placementsMax: placementsMax,
+		tenure: t, orders: orders, displaced: displaced, placementsMax: placementsMax,
 		offers: map[placement.Identity]*offer{}, commands: map[placement.Identity]int{},
 	}
 }
@@ -123,7 +126,7 @@ func (tr *Tracker) register(c *call, mayOffer bool) (orders []Order, ready []int
 	v, first, end := tr.tenure.UnusedEpochs()
 	tr.nextEpoch = max(tr.nextEpoch, first) // O2
 	if v != tr.view {
-		tr.view, tr.offerer = v, fsm.NewOfferer(v)
+		tr.view, tr.offerer = v, tr.newOffererLocked(v)
 	}
 	mayOffer = mayOffer && (tr.placementsMax == 0 || v.RecordCount()+offersMax <= tr.placementsMax)
 	var block []offer
@@ -138,7 +141,9 @@ func (tr *Tracker) register(c *call, mayOffer bool) (orders []Order, ready []int
 		var terms fsm.Offer
 		ok := mayOffer && tr.commands[id] == 0 && tr.nextEpoch < end && len(tr.offers) < offersMax // O1, O2
 		if ok {
-			terms, ok = tr.offerer.Offer(&c.commands[i], tr.nextEpoch)
+			command := c.commands[i]
+			tr.markDisplaced(&command)
+			terms, ok = tr.offerer.Offer(&command, tr.nextEpoch)
 		}
 		if !ok {
 			tr.commands[id]++
@@ -151,6 +156,9 @@ func (tr *Tracker) register(c *call, mayOffer bool) (orders []Order, ready []int
 		block = append(block, offer{item: it, id: id, terms: terms})
 		o := &block[len(block)-1]
 		tr.offers[id], orders = o, append(orders, o.order())
+		if tr.offerer.Count(id.Kind, terms.Owner) {
+			tr.counted = append(tr.counted, o)
+		}
 		tr.nextEpoch++
 		it.wait()
 	}

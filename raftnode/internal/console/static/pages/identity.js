@@ -24,6 +24,8 @@ const reasons = new Map([
   ["only-eligible", "It was the only eligible member."],
   ["next-candidate", "It was the next candidate after others failed or were too busy."],
   ["least-loaded", "It had the lowest load for its weight."],
+  ["emptier-of-two", "Of two members drawn for this key, it had no more of the kind for its weight."],
+  ["emptiest", "The previous owner had left, and it had the fewest of the kind for its weight."],
   ["local", "The request came from it or from near it."],
   ["random", "It was chosen at random, by weight."],
   ["protoactor-go", "It had the highest protoactor-go score."],
