@@ -234,7 +234,8 @@ func (x *retrier) awaitRetry(ctx context.Context, e *Error) bool {
 // backOff waits until the next attempt after error e is due. It returns false if ctx is done first.
 func (x *retrier) backOff(ctx context.Context, e *Error) bool {
 	place, isPlace := x.req.(*apiv1.PlaceRequest)
-	needsBudget := e.wasShed() && isPlace && place.LookupFirst
+	wantsQuickError := x.conn.config.Attempts != 0
+	needsBudget := e.wasShed() && isPlace && place.LookupFirst && !wantsQuickError
 	for {
 		select {
 		case <-time.After(x.backoff.next(e)):

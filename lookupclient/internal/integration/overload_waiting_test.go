@@ -154,3 +154,32 @@ func TestOverload_StreakDoesNotDelayFailover(t *testing.T) {
 		}
 	})
 }
+
+func TestOverload_LimitedAttemptsSkipTheBudget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs thousands of waiting requests")
+	}
+	bubbleWith(t, 1, withLongLease, func(t *testing.T, w *world) {
+		w.memberWith("a", slowKind(time.Second))
+		client := w.clientWith("client", func(config *lookupclient.Config) { config.Attempts = 3 })
+		var failed, late atomic.Int64
+		var callers sync.WaitGroup
+		for _, id := range carts(2500) {
+			time.Sleep(2 * time.Millisecond)
+			callers.Go(func() {
+				begin := time.Now()
+				if _, err := client.Resolve(t.Context(), id); err == nil {
+					return
+				}
+				failed.Add(1)
+				if time.Since(begin) > 3*time.Second {
+					late.Add(1)
+				}
+			})
+		}
+		callers.Wait()
+		if failed.Load() == 0 || late.Load() > 0 {
+			t.Errorf("got %d errors, %d of them after 3s; want some, and none so late", failed.Load(), late.Load())
+		}
+	})
+}
