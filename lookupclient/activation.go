@@ -236,8 +236,8 @@ type Deactivation struct {
 	// LeaseHeld, MaySave and Context.
 	Cause error
 	// MaySave reports whether Deactivate may save state: the lease is held, and no handler has
-	// panicked or run past [Kind.HandlerTimeout], which may have left a change half made. If not, it
-	// must only free resources.
+	// panicked or been stuck past [Kind.HandlerTimeout], which may have left a change half made. If
+	// not, it must only free resources.
 	MaySave bool
 	// LeaseHeld reports whether this member still owned the identity when the call began. If so,
 	// [Activation.Check] succeeds until Context is done. If not, another member may own the

@@ -25,6 +25,7 @@ type requestGate struct {
 	unused   bool
 	wakes    uint32        // counts the calls of Activation.WakeBy
 	stopping chan struct{} // nil until Activation.Stopping is called
+	stuck    *stuckQueue   // nil unless requests wait for a handler that has timed out
 }
 
 func (g *requestGate) empty() bool { return g.calls.first == nil && g.subscribers.first == nil }
@@ -62,24 +63,30 @@ func (a *Activation) admit(r *request) error {
 	turn, err := a.enqueue(r)
 	if err != nil {
 		a.warnIfBusy(r, 0, err)
-		return err
+		return a.delayIfStuck(r, err, 0)
 	}
 	if turn == nil {
 		return nil
 	}
 	queuedAt := time.Now()
-	if o, ok := r.Parent.(routing.Observer); ok {
-		o.Queued()
-	}
+	r.notifyQueued()
 	err = a.awaitTurn(r, turn)
 	if cause := a.stopCause(); cause != nil {
 		err = goneError(a.host().name, a.Identity, cause)
 	}
-	if err != nil {
-		a.finish(r)
-		a.warnIfBusy(r, time.Since(queuedAt), err)
+	if err == nil {
+		return nil
 	}
-	return err
+	a.finish(r)
+	waited := time.Since(queuedAt)
+	a.warnIfBusy(r, waited, err)
+	return a.delayIfStuck(r, err, waited)
+}
+
+func (r *request) notifyQueued() {
+	if o, ok := r.Parent.(routing.Observer); ok {
+		o.Queued()
+	}
 }
 
 // awaitTurn waits until turn is closed, or returns ErrBusy.
@@ -182,6 +189,9 @@ func (a *Activation) finish(r *request) {
 		next.wake()
 	}
 	last, abandoned := a.gate.empty() && a.closed.Load() != nil, a.gate.abandoned
+	if last {
+		a.gate.freeStuckQueue()
+	}
 	unused := a.gate.unused && a.gate.empty()
 	a.gate.unused = a.gate.unused && !unused
 	a.mu.Unlock()
@@ -266,6 +276,11 @@ func (a *Activation) abandonRequests() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.gate.abandoned = !a.gate.empty()
+	a.gate.freeStuckQueue()
+	for r := range a.gate.calls.all {
+		// Contexts are read without the mutex, because they may belong to the application.
+		go func() { routing.SlotOf(r.Parent).Release() }()
+	}
 	return a.gate.abandoned
 }
 

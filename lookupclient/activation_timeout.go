@@ -5,32 +5,55 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	routing "github.com/berth/berth/lookupclient/internal/route"
 )
 
 // This file enforces Kind.HandlerTimeout.
 
 // ErrHandlerTimeout indicates that a handler or [Kind.Alarm] ran past [Kind.HandlerTimeout]. It is
-// the cause of that handler's context, and of the activation's stop.
+// the cause of that handler's context, and of the activation's stop, if there is one.
 var ErrHandlerTimeout = errors.New("a handler did not return in time")
+
+// timeoutStage is how far a request is past its timeout. Stuck code crashes its activation immediately.
+// A request that depends on its client first ends alone, with the time that a stop would give it.
+type timeoutStage uint8
+
+const (
+	stageInTime   timeoutStage = iota
+	stageCanceled              // its context is canceled, but its transfer may finish within Kind.StopTimeout
+	stageCut                   // its reads and writes fail; if it outlasts Kind.StopTimeout, it is stuck after all
+)
+
+// returnTimeMin covers a router's own delay in ending a write, if Kind.StopTimeout is shorter.
+const returnTimeMin = time.Second
 
 // handlerTimer stops an activation if a request's code runs for too long. A nil timer does nothing.
 type handlerTimer struct {
-	request *request
-	timer   *time.Timer
+	request  *request
+	transfer routing.Transfer // nil if the code waits for no client
+	timer    *time.Timer
 
 	mu       sync.Mutex
 	deadline time.Time
 	pausedAt time.Time // zero while it counts
 	stopped  bool
+	stage    timeoutStage
+	cutAt    time.Time // when stageCanceled ends at the latest
 }
 
 // startHandlerTimer returns a running timer, or nil if r has no limit. The caller must stop it.
-func startHandlerTimer(r *request) *handlerTimer {
+func startHandlerTimer(r *request) *handlerTimer { return startTransferTimer(r, nil) }
+
+// startTransferTimer is like startHandlerTimer, for code that may wait for a client. transfer may be nil.
+func startTransferTimer(r *request, transfer routing.Transfer) *handlerTimer {
 	limit := r.activation.kind.HandlerTimeout
 	if limit == 0 || r.mode == modeSubscriber {
 		return nil
 	}
-	t := &handlerTimer{request: r, deadline: time.Now().Add(limit)}
+	t := &handlerTimer{request: r, transfer: transfer, deadline: time.Now().Add(limit)}
+	t.mu.Lock() // fire uses the timer
+	defer t.mu.Unlock()
 	t.timer = time.AfterFunc(limit, t.fire)
 	return t
 }
@@ -68,34 +91,53 @@ func (t *handlerTimer) resume(isNewTurn bool) {
 		return
 	}
 	left := t.deadline.Sub(t.pausedAt)
-	if isNewTurn {
+	if isNewTurn && t.stage == stageInTime {
 		left = t.request.activation.kind.HandlerTimeout
 	}
 	t.pausedAt = time.Time{}
-	t.deadline = time.Now().Add(left)
-	t.timer.Reset(left)
+	t.schedule(left)
+}
+
+func (t *handlerTimer) schedule(wait time.Duration) {
+	t.deadline = time.Now().Add(wait)
+	t.timer.Reset(wait)
 }
 
 func (t *handlerTimer) fire() {
-	if err := t.crashIfDue(); err != nil {
-		a := t.request.activation
-		a.host().warnings.callbackFailed("handler timed out", a.Identity, err)
+	a := t.request.activation
+	cause := fmt.Errorf("%w: Kind.HandlerTimeout is %v", ErrHandlerTimeout, a.kind.HandlerTimeout)
+	if warning := t.advance(cause); warning != "" {
+		a.host().warnings.callbackFailed(warning, a.Identity, cause)
 	}
 }
 
-// crashIfDue returns the cause with which it has stopped the activation, or nil. It holds the mutex
+// advance takes the step that is due, and returns what to log, if anything. It holds the mutex
 // throughout, so a handler that is just returning cannot pass on its turn before the gate is closed.
-func (t *handlerTimer) crashIfDue() error {
+func (t *handlerTimer) advance(cause error) (warning string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	isCounting := !t.stopped && t.pausedAt.IsZero()
 	if !isCounting || time.Now().Before(t.deadline) {
-		return nil
+		return ""
 	}
-	t.stopped = true
 	a := t.request.activation
-	cause := fmt.Errorf("%w: Kind.HandlerTimeout is %v", ErrHandlerTimeout, a.kind.HandlerTimeout)
-	a.stopAsCrash(cause)
-	t.request.Cancel(cause)
-	return cause
+	switch {
+	case t.stage == stageInTime && t.transfer != nil && t.transfer.DependsOnClient(a.kind.HandlerTimeout):
+		t.stage, t.cutAt = stageCanceled, time.Now().Add(a.kind.StopTimeout)
+		t.request.Cancel(cause)
+		t.schedule(routing.StreamGrace)
+		return "a stream or a slow client's request timed out"
+	case t.stage == stageCanceled && time.Now().Before(t.cutAt) && t.transfer.MayContinue():
+		t.schedule(routing.StreamGrace)
+	case t.stage == stageCanceled:
+		t.stage = stageCut
+		go t.transfer.Cut()
+		t.schedule(max(a.kind.StopTimeout, returnTimeMin))
+	default:
+		t.stopped = true
+		a.stopAsCrash(cause)
+		t.request.Cancel(cause)
+		return "handler timed out"
+	}
+	return ""
 }

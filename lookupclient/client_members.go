@@ -70,17 +70,25 @@ func (c *Client) Members(ctx context.Context, filter MemberFilter) ([]MemberInfo
 		return nil, err
 	}
 	set := memberSet{}
+	if err := c.visitMembers(ctx, func(m *apiv1.Member) { set.add(m, filter) }); err != nil {
+		return nil, err
+	}
+	return set.alive(), nil
+}
+
+// visitMembers calls visit for each incarnation that the leader lists.
+func (c *Client) visitMembers(ctx context.Context, visit func(*apiv1.Member)) error {
 	for token := ""; ; {
 		resp, err := apiv1.NewMembersClient(c.conn).ListMembers(ctx, &apiv1.ListMembersRequest{PageSize: memberPageSize, PageToken: token})
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, m := range resp.Members {
-			set.add(m, filter)
+			visit(m)
 		}
 		token = resp.NextPageToken
 		if token == "" {
-			return set.alive(), nil
+			return nil
 		}
 	}
 }

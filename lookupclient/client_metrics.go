@@ -63,7 +63,7 @@ type clientMetrics struct {
 	meter              metric.Meter
 	resolves, calls    metric.Float64Histogram
 	cacheHits, retries metric.Int64Counter
-	routerErrors       metric.Int64Counter
+	routerErrors, shed metric.Int64Counter
 	healthChecks       metric.Int64Counter
 	// The outcomes of a successful resolution.
 	cached, found, placed, lastKnown metric.MeasurementOption
@@ -87,6 +87,8 @@ func newClientMetrics(p metric.MeterProvider) (*clientMetrics, error) {
 	}
 	m.routerErrors = b.counter("berth.client.router.errors", "{request}",
 		"Requests that an HTTP router failed because no owner responded. Attributes: status (502 or 503).")
+	m.shed = b.counter("berth.client.router.shed", "{request}",
+		"Requests that a service rejected because of MaxInFlight. Attributes: reason (full, or waiting if it gave way to a new request).")
 	m.healthChecks = b.counter("berth.member.health.checks", "{check}",
 		"Health checks of a service that has a HealthCheck. Attributes: member, outcome (ok or error).")
 	return m, b.err
@@ -147,11 +149,22 @@ func (m *clientMetrics) resolved(ctx context.Context, begin time.Time, p *Placem
 	m.resolves.Record(ctx, time.Since(begin).Seconds(), outcome)
 }
 
-func init() {
-	routing.CountRouterError = func(client any, status int) {
-		if c := client.(*Client); c != nil && c.metrics != nil {
-			c.metrics.routerErrors.Add(context.Background(), 1, withAttributes(attrStatus.Int(status)))
-		}
+// CountRouterError implements [routing.Cluster].
+func (o ownerChecker) CountRouterError(status int) {
+	if m := o.client.metrics; m != nil {
+		m.routerErrors.Add(context.Background(), 1, withAttributes(attrStatus.Int(status)))
+	}
+}
+
+// CountShed implements [routing.Cluster].
+func (o ownerChecker) CountShed(reason routing.ShedReason) {
+	message := "MaxInFlight is reached, so a new request is shed"
+	if reason == routing.ShedWaiting {
+		message = "MaxInFlight is reached, so a waiting request is shed"
+	}
+	o.client.conn.warnings.warn(message, "")
+	if m := o.client.metrics; m != nil {
+		m.shed.Add(context.Background(), 1, withAttributes(attrReason.String(string(reason))))
 	}
 }
 

@@ -9,11 +9,13 @@ import (
 
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
+	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
 
 // ErrBusy indicates that [Member.Do] did not start the handler, because the activation of a
 // [Kind.Serial] kind was busy with other requests, or a stopping one waits for the caller itself.
+// After [Kind.HandlerTimeout], it also limits the requests that wait for a stuck handler of any kind.
 var ErrBusy = errors.New("the activation is busy")
 
 // ErrDeadlock is the [ErrBusy] of a call that would wait for its own caller, because handlers of
@@ -137,7 +139,8 @@ func (a *Activation) serve(ctx context.Context, mode requestMode, handler func(c
 		return err
 	}
 	defer a.finish(r)
-	r.timeout = startHandlerTimer(r)
+	transfer, _ := ctx.(routing.Transfer)
+	r.timeout = startTransferTimer(r, transfer)
 	defer r.timeout.stop()
 	defer func() {
 		x := recover()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/healthcheck"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/reports"
 	"github.com/berth/berth/placement"
 )
@@ -43,6 +44,42 @@ func (t *activationTable) failIfSick(p reports.Key, kind *hostedKind) bool {
 	kind.metrics.failed()
 	t.endEpoch(p, reports.Failed, err.Error())
 	return true
+}
+
+func (c checkedMember) Peers(ctx context.Context) (peers []healthcheck.Peer, _ error) {
+	kinds, err := c.m.client.Kinds(ctx)
+	if err != nil {
+		return nil, err
+	}
+	kinds = slices.DeleteFunc(kinds, func(k KindInfo) bool { return c.m.table.kinds[k.Name] == nil })
+	err = c.m.client.visitMembers(ctx, func(m *apiv1.Member) {
+		peer := healthcheck.Peer{Name: placement.MemberID(m.Name), Address: m.Address, Kinds: eligibleKinds(m, kinds)}
+		if peer.Name != c.Name() && len(peer.Kinds) > 0 {
+			peers = append(peers, peer)
+		}
+	})
+	return peers, err
+}
+
+// eligibleKinds returns those of the kinds whose new identities m may get. A list of members does not
+// show whether m has reached a kind's MemberCapacity.
+func eligibleKinds(m *apiv1.Member, kinds []KindInfo) (names []string) {
+	isFull := m.Capacity > 0 && m.Settled+m.Pending >= m.Capacity
+	if m.State != apiv1.Member_LIVE || m.Cordoned || isFull {
+		return nil
+	}
+	for _, k := range kinds {
+		if (MemberFilter{Kind: k.Name, Labels: k.Require}).matches(m) {
+			names = append(names, k.Name)
+		}
+	}
+	return names
+}
+
+func (c checkedMember) IsConnected(ctx context.Context, p healthcheck.Peer) bool {
+	req := &apiv1.ListMembersRequest{Name: string(p.Name), PageSize: incarnationsPage}
+	resp, err := apiv1.NewMembersClient(c.m.client.conn).ListMembers(ctx, req)
+	return err == nil && slices.Contains(resp.ConnectedAddresses, p.Address)
 }
 
 func (c checkedMember) SharedKinds(ctx context.Context) (shared []healthcheck.Kind, _ error) {

@@ -48,3 +48,13 @@ groups:
         annotations:
           summary: "The health check of {{ $labels.member }} fails."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthhealthcheckfailing
+
+      - alert: BerthRequestsShed
+        expr: |
+          sum by (namespace, job, instance, reason) (rate(berth_client_router_shed_total[2m])) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has reached MaxInFlight, and sheds requests."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthrequestsshed

@@ -91,3 +91,20 @@ tests:
             exp_annotations:
               summary: The health check of w2 fails.
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthhealthcheckfailing
+
+  - name: lasting shedding fires, but one burst does not
+    interval: 1m
+    input_series:
+      - series: 'berth_client_router_shed_total{job="shop", instance="w1", reason="full"}'
+        values: 0+0x4 5000+0x5
+      - series: 'berth_client_router_shed_total{job="shop", instance="w2", reason="full"}'
+        values: 0+30x10
+    alert_rule_test:
+      - {alertname: BerthRequestsShed, eval_time: 3m}
+      - alertname: BerthRequestsShed
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: w2, reason: full}
+            exp_annotations:
+              summary: w2 has reached MaxInFlight, and sheds requests.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthrequestsshed

@@ -21,10 +21,12 @@ const (
 
 // handover decides which identities a sick member releases. It lasts until the member is healthy.
 //
-// The fault may be shared, and then the member's memory has the only state that can still be read.
-// So it releases one identity, the canary, and keeps the rest until another member has started that.
+// It releases only the kinds that the survey allows. But a peer may have no check, or pass it and still
+// be unable to load. So the member releases one identity, the canary, and keeps the rest until another
+// member has started that.
 type handover struct {
 	member        Member
+	survey        *survey
 	awaitFailures func(ctx context.Context, n int64) bool
 	replaced      atomic.Bool // other members are taking more than the canary
 	rejected      sync.Map    // for each kind, the last Placement that was not admitted
@@ -38,13 +40,14 @@ type handover struct {
 // canary is a released identity that shows whether other members can run its kind.
 type canary struct {
 	Placement
-	failed   bool // at least one attempt to start it has failed
-	started  bool // another member has started it
-	verified bool // this member's check has failed after that
+	releasedAt time.Time
+	failed     bool // at least one attempt to start it has failed
+	started    bool // another member has started it
+	verified   bool // the rest of its kind may follow
 }
 
-func newHandover(member Member, awaitFailures func(context.Context, int64) bool) *handover {
-	return &handover{member: member, awaitFailures: awaitFailures, canaries: map[string]*canary{}}
+func newHandover(member Member, survey *survey, awaitFailures func(context.Context, int64) bool) *handover {
+	return &handover{member: member, survey: survey, awaitFailures: awaitFailures, canaries: map[string]*canary{}}
 }
 
 func (h *handover) recordRejected(p Placement) { h.rejected.Store(p.Identity.Kind, p) }
@@ -60,6 +63,11 @@ func (h *handover) resume(ctx context.Context) {
 	ctx, h.cancel = context.WithCancel(ctx)
 	h.running.Go(func() {
 		for ctx.Err() == nil {
+			h.discardOldCanaries()
+			if !h.survey.mayReleaseAny() {
+				ctxtime.Sleep(ctx, roundIntervalMin)
+				continue
+			}
 			h.moveKinds(ctx)
 			ctxtime.Sleep(ctx, retryInterval)
 		}
@@ -82,6 +90,23 @@ func (h *handover) hasSuccessor() bool {
 	return false
 }
 
+// discardOldCanaries starts over with each kind that has been without a healthy peer. Sick members have
+// admitted its identities meanwhile, so its canary shows nothing.
+func (h *handover) discardOldCanaries() {
+	latest := h.survey.latest.Load()
+	for kind, c := range h.canaries {
+		if !latest.hasHealthyPeer(kind) || latest.healthySince[kind].After(c.releasedAt) {
+			delete(h.canaries, kind)
+			h.takeRejected(kind)
+		}
+	}
+	if !h.hasSuccessor() {
+		h.replaced.Store(false)
+	}
+}
+
+func (h *handover) mayRelease(kind Kind) bool { return h.survey.latest.Load().mayRelease(kind.Name) }
+
 // moveKinds makes one pass over the member's kinds.
 func (h *handover) moveKinds(ctx context.Context) {
 	kinds, err := h.member.SharedKinds(ctx)
@@ -95,10 +120,11 @@ func (h *handover) moveKinds(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 			return
+		case !h.mayRelease(kind):
 		case kind.Confirms && (isFirst || hasBegun || h.replaced.Load()):
 			h.moveKind(ctx, kind)
 		case h.replaced.Load():
-			releaseInWaves(ctx, h.member, kind)
+			h.releaseInWaves(ctx, kind)
 		}
 	}
 }
@@ -126,8 +152,9 @@ func (h *handover) moveKind(ctx context.Context, kind Kind) {
 	if !h.replaced.Swap(true) {
 		h.member.Logger().Warn("another process has taken an identity, so this one releases the rest", "member", h.member.Name())
 	}
-	if stranded := releaseInWaves(ctx, h.member, kind); stranded != nil {
-		h.canaries[kind.Name] = &canary{Placement: *stranded}
+	began := time.Now()
+	if stranded := h.releaseInWaves(ctx, kind); stranded != nil {
+		h.canaries[kind.Name] = &canary{Placement: *stranded, releasedAt: began}
 		h.takeRejected(kind.Name) // it may have started before the others failed
 		h.replaced.Store(h.hasSuccessor())
 	}
@@ -144,13 +171,13 @@ func (h *handover) releaseCanary(kind *Kind) bool {
 		p, found = a.Placement(), true
 	}
 	if found {
-		h.canaries[kind.Name] = &canary{Placement: p}
+		h.canaries[kind.Name] = &canary{Placement: p, releasedAt: time.Now()}
 	}
 	return found
 }
 
-// verify reports whether another member has started the canary, and this one was still sick afterwards.
-// The second condition matters at the end of a shared fault, which some member is the first to notice.
+// verify reports whether another member has started the canary. If that has failed before, a shared fault
+// may be ending, which some member is the first to notice. This one must then stay sick for a while.
 func (h *handover) verify(ctx context.Context, c *canary) bool {
 	if c.verified {
 		return true
@@ -164,14 +191,7 @@ func (h *handover) verify(ctx context.Context, c *canary) bool {
 		h.onCanaryFailed(ctx, c, err)
 		return false
 	}
-	switch {
-	case c.failed:
-		c.verified = h.awaitFailures(ctx, lagChecks)
-	case h.replaced.Load(): // the canary of another kind has waited
-		c.verified = true
-	default:
-		c.verified = h.awaitFailures(ctx, 1)
-	}
+	c.verified = !c.failed || h.awaitFailures(ctx, lagChecks)
 	return c.verified
 }
 

@@ -18,6 +18,10 @@ type Member interface {
 	// SetAdmission makes the member call admit before each new activation, which fails if admit
 	// returns an error. admit must not block.
 	SetAdmission(admit func(Placement) error)
+	// Peers returns the other members that may get identities of this member's kinds.
+	Peers(ctx context.Context) ([]Peer, error)
+	// IsConnected reports whether a peer is known to have a stream to the leader.
+	IsConnected(ctx context.Context, p Peer) bool
 	// SharedKinds returns those of the member's kinds that another member hosts too.
 	SharedKinds(ctx context.Context) ([]Kind, error)
 	// AwaitSuccessor waits until p has ended, and then places its identity. It returns nil once
@@ -27,6 +31,14 @@ type Member interface {
 
 // MemberOf returns the Member of a *lookupclient.Member. That package sets it.
 var MemberOf func(member any) Member
+
+// Peer is another member.
+type Peer struct {
+	Name    placement.MemberID
+	Address string
+	// Kinds are those of this member for which the peer is eligible.
+	Kinds []string
+}
 
 // Placement is a placement on this member.
 type Placement struct {

@@ -2,8 +2,12 @@
 // if it keeps its lease, but fails the application's check.
 //
 //	event                                           effect
-//	three checks fail in a row                      the member is sick: new activations fail, and one identity is released
-//	another member starts it, and the check fails   the rest are released, and the member is not ready
+//	three checks fail in a row                      the member is sick, and probes its peers
+//	a kind has no healthy peer                      the member keeps and admits its identities, as if it had no check
+//	a kind has a healthy peer                       its new activations fail
+//	that has lasted for six seconds                 one identity is released
+//	another member starts it                        the rest are released, and the member is not ready
+//	no kind has a healthy peer any longer           the handover starts over, and the member is ready
 //	the others fail to start those                  the handover waits, and the member is ready
 //	a check passes                                  the handover pauses until three more have failed in a row
 //	a check passes, and no other member took over   the member is healthy
@@ -11,16 +15,18 @@
 //
 // The servers know nothing of the check. They see failed activations, for which they try the next
 // candidate, and mark the member as unhealthy. A refusal would do less: it is no evidence against the
-// member, and callers would keep retrying if all members were sick.
+// member.
 package healthcheck
 
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/throttle"
 )
 
 const (
@@ -36,32 +42,41 @@ const (
 
 // Monitor runs a member's check, and acts on the results.
 type Monitor struct {
-	member   Member
-	checker  checker
-	failures atomic.Int64             // in a row
-	sickness atomic.Pointer[sickness] // nil while the member is healthy
+	member    Member
+	checker   checker
+	probe     Probe
+	warnings  *throttle.Limiter[struct{}]
+	isHealthy atomic.Bool
+	failures  atomic.Int64             // in a row
+	sickness  atomic.Pointer[sickness] // nil while the member is healthy
 
 	// Owned by Run.
-	passes   int // in a row
-	loggedAt time.Time
+	passes       int // in a row
+	failingSince time.Time
+	stopSurvey   func() // of the sickness
 }
 
 // sickness is the state of a sick member.
 type sickness struct {
 	cause    error // of the last failed check
+	survey   *survey
 	handover *handover
 }
 
-// NewMonitor returns the monitor of a member, which starts as healthy.
-func NewMonitor(member Member, check func(context.Context) error) *Monitor {
-	m := &Monitor{member: member, checker: checker{check: check}}
+// NewMonitor returns the monitor of a member. The member admits activations from the start.
+func NewMonitor(member Member, check func(context.Context) error, probe Probe) *Monitor {
+	m := &Monitor{member: member, checker: checker{check: check}, probe: probe, warnings: throttle.New[struct{}](logInterval)}
 	member.SetAdmission(m.admit)
 	return m
 }
 
+// IsHealthy reports whether a sick peer can rely on this member: its latest check has passed, and it
+// admits all activations.
+func (m *Monitor) IsHealthy() bool { return m.isHealthy.Load() }
+
 // Ready returns an error if the member is sick, and other members are taking its identities.
 func (m *Monitor) Ready() error {
-	if s := m.sickness.Load(); s != nil && s.handover.replaced.Load() {
+	if s := m.sickness.Load(); s != nil && s.handover.replaced.Load() && s.survey.hasAnyHealthyPeer() {
 		return s.cause
 	}
 	return nil
@@ -69,9 +84,10 @@ func (m *Monitor) Ready() error {
 
 func (m *Monitor) admit(p Placement) error {
 	s := m.sickness.Load()
-	if s == nil {
+	if s == nil || !s.survey.latest.Load().hasHealthyPeer(p.Identity.Kind) {
 		return nil
 	}
+	s.survey.hurry()
 	s.handover.recordRejected(p)
 	return s.cause
 }
@@ -90,20 +106,25 @@ func (m *Monitor) Run(ctx context.Context) {
 		} else {
 			m.onPass()
 		}
+		m.isHealthy.Store(err == nil && m.sickness.Load() == nil)
 		if !ctxtime.Wait(ctx, checkInterval-time.Since(began)) {
 			break
 		}
 	}
+	m.isHealthy.Store(false)
 	if s := m.sickness.Load(); s != nil {
 		s.handover.pause()
+		m.stopSurvey()
 	}
 }
 
 func (m *Monitor) onFailure(ctx context.Context, err error) {
 	m.passes = 0
 	failures := m.failures.Add(1)
-	if time.Since(m.loggedAt) >= logInterval {
-		m.loggedAt = time.Now()
+	if failures == 1 {
+		m.failingSince = time.Now()
+	}
+	if m.warnings.Allow(struct{}{}) {
 		m.member.Logger().Warn("health check failed", "member", m.member.Name(), "in_a_row", failures, "error", err)
 	}
 	if failures < sickAfter {
@@ -111,15 +132,28 @@ func (m *Monitor) onFailure(ctx context.Context, err error) {
 	}
 	next := &sickness{cause: fmt.Errorf("health check failed: %v", err)} // not %w: it must match no routing error
 	if s := m.sickness.Load(); s != nil {
-		next.handover = s.handover
+		next.survey, next.handover = s.survey, s.handover
 	} else {
-		next.handover = newHandover(m.member, m.awaitFailures)
-		m.member.Logger().Error("the process is sick, and rejects new activations", "member", m.member.Name(), "error", err)
+		next.survey = m.startSurvey(ctx)
+		next.handover = newHandover(m.member, next.survey, m.awaitFailures)
+		m.member.Logger().Error("the process is sick, and rejects new activations if a healthy one can take them", "member", m.member.Name(), "error", err)
 	}
 	m.sickness.Store(next)
 	if failures == sickAfter {
 		next.handover.resume(ctx)
 	}
+}
+
+func (m *Monitor) startSurvey(ctx context.Context) *survey {
+	s := newSurvey(m.member, m.probe, m.failingSince)
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { s.run(ctx) })
+	m.stopSurvey = func() {
+		cancel()
+		running.Wait()
+	}
+	return s
 }
 
 func (m *Monitor) onPass() {
@@ -130,10 +164,12 @@ func (m *Monitor) onPass() {
 		return
 	}
 	s.handover.pause()
-	if s.handover.hasSuccessor() && m.passes < stableAfter {
+	othersDoTheWork := s.handover.hasSuccessor() && s.survey.hasAnyHealthyPeer()
+	if othersDoTheWork && m.passes < stableAfter {
 		return
 	}
 	m.sickness.Store(nil)
+	m.stopSurvey()
 	m.member.Logger().Info("the process is healthy again", "member", m.member.Name())
 }
 

@@ -31,6 +31,7 @@ type process struct {
 	*healthcheck.Monitor
 	down    atomic.Bool // its loads and its default check fail
 	check   atomic.Pointer[func(context.Context) error]
+	cutOff  atomic.Bool  // it reaches no peer
 	stopped atomic.Int64 // carts
 }
 
@@ -53,6 +54,8 @@ type world struct {
 	loadTime  atomic.Int64
 	corrupt   sync.Map // of the identities that load nowhere
 	keys      int
+	monitors  sync.Map // by name
+	capacity  uint32
 }
 
 func run(t *testing.T, test func(w *world)) {
@@ -80,8 +83,20 @@ func (w *world) start(name placement.MemberID) *process {
 		},
 	}
 	kinds := map[string]lookupclient.Kind{"cart": cart, "room": {}, "only-" + string(name): {}}
-	p.Member = w.cluster.Join(lookupclient.MemberConfig{Name: name, Address: string(name) + ":80", Kinds: kinds, LeaveRate: w.leaveRate})
-	p.Monitor = healthcheck.NewMonitor(healthcheck.MemberOf(p.Member), func(ctx context.Context) error { return (*p.check.Load())(ctx) })
+	p.Member = w.cluster.Join(lookupclient.MemberConfig{
+		Name: name, Address: string(name) + ":80", Kinds: kinds,
+		LeaveRate: w.leaveRate, Capacity: w.capacity,
+	})
+	check := func(ctx context.Context) error { return (*p.check.Load())(ctx) }
+	probe := func(_ context.Context, peer healthcheck.Peer) (bool, error) {
+		monitor, ok := w.monitors.Load(peer.Name)
+		if !ok || p.cutOff.Load() {
+			return false, errors.New("no response")
+		}
+		return monitor.(*healthcheck.Monitor).IsHealthy(), nil
+	}
+	p.Monitor = healthcheck.NewMonitor(healthcheck.MemberOf(p.Member), check, probe)
+	w.monitors.Store(name, p.Monitor)
 	var running sync.WaitGroup
 	running.Go(func() { p.Run(w.Context()) })
 	w.Cleanup(running.Wait)
@@ -137,10 +152,11 @@ func TestSickMemberHandsOverAndReturns(t *testing.T) {
 		b := w.start("b")
 		a.down.Store(true)
 		time.Sleep(3200 * time.Millisecond)
-		w.want(a, 112, ready)
-		time.Sleep(7 * time.Second)
 		w.place("room", 20)
-		w.want(a, 3, notReady)
+		w.want(a, 113, ready)
+		time.Sleep(7 * time.Second)
+		w.place("only-a", 1)
+		w.want(a, 4, notReady)
 		w.want(b, 130, ready)
 		if got := a.stopped.Load(); got != 100 {
 			w.Errorf("got %d graceful stops, want 100", got)
@@ -148,14 +164,14 @@ func TestSickMemberHandsOverAndReturns(t *testing.T) {
 
 		a.down.Store(false)
 		time.Sleep(15 * time.Second)
-		w.want(a, 3, ready)
-		if w.place("cart", 30); a.held() == 3 {
+		w.want(a, 4, ready)
+		if w.place("cart", 30); a.held() == 4 {
 			w.Error("the member got no identity after its recovery")
 		}
 	})
 }
 
-func TestSharedOutageCostsOneIdentityEach(t *testing.T) {
+func TestSharedOutageMovesNothing(t *testing.T) {
 	run(t, func(w *world) {
 		all := []*process{w.start("a"), w.start("b"), w.start("c")}
 		ids := append(w.place("cart", 30), w.place("room", 90)...)
@@ -166,7 +182,7 @@ func TestSharedOutageCostsOneIdentityEach(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute)
 		for _, p := range all {
-			w.want(p, held[p]-1, ready)
+			w.want(p, held[p], ready)
 		}
 
 		for _, p := range all { // the last recovers 5 s after the first
@@ -176,45 +192,90 @@ func TestSharedOutageCostsOneIdentityEach(t *testing.T) {
 		w.wantPlaced(ids)
 		time.Sleep(15 * time.Second)
 		for _, p := range all {
-			if got := p.stopped.Load(); got != 1 || p.Ready() != nil {
-				w.Errorf("%s: got %d stops and Ready() = %v, want 1 and nil", p.Address(), got, p.Ready())
+			if got := p.stopped.Load(); got != 0 || p.Ready() != nil {
+				w.Errorf("%s: got %d stops and Ready() = %v, want 0 and nil", p.Address(), got, p.Ready())
 			}
 		}
 	})
 }
 
-func TestHandoverFollowsTheOthersHealth(t *testing.T) {
+func passing(context.Context) error { return nil }
+func failing(context.Context) error { return errDatabase }
+
+// A peer's check may pass although it cannot load.
+func TestHandoverFollowsTheOthersLoads(t *testing.T) {
 	run(t, func(w *world) {
 		a, b := w.pair(50)
+		w.loadTime.Store(int64(time.Second))
+		b.setCheck(passing)
 		a.down.Store(true)
-		time.Sleep(3200 * time.Millisecond)
+		time.Sleep(8 * time.Second)
 		w.want(b, 1, ready)
 		b.down.Store(true)
 		time.Sleep(time.Minute)
 		w.want(a, 47, ready) // the canary and the first wave
 		b.down.Store(false)
-		time.Sleep(25 * time.Second)
+		time.Sleep(35 * time.Second)
 		w.want(a, 0, notReady)
 	})
 }
 
-func TestOnlyMemberKeepsEverything(t *testing.T) {
+func TestSickMemberWorksIfNoHealthyOneCan(t *testing.T) {
+	for name, addPeer := range map[string]func(*world){
+		"no peer":   func(*world) {},
+		"sick peer": func(w *world) { w.start("b").setCheck(failing) },
+		"full peer": func(w *world) {
+			w.capacity = 1
+			w.start("b")
+			w.place("only-b", 1)
+		},
+		"dead peer": func(w *world) {
+			w.start("b").Close()
+			w.monitors.Delete(placement.MemberID("b"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(w *world) {
+				a := w.start("a")
+				w.place("cart", 10)
+				addPeer(w)
+				a.setCheck(failing)
+				time.Sleep(20 * time.Second)
+				w.want(a, 10, ready)
+				w.place("cart", 10)
+			})
+		})
+	}
+}
+
+func TestIdentitiesDoNotCirculate(t *testing.T) {
 	run(t, func(w *world) {
-		a := w.start("a")
-		w.place("cart", 10)
-		a.down.Store(true)
-		time.Sleep(5 * time.Second)
-		room := placement.Identity{Kind: "room", Key: "new"}
-		for range 60 {
-			if _, _, err := w.cluster.Client().Place(w.Context(), room); !strings.Contains(fmt.Sprint(err), "health check failed") {
-				w.Fatalf("Place: got %v, want the failed check", err)
-			}
-			time.Sleep(time.Second)
-		}
-		w.want(a, 10, ready)
-		a.down.Store(false)
+		a, b := w.pair(20)
+		a.setCheck(failing)
 		time.Sleep(10 * time.Second)
-		w.wantPlaced([]placement.Identity{room})
+		w.want(a, 0, notReady)
+		b.setCheck(failing)
+		time.Sleep(30 * time.Second)
+		w.want(a, 0, ready)
+		w.want(b, 20, ready)
+		w.place("cart", 20)
+
+		c := w.start("c")
+		time.Sleep(15 * time.Second)
+		w.want(c, 40, ready)
+		if got := a.stopped.Load() + b.stopped.Load(); got != 60 {
+			w.Errorf("got %d moves, want 20 to b and 40 to c", got)
+		}
+	})
+}
+
+func TestMemberThatReachesNoPeerHandsOver(t *testing.T) {
+	run(t, func(w *world) {
+		a, _ := w.pair(5)
+		a.cutOff.Store(true)
+		a.down.Store(true)
+		time.Sleep(10 * time.Second)
+		w.want(a, 0, notReady)
 	})
 }
 
@@ -231,7 +292,7 @@ func TestEmptyMemberIsNotReadyOnceOthersDoItsWork(t *testing.T) {
 }
 
 func TestFlappingCheck(t *testing.T) {
-	for pattern, wantMoved := range map[string]int64{"xx.": 0, "xxx.": 1, "xxxx.....": 1, "xxxxxxxx........": 20} {
+	for pattern, wantMoved := range map[string]int64{"xx.": 0, "xxx.": 0, "xxxx.....": 0, "xxxxxxxx........": 20} {
 		t.Run(pattern, func(t *testing.T) {
 			run(t, func(w *world) {
 				a, _ := w.pair(20)
@@ -315,7 +376,7 @@ func TestLeaveRateLimitsThePace(t *testing.T) {
 		w.leaveRate = 5
 		a, b := w.pair(100)
 		a.down.Store(true)
-		time.Sleep(15 * time.Second)
+		time.Sleep(17 * time.Second)
 		if got := b.held(); got < 45 || got > 60 {
 			w.Errorf("got %d moves in about 10 s, want about 50", got)
 		}
@@ -344,18 +405,15 @@ func TestKindThatSettlesOnPlacementIsNoCanary(t *testing.T) {
 	run(t, func(w *world) {
 		a := w.start("a")
 		w.place("cart", 20)
-		w.place("room", 2)
 		if _, err := w.cluster.Client().SetKind(w.Context(), "cart", lookupclient.KindUpdate{Settle: placement.SettleOnPlace}); err != nil {
 			w.Fatal(err)
 		}
-		b := w.start("b")
-		b.down.Store(true)
-		time.Sleep(3 * time.Second)
+		w.start("b")
 		a.down.Store(true)
 		time.Sleep(20 * time.Second)
-		w.want(a, 21, ready)
-		b.down.Store(false)
-		time.Sleep(25 * time.Second)
+		w.want(a, 20, ready)
+		w.place("room", 20) // one that a rejects becomes the canary
+		time.Sleep(10 * time.Second)
 		w.want(a, 0, notReady)
 	})
 }

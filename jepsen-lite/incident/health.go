@@ -27,7 +27,11 @@ func StartHealthCheck(ctx context.Context, m *lookupclient.Member, db Database) 
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	go healthcheck.NewMonitor(member, check).Run(ctx)
+	// These members have no HTTP port, so the database reports what a peer's check would find.
+	probe := func(ctx context.Context, p healthcheck.Peer) (bool, error) {
+		return checked.check(ctx, string(p.Name)) == nil, nil
+	}
+	go healthcheck.NewMonitor(member, check, probe).Run(ctx)
 	go func() {
 		<-m.Done()
 		cancel()

@@ -55,7 +55,7 @@ func UnaryInterceptor(m *lookupclient.Member) grpc.UnaryServerInterceptor {
 		if !isRouted(ctx) {
 			return handler(ctx, req)
 		}
-		err = serve(ctx, m, false, func(ctx context.Context, a *lookupclient.Activation, mark bool) (err error) {
+		err = serve(ctx, m, nil, func(ctx context.Context, a *lookupclient.Activation, mark bool) (err error) {
 			if mark {
 				_ = grpc.SetTrailer(ctx, metadata.Pairs(keyAccepted, "1")) // fails only if the call has ended
 			}
@@ -76,7 +76,8 @@ func UnaryInterceptor(m *lookupclient.Member) grpc.UnaryServerInterceptor {
 // A stream is one request for as long as it lasts, and holds the turn of a serial kind. It ends
 // with code Unavailable half a second after its activation begins to stop, or as soon as the lease
 // is lost. Its context is then canceled, and RecvMsg and SendMsg fail. A client stream, and a
-// server stream in its first ten seconds, may finish while messages keep flowing.
+// server stream in its first ten seconds, may finish while messages keep flowing. At the kind's
+// HandlerTimeout, a stream ends in the same way, but the activation continues.
 func StreamInterceptor(m *lookupclient.Member) grpc.StreamServerInterceptor {
 	return SubscriberInterceptor(m)
 }
@@ -101,8 +102,8 @@ func isRouted(ctx context.Context) bool {
 }
 
 // serve runs the handler of a routed call inside the activation. mark indicates that the sender
-// wants the response marked as the owner's.
-func serve(ctx context.Context, m *lookupclient.Member, subscriber bool, handler func(ctx context.Context, a *lookupclient.Activation, mark bool) error) error {
+// wants the response marked as the owner's. stream is nil for a unary call.
+func serve(ctx context.Context, m *lookupclient.Member, stream *serverStream, handler func(ctx context.Context, a *lookupclient.Activation, mark bool) error) error {
 	md, _ := metadata.FromIncomingContext(ctx) // a copy
 	to, err := route.Parse(md[keyRoute])
 	if err != nil {
@@ -121,10 +122,13 @@ func serve(ctx context.Context, m *lookupclient.Member, subscriber bool, handler
 		return nil
 	}
 	scope := to.Enter(metadata.NewIncomingContext(ctx, md))
-	if subscriber {
-		err = m.Subscribe(&scope, to.Identity, to.Epoch, run)
-	} else {
+	switch {
+	case stream == nil:
 		err = m.Do(&scope, to.Identity, to.Epoch, run)
+	case stream.subscriber:
+		err = m.Subscribe(&scope, to.Identity, to.Epoch, run)
+	default:
+		err = m.Do(&streamScope{scope, stream}, to.Identity, to.Epoch, run)
 	}
 	switch {
 	case !started:

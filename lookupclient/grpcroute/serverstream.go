@@ -28,9 +28,10 @@ type serverStream struct {
 	begin      time.Time
 
 	// Set before the handler starts.
-	ctx        context.Context
-	canceler   route.Canceler
-	activation *lookupclient.Activation
+	ctx         context.Context
+	stopWaiting context.CancelFunc // makes serve return
+	canceler    route.Canceler
+	activation  *lookupclient.Activation
 
 	moved     atomic.Bool // a message was sent or received since the last call of mayContinue
 	receiving atomic.Bool
@@ -44,9 +45,12 @@ type serverStream struct {
 func (s *serverStream) serve(m *lookupclient.Member, handler func(grpc.ServerStream) error) error {
 	started, done := make(chan struct{}), make(chan struct{})
 	result := status.Error(codes.Internal, "the handler exited its goroutine")
+	waiting, stopWaiting := context.WithCancel(context.Background())
+	s.stopWaiting = stopWaiting
 	go func() {
+		defer stopWaiting()
 		defer close(done)
-		result = serve(s.ServerStream.Context(), m, s.subscriber, func(ctx context.Context, a *lookupclient.Activation, _ bool) error {
+		result = serve(s.ServerStream.Context(), m, s, func(ctx context.Context, a *lookupclient.Activation, _ bool) error {
 			if err := s.SendHeader(metadata.Pairs(keyAccepted, "1")); err != nil {
 				return err
 			}
@@ -65,7 +69,7 @@ func (s *serverStream) serve(m *lookupclient.Member, handler func(grpc.ServerStr
 		return result
 	case <-started:
 	}
-	if !route.AwaitStreamEnd(s.activation, done, s.mayContinue) {
+	if !route.AwaitStreamEnd(s.activation, waiting.Done(), s.mayContinue) && !s.ended.Load() {
 		return result
 	}
 	s.ended.Store(true)
@@ -89,6 +93,20 @@ func (s *serverStream) mayContinue() bool {
 		return moved || !s.receiving.Load()
 	}
 	return moved && time.Since(s.begin) < shortStream
+}
+
+// streamScope is the context that the member gets for a stream. It implements [route.Transfer].
+type streamScope struct {
+	route.Scope
+	stream *serverStream
+}
+
+func (c *streamScope) DependsOnClient(time.Duration) bool { return true }
+func (c *streamScope) MayContinue() bool                  { return c.stream.mayContinue() }
+
+func (c *streamScope) Cut() {
+	c.stream.ended.Store(true)
+	c.stream.stopWaiting()
 }
 
 // hasEnded reads the clock, so that a process that resumes after a pause serves no message.

@@ -30,9 +30,13 @@ type room struct {
 
 // inRoom runs f. If options is nil, the server has the interceptors and the service loops.
 func inRoom(t *testing.T, options []grpc.ServerOption, f func(t *testing.T, r *room)) {
+	inRoomOf(t, lookupclient.Kind{Serial: true}, options, f)
+}
+
+func inRoomOf(t *testing.T, kind lookupclient.Kind, options []grpc.ServerOption, f func(t *testing.T, r *room)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &room{cluster: lookuptest.Start(t, lookuptest.Config{Servers: 1})}
-		r.member = r.cluster.Join(lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {Serial: true}}})
+		r.member = r.cluster.Join(lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": kind}})
 		var server *grpc.Server
 		if options != nil {
 			server = grpc.NewServer(options...)
@@ -240,6 +244,42 @@ func TestUnmarkedResponse(t *testing.T) {
 			if dead != errors.Is(err, grpcroute.ErrOutcomeUnknown) || dead == (status.Code(err) == codes.Unimplemented) {
 				t.Errorf("member dead %t: got %v; want ErrOutcomeUnknown if it is dead, otherwise Unimplemented", dead, err)
 			}
+		})
+	}
+}
+
+func TestStream_EndsAloneAtHandlerTimeout(t *testing.T) {
+	for name, tt := range map[string]struct {
+		isUpload bool
+		wantEnd  time.Duration
+	}{
+		"quiet":         {false, 1500 * time.Millisecond},
+		"steady upload": {true, 4 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			kind := lookupclient.Kind{Serial: true, HandlerTimeout: time.Second, StopTimeout: 3 * time.Second}
+			inRoomOf(t, kind, nil, func(t *testing.T, r *room) {
+				before := must(r.cluster.Client().Resolve(t.Context(), cart("1")))
+				begin := time.Now()
+				var s grpc.ClientStream
+				if tt.isUpload {
+					s = must(r.stub.StreamingInputCall(t.Context()))
+					for s.SendMsg(&pb.StreamingInputCallRequest{}) == nil {
+						time.Sleep(70 * time.Millisecond)
+					}
+				} else {
+					s = must(r.stub.FullDuplexCall(t.Context()))
+				}
+				err := s.RecvMsg(&pb.Empty{})
+				if took := time.Since(begin).Round(time.Second / 2); status.Code(err) != codes.Unavailable || took != tt.wantEnd {
+					t.Errorf("got %v after %v, want Unavailable after %v", err, took, tt.wantEnd)
+				}
+				time.Sleep(5 * time.Second)
+				must(r.stub.EmptyCall(t.Context(), &pb.Empty{}))
+				if after := must(r.cluster.Client().Resolve(t.Context(), cart("1"))); after.Epoch != before.Epoch {
+					t.Errorf("got epoch %d, want the same activation, %d", after.Epoch, before.Epoch)
+				}
+			})
 		})
 	}
 }

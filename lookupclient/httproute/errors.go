@@ -35,10 +35,16 @@ func reject(w http.ResponseWriter, req *http.Request, attempt string, err error)
 
 // fail responds to a request that got no response from an owner.
 func (r *Router) fail(w http.ResponseWriter, req *http.Request, err error) {
+	isShed := errors.Is(err, ErrNotHandled) && route.SlotOf(req.Context()).IsShed()
+	if isShed { // err only describes the canceled wait
+		err = route.NotHandled(route.ErrShed)
+		w.Header().Set("Retry-After", "1")
+	}
 	status := Status(err)
 	// A request whose client has given up counts too: most clients do so before the router does.
-	if status == http.StatusBadGateway || status == http.StatusServiceUnavailable {
-		route.CountRouterError(r.Client, status)
+	foundNoOwner := status == http.StatusBadGateway || status == http.StatusServiceUnavailable
+	if foundNoOwner && r.Client != nil {
+		route.OwnersOf(r.Client).Cluster.CountRouterError(status)
 	}
 	if r.ErrorHandler != nil {
 		r.ErrorHandler(w, req, err)
@@ -51,7 +57,7 @@ func (r *Router) fail(w http.ResponseWriter, req *http.Request, err error) {
 }
 
 func publicText(err error) string {
-	return route.PublicText(err, lookupclient.ErrNoSuchIdentity, lookupclient.ErrBusy, ErrBodyNotReplayable)
+	return route.PublicText(err, lookupclient.ErrNoSuchIdentity, lookupclient.ErrBusy, ErrBodyNotReplayable, route.ErrShed)
 }
 
 var loggedErrors = throttle.New[*log.Logger](time.Second)

@@ -43,12 +43,21 @@ type exchange struct {
 	interruption     error         // why reads fail, or nil
 	readAborted      bool
 	detached         bool // the handler has returned, or has taken over the connection
+
+	// For Kind.HandlerTimeout.
+	clientTime    time.Duration // in reads and writes that have returned
+	writeBegan    time.Time
+	upgraded      *upgradedConn // or nil
+	hasWritten    bool
+	rejectsWrites bool
+	isTruncated   atomic.Bool // a write was rejected, so the response must not end as if it were whole
 }
 
 // Queued implements [route.Observer]. Over HTTP/2, an unread body uses up the flow-control window
 // of the whole connection, and would block the request that this one waits for.
 func (x *exchange) Queued() {
-	if x.in.ProtoMajor != 2 || x.in.ContentLength == 0 {
+	route.SlotOf(x.in.Context()).BeginWait()
+	if x.queued != nil || x.in.ProtoMajor != 2 || x.in.ContentLength == 0 {
 		return
 	}
 	if body, ok := x.in.Body.(*prefetchedBody); ok && body.err != nil {
@@ -100,7 +109,7 @@ func (x *exchange) beginStream() {
 	if x.streamDone != nil || x.detached {
 		return
 	}
-	route.ReleaseAdmission(x.in.Context())
+	route.SlotOf(x.in.Context()).Release()
 	x.streamDone = make(chan struct{})
 	go func(done <-chan struct{}) {
 		if route.AwaitStreamEnd(x.activation, done, nil) {
@@ -161,7 +170,12 @@ func (x *exchange) beginWrite() error {
 	if x.streamEnded() {
 		return route.ErrStreamEnded
 	}
+	if x.rejectsWrites {
+		x.isTruncated.Store(true)
+		return lookupclient.ErrHandlerTimeout
+	}
 	x.writing++
+	x.hasWritten, x.writeBegan = true, time.Now()
 	if x.status == 0 {
 		x.status = http.StatusOK
 	}
@@ -175,6 +189,7 @@ func (x *exchange) endWrite() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.writing--
+	x.clientTime += time.Since(x.writeBegan)
 }
 
 // finish cleans up after the handler.
@@ -209,9 +224,11 @@ func (b *requestBody) Read(p []byte) (n int, err error) {
 	if x.interruption == nil {
 		x.reading++
 		x.mu.Unlock()
+		began := time.Now()
 		n, err = b.ReadCloser.Read(p)
 		x.mu.Lock()
 		x.reading--
+		x.clientTime += time.Since(began)
 		x.response.pace.record(n)
 	}
 	if x.interruption != nil && err != io.EOF {

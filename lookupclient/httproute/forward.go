@@ -100,6 +100,7 @@ func (f *forwarding) RoundTrip(out *http.Request) (*http.Response, error) {
 		copied.Transport = unencryptedHTTP2
 		router = &copied
 	}
+	route.SlotOf(f.in.Context()).BeginWait()
 	return router.do(f.id, out, &body, f.client)
 }
 
@@ -128,7 +129,7 @@ func (f *forwarding) inspect(resp *http.Response) error {
 // beginStream makes the request end with the router, and not with the server's ReadTimeout.
 func (f *forwarding) beginStream() {
 	f.isStream = true
-	route.ReleaseAdmission(f.in.Context())
+	route.SlotOf(f.in.Context()).Release()
 	f.streams.add(f)
 	if f.ofServer != nil {
 		f.ofServer.add(f)

@@ -60,6 +60,9 @@ type HandlerFunc func(w http.ResponseWriter, r *http.Request, a *lookupclient.Ac
 // are streams. Half a second after the activation begins to stop, or as soon as it loses its lease,
 // their reads and writes fail and the request's context is canceled. Other requests may finish.
 //
+// If a stream, or a request with a slow client, runs past the kind's HandlerTimeout, it ends as it would
+// in a stop, but the activation continues.
+//
 // Handler panics if the router has no Client or no Member.
 func (r *Router) Handler(identify IdentityFunc, serve HandlerFunc) http.Handler {
 	return r.newHandler(identify, serve, false)
@@ -172,6 +175,10 @@ func (h *memberHandler) serveRouted(w http.ResponseWriter, req *http.Request, id
 func (h *memberHandler) serveIfOwner(w http.ResponseWriter, req *http.Request, id placement.Identity) error {
 	//lint:ignore SA1019 it only finds the epoch, without a call to the cluster; the request runs in Do.
 	a, err := h.router.Member.Activation(req.Context(), id, 0)
+	if errors.Is(err, lookupclient.ErrHandlerTimeout) {
+		// It must wait for the stuck handler. Once it has been forwarded, it could not be shed.
+		return h.serve(w, req, route.Route{Identity: id})
+	}
 	if err != nil {
 		return err
 	}
@@ -186,6 +193,9 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 	defer x.response.memory.release()
 	var started, aborted bool
 	run := func(ctx context.Context, a *lookupclient.Activation) error {
+		if !route.SlotOf(req.Context()).Pin() { // it was shed just as its turn came
+			return route.ErrShed
+		}
 		started = true
 		defer func() {
 			// ErrAbortHandler is the regular way to abort a response, and no crash.
@@ -217,7 +227,7 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 		x.endQueueing()
 		return err
 	}
-	if aborted {
+	if aborted || (x.isTruncated.Load() && err == nil) {
 		panic(http.ErrAbortHandler)
 	}
 	if crash, ok := err.(*lookupclient.PanicError); ok {

@@ -150,6 +150,9 @@ func (r *Router) do(id placement.Identity, req *http.Request, body *bodySource, 
 			return nil
 		}
 		a.release()
+		if retry != nil {
+			a.unpin()
+		}
 		return retry
 	})
 	if err != nil {

@@ -21,6 +21,7 @@ type upgradedConn struct {
 	raw        net.Conn
 	activation *lookupclient.Activation
 	unmarked   atomic.Bool // the response is yet to be written, and needs the owner's mark
+	isCut      atomic.Bool // its handler has timed out
 	closeOnce  sync.Once
 	closed     chan struct{}
 }
@@ -65,7 +66,7 @@ func (c *upgradedConn) isStopping() bool {
 	case <-c.activation.Stopping():
 		return true
 	default:
-		return c.activation.LeaseLeft() <= 0
+		return c.isCut.Load() || c.activation.LeaseLeft() <= 0
 	}
 }
 

@@ -127,7 +127,11 @@ func (w hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	x.mu.Lock()
 	x.detached, x.hijacked = true, true
 	x.mu.Unlock()
-	return newUpgradedConn(x, conn, buffers), buffers, nil
+	upgraded := newUpgradedConn(x, conn, buffers) // without the mutex, because it writes
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.upgraded = upgraded
+	return upgraded, buffers, nil
 }
 
 type closeNotifier struct{ exchange *exchange }

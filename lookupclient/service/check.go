@@ -18,14 +18,15 @@ func (s *Service) newMonitor(member *lookupclient.Member, trust *peertls.Trust) 
 		return nil
 	}
 	dial := s.peerDialer(trust)
-	return healthcheck.NewMonitor(healthcheck.MemberOf(member), func(ctx context.Context) error {
+	check := func(ctx context.Context) error {
 		conn, err := dial(ctx, member.Address())
 		if err != nil {
 			return fmt.Errorf("the process cannot reach its own address %s: %w", member.Address(), err)
 		}
 		_ = conn.Close()
 		return s.HealthCheck(ctx)
-	})
+	}
+	return healthcheck.NewMonitor(healthcheck.MemberOf(member), check, s.probePeer)
 }
 
 // peerDialer returns a function that connects as the other processes do. It completes the TLS
@@ -33,6 +34,9 @@ func (s *Service) newMonitor(member *lookupclient.Member, trust *peertls.Trust) 
 func (s *Service) peerDialer(trust *peertls.Trust) func(ctx context.Context, address string) (net.Conn, error) {
 	if trust != nil {
 		return trust.Dial
+	}
+	if s.network.dial != nil {
+		return s.network.dial
 	}
 	dial := new(net.Dialer).DialContext
 	if s.servesHTTPS() {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
@@ -52,12 +53,15 @@ func TestHealthCheck_SickProcessForwards(t *testing.T) {
 		}
 		return nil
 	}
+	sick.MaxInFlight = 10
+	sick.Host("broken", lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return io.EOF }})
+	sick.Handle("/broken/{key}", "broken", nil)
 	url, _ := start(t, sick)
 	admin := "http://" + sick.AdminListen
 	for key := range 5 {
 		expect(t, nil, fmt.Sprint(url, "/carts/", key), "sick")
 	}
-	_, stopOther := start(t, newService(cluster, "other"))
+	start(t, newService(cluster, "other"))
 
 	down.Store(true)
 	awaitBody(t, admin+"/readyz", "^the health check fails")
@@ -74,10 +78,13 @@ func TestHealthCheck_SickProcessForwards(t *testing.T) {
 		cancel()
 		return lookupclient.ErrGone
 	})
-	if err := stopOther(); err != nil {
-		t.Fatal(err)
-	}
-	must(http.Get(url + "/carts/new")).Body.Close()
+	must(http.Get(url + "/broken/1")).Body.Close()
+
+	// A request whose handler calls itself uses up all slots.
+	var limited http.Handler
+	limited = sick.limitInFlight(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { limited.ServeHTTP(w, r) }))
+	limited.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+	awaitBody(t, admin+"/metrics", `berth_client_router_shed_total\{.*reason="full"\} 1\n`)
 	awaitBody(t, admin+"/metrics", `berth_client_router_errors_total\{.*status="503"\} 1\n`)
 	wantMonitoredMetrics(t, admin+"/metrics")
 }
@@ -132,13 +139,42 @@ func TestHealthCheck_DialsWithTLSAndLogsNothing(t *testing.T) {
 			s := newService(newCluster(t), "shop")
 			s.AdminListen, s.Metrics = freeport.Address(t), prommetrics.New()
 			s.Server = &http.Server{ErrorLog: log.New(&logged, "", 0)}
-			s.HealthCheck = func(context.Context) error { return nil }
+			var down atomic.Bool
+			s.HealthCheck = func(context.Context) error {
+				if down.Load() {
+					return io.EOF
+				}
+				return nil
+			}
 			configure(s)
 			start(t, s)
 			awaitBody(t, "http://"+s.AdminListen+"/metrics", `berth_member_health_checks_total\{.*outcome="ok"\} [2-9]`)
+			wantProbe(t, s, true)
+			down.Store(true)
+			awaitBody(t, "http://"+s.AdminListen+"/metrics", `berth_member_health_checks_total\{.*outcome="error"\} [2-9]`)
+			wantProbe(t, s, false)
 			if got := logged.Load(); got != 0 {
 				t.Errorf("got %d lines in the server's log, want 0", got)
 			}
 		})
+	}
+}
+
+// wantProbe makes a process probe itself.
+func wantProbe(t *testing.T, s *Service, want bool) {
+	t.Helper()
+	got, err := s.probePeer(t.Context(), healthcheck.Peer{Address: s.Router().Member.Address()})
+	if got != want || err != nil {
+		t.Errorf("probe: got %t, %v; want %t", got, err, want)
+	}
+}
+
+func TestProbe_ReachesNoHandlerWithoutAHealthCheck(t *testing.T) {
+	peer := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the handler got the probe") }))
+	defer peer.Close()
+	var s Service
+	s.router.Store(new(s.newRouter(nil, nil)))
+	if got, err := s.probePeer(t.Context(), healthcheck.Peer{Address: peer.Listener.Addr().String()}); !got || err != nil {
+		t.Errorf("got %t, %v; want a healthy peer", got, err)
 	}
 }

@@ -17,27 +17,27 @@ func (s *Service) limitInFlight(next http.Handler) http.Handler {
 	if s.MaxInFlight == 0 {
 		return next
 	}
-	admission := routing.NewAdmission(s.MaxInFlight)
+	admission := routing.NewAdmission(s.MaxInFlight, routing.OwnersOf(s.Router().Client).Cluster.CountShed)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		isFromPeer := s.PeerListen == "" && len(req.Header[headerRoute]) > 0
 		if isFromPeer || opensStream(req) || slices.Contains(probePaths, req.URL.Path) {
 			next.ServeHTTP(w, req)
 			return
 		}
-		ctx, ok := admission.Admit(req.Context())
-		if !ok {
+		slot := admission.Admit(req.Context())
+		if slot == nil {
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "the service is overloaded; the request was not handled", http.StatusServiceUnavailable)
 			return
 		}
-		defer routing.ReleaseAdmission(ctx)
-		admitted := req.WithContext(ctx)
+		defer slot.Close()
+		admitted := req.WithContext(slot)
 		defer removeUploads(admitted)
 		next.ServeHTTP(w, admitted)
 	})
 }
 
-// opensStream reports whether a request announces a stream. The routers free the place of any other
+// opensStream reports whether a request announces a stream. The routers free the slot of any other
 // request that turns out to be one.
 func opensStream(req *http.Request) bool {
 	protocol := req.Header.Get("Upgrade")

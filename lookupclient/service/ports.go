@@ -13,6 +13,20 @@ import (
 	"github.com/berth/berth/lookupclient/peertls"
 )
 
+// network replaces TCP, so that tests can run in virtual time. The zero value uses TCP.
+type network struct {
+	listen    func(address string) (net.Listener, error)
+	dial      func(ctx context.Context, address string) (net.Conn, error)
+	transport http.RoundTripper
+}
+
+func (n network) newListener(address string) (net.Listener, error) {
+	if n.listen != nil {
+		return n.listen(address)
+	}
+	return net.Listen("tcp", address)
+}
+
 // port is a listener and its HTTP server.
 type port struct {
 	field    string // the field of Service that has its address
@@ -28,13 +42,14 @@ type ports struct {
 	peer   *port // the same as public without PeerListen
 	admin  *port // nil without AdminListen
 
-	open   []*port
-	failed chan error // gets the result of each server
+	network network
+	open    []*port
+	failed  chan error // gets the result of each server
 }
 
 // listen opens all ports. None of them serves yet.
 func (s *Service) listen(trust *peertls.Trust) (_ *ports, err error) {
-	p := &ports{failed: make(chan error, 3)}
+	p := &ports{network: s.network, failed: make(chan error, 3)}
 	defer func() {
 		if err != nil {
 			p.close()
@@ -87,7 +102,7 @@ func copySettings(from *http.Server) *http.Server {
 }
 
 func (p *ports) add(field, address string, server *http.Server) (*port, error) {
-	listener, err := net.Listen("tcp", address)
+	listener, err := p.network.newListener(address)
 	if _, malformed := errors.AsType[*net.AddrError](err); malformed {
 		return nil, fmt.Errorf("%w: %s: %w", lookupclient.ErrInvalid, field, err)
 	}

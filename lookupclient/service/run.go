@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
@@ -41,7 +42,11 @@ func (s *Service) Run(ctx context.Context) error {
 	running, stopRunning := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stopRunning()
 	context.AfterFunc(running, stopRunning) // a second signal then has its default effect
+	return s.runUntil(running, stopRunning)
+}
 
+// runUntil is Run without signals, for valid settings.
+func (s *Service) runUntil(running context.Context, stopRunning context.CancelFunc) error {
 	client, config, err := s.openClient()
 	if err != nil {
 		return fmt.Errorf("%w: %w", lookupclient.ErrInvalid, err)
@@ -75,7 +80,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 	health.member.Store(router.Member) // the ports already queue connections
 	monitor := s.newMonitor(router.Member, trust)
-	s.serveRequests(running, ports, trust)
+	s.serveRequests(running, ports, trust, monitor)
 	var checking sync.WaitGroup
 	if monitor != nil {
 		health.monitor.Store(monitor)
@@ -97,7 +102,7 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 	stopRunning()
 	checking.Wait()
-	return errors.Join(err, s.stop(context.WithoutCancel(ctx), ports, delay))
+	return errors.Join(err, s.stop(context.WithoutCancel(running), ports, delay))
 }
 
 // newRouter returns a router without a member, whose transport suits the other processes' ports.
@@ -110,6 +115,7 @@ func (s *Service) newRouter(client *lookupclient.Client, trust *peertls.Trust) h
 		router.Transport = httproute.NewTransport(s.Server.TLSConfig)
 	default:
 		router.Scheme = "http"
+		router.Transport = s.network.transport
 	}
 	return router
 }
@@ -127,9 +133,12 @@ func (s *Service) join(ctx context.Context, router httproute.Router, config look
 	return err
 }
 
-// serveRequests starts the servers for clients and for the other processes.
-func (s *Service) serveRequests(running context.Context, p *ports, trust *peertls.Trust) {
+// serveRequests starts the servers for clients and for the other processes. monitor may be nil.
+func (s *Service) serveRequests(running context.Context, p *ports, trust *peertls.Trust, monitor *healthcheck.Monitor) {
 	serve := func(at *port, handler http.Handler) {
+		if at == p.peer && monitor != nil {
+			handler = serveProbes(at.server, monitor, handler)
+		}
 		if s.ShutdownDelay > 0 {
 			handler = httpproxy.CloseAfter(running, handler)
 		}

@@ -46,6 +46,9 @@ type Service struct {
 	// MaxInFlight limits the users' requests that have arrived at Listen and have not finished. Past
 	// it, a request gets status 503 with Retry-After, before any middleware. These do not count: streams,
 	// requests from other processes, and the paths /livez, /readyz and /healthz. Default: no limit.
+	//
+	// If a request has waited for an owner for 2s, and has reached no handler, that one gets the 503
+	// instead of the new one.
 	MaxInFlight int
 	// Metrics records the metrics of the client and the member, and serves them at AdminListen,
 	// which it needs. Package prommetrics implements it.
@@ -55,9 +58,10 @@ type Service struct {
 	// A check that panics or takes 3s has failed. It must not queue behind requests, so give it its own
 	// connection to the database.
 	//
-	// After three failures in a row, the process rejects new activations, and releases one identity. If
-	// another process starts that one, this process releases the rest, and fails /readyz. It keeps
-	// forwarding requests, and takes identities again when the check passes. Default: no check.
+	// After three failures in a row, the process rejects the new activations that a healthy process can
+	// take. If that one stays healthy, this process releases its identities, and fails /readyz. It keeps
+	// forwarding requests, and takes identities again when the check passes. If the check fails on all
+	// processes, they work as they would without it. Default: no check.
 	HealthCheck func(ctx context.Context) error
 
 	// Client configures the connection to the cluster. Cache defaults to 100,000, and Logger to
@@ -98,6 +102,7 @@ type Service struct {
 	peerRoutes []route
 	hostErr    error
 	started    atomic.Bool
+	network    network
 
 	joining sync.WaitGroup // callbacks of kinds can run before Join has returned
 	router  atomic.Pointer[httproute.Router]

@@ -111,6 +111,35 @@ func TestHandlerTimeout_AbandonsAStuckHandler(t *testing.T) {
 	}
 }
 
+func TestHandlerTimeout_RequestsStayWithinMaxQueued(t *testing.T) {
+	for _, serial := range []bool{true, false} {
+		hostCarts(t, lookupclient.Kind{Serial: serial, MaxQueued: 3, HandlerTimeout: time.Second}, func(t *testing.T, h *cartHost) {
+			h.place(1)
+			stuck := h.hold(1)
+			time.Sleep(2 * time.Second)
+			results := make(chan error, 5)
+			for range cap(results) {
+				go func() { results <- h.Do(t.Context(), cart(1), 0, noWork) }()
+			}
+			expect := func(n int, want error) {
+				t.Helper()
+				time.Sleep(time.Second)
+				if len(results) != n {
+					t.Errorf("got %d results, want %d", len(results), n)
+				}
+				for range len(results) {
+					if err := <-results; !errors.Is(err, want) {
+						t.Errorf("got %v, want %v", err, want)
+					}
+				}
+			}
+			expect(2, lookupclient.ErrBusy)
+			stuck.finish()
+			expect(3, lookupclient.ErrGone)
+		})
+	}
+}
+
 // The first call is the one on load, and the second is the cluster's retry.
 func TestHandlerTimeout_Alarms(t *testing.T) {
 	causes := make(chan error, 2)

@@ -18,7 +18,7 @@ type Target struct {
 	LastKnown bool
 }
 
-// Cluster is what the routers need to know about owners, beyond resolving them.
+// Cluster is what the routers need of their client, beyond its exported methods.
 type Cluster interface {
 	// Ended returns those of the targets whose placement has certainly ended.
 	Ended(ctx context.Context, targets []Target) []Target
@@ -26,16 +26,21 @@ type Cluster interface {
 	// address. It returns true if the cluster is unavailable. If the cluster responds but cannot
 	// tell, it returns t.LastKnown.
 	Absent(ctx context.Context, t Target) bool
+	// CountRouterError counts a request that got no response from an owner, by its HTTP status.
+	CountRouterError(status int)
+	// CountShed counts and logs a request that an [Admission] has shed.
+	CountShed(ShedReason)
 }
 
 // Owners is the state that the routers of one client share.
 type Owners struct {
-	Waits Waits
-	Conns Conns
+	Cluster Cluster
+	Waits   Waits
+	Conns   Conns
 }
 
 // NewOwners returns the state for a client of c.
-func NewOwners(c Cluster) *Owners { return &Owners{Waits{cluster: c}, Conns{cluster: c}} }
+func NewOwners(c Cluster) *Owners { return &Owners{c, Waits{cluster: c}, Conns{cluster: c}} }
 
 // OwnersOf returns the Owners of a *lookupclient.Client. That package sets it.
 var OwnersOf func(client any) *Owners

@@ -1,13 +1,26 @@
 package route
 
+import "time"
+
 // Observer is a context that a router passes to Member.Do, to learn what happens to the request.
 // Its methods must not block.
 type Observer interface {
-	// Queued is called if the request has to wait for its turn.
+	// Queued is called if the request has to wait for its turn, or for a stuck handler. It may be called twice.
 	Queued()
 	// Revoked is called if the member cancels the running handler, because the lease is lost or a
 	// stop has timed out. It may be called repeatedly.
 	Revoked()
+}
+
+// Transfer is a context that a router passes to Member.Do, if a client can hold up the handler. The member
+// uses it to end only that request at Kind.HandlerTimeout.
+type Transfer interface {
+	// DependsOnClient reports whether the request is a stream, or its client is why it has taken so long.
+	DependsOnClient(limit time.Duration) bool
+	// MayContinue reports whether a stop would give the request another [StreamGrace].
+	MayContinue() bool
+	// Cut makes the handler's reads and writes fail. Only this method may block.
+	Cut()
 }
 
 // Canceler is implemented by the context that a member passes to a handler.

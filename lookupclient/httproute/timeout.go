@@ -1,0 +1,43 @@
+package httproute
+
+import (
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/route"
+)
+
+// This file ends a request that has run past Kind.HandlerTimeout because of its client.
+
+var _ route.Transfer = (*exchange)(nil)
+
+// DependsOnClient implements [route.Transfer].
+func (x *exchange) DependsOnClient(limit time.Duration) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	isStream := x.hijacked || x.flushed.Load()
+	isWaiting := x.reading > 0 || x.writing > 0
+	// The timeout may fall between two reads of a slow upload, or just after the last.
+	hasWaited := x.clientTime >= limit/10
+	return isStream || isWaiting || hasWaited
+}
+
+// MayContinue implements [route.Transfer].
+func (x *exchange) MayContinue() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.streamDone == nil && !x.hijacked
+}
+
+// Cut implements [route.Transfer]. A handler that has not begun its response can still send one.
+func (x *exchange) Cut() {
+	x.mu.Lock()
+	x.rejectsWrites = x.hasWritten && x.streamDone == nil // a stream may end at any point
+	upgraded := x.upgraded
+	x.mu.Unlock()
+	if upgraded != nil {
+		upgraded.isCut.Store(true)
+		_ = upgraded.Close()
+	}
+	x.interrupt(lookupclient.ErrHandlerTimeout)
+}
