@@ -1,4 +1,6 @@
 // Package weakmap attaches state to objects of other packages, such as an application's *sql.DB.
+// Such an object has no field for that state, and nothing reports when the application is done with it.
+// An ordinary map would therefore keep each object for the life of the process.
 package weakmap
 
 import (
