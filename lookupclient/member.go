@@ -14,6 +14,7 @@ import (
 	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/ctxlog"
 	"github.com/berth/berth/lookupclient/internal/deadlock"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
@@ -179,7 +180,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		client: c, config: config, bootClock: bootClock, joined: make(chan struct{}), done: make(chan struct{}), leave: make(chan *leaveOp),
 		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
-	x.ctx, x.cancel = context.WithCancelCause(context.Background())
+	x.ctx, x.cancel = context.WithCancelCause(ctxlog.With(context.Background(), c.loggerOrDefault))
 	x.deadlocks = deadlock.NewReporter(x.ctx, apiv1.NewMembersClient(c.conn))
 	x.loop = newMemberLoop(x)
 	x.table = newActivationTable(newActivationHost(x, x.loop.alarms), config.Kinds, x.loop.send)

@@ -137,7 +137,7 @@ func withLogger(ctx context.Context, a *Activation) context.Context {
 	if a.kind == nil { // an application's test has made a
 		return ctx
 	}
-	return ctxlog.With(ctx, a.host().logger())
+	return ctxlog.With(ctx, a.host().logger)
 }
 
 func (s *State[T]) cellOf(a *Activation) (*stateCell[T], error) {

@@ -33,7 +33,7 @@ func (d *oneRowDatabase) ExecContext(_ context.Context, query string, args []dri
 	switch {
 	case strings.HasPrefix(query, "INSERT"):
 		d.epoch = max(d.epoch, args[1].Value.(int64))
-	case args[3].Value == d.epoch:
+	case strings.HasPrefix(query, "UPDATE") && args[3].Value == d.epoch:
 		d.value, d.version = args[0].Value, args[1].Value.(int64)
 	default:
 		return driver.RowsAffected(0), nil
@@ -49,6 +49,8 @@ func (d *oneRowDatabase) QueryContext(_ context.Context, query string, _ []drive
 		return &oneRow{"PostgreSQL"}, nil
 	case strings.HasPrefix(query, "SELECT count(*)"):
 		return &oneRow{int64(0)}, nil
+	case strings.Contains(query, "berth_receipts"): // the example has too few receipts to move any
+		return &oneRow{int64(0), nil, false}, nil
 	}
 	return &oneRow{d.epoch, d.version, d.value}, nil
 }

@@ -2,8 +2,11 @@ package sqlstate
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
+
+	"github.com/berth/berth/lookupclient/internal/ctxlog"
 )
 
 // This file decides when receipts move from the value to the table.
@@ -91,8 +94,21 @@ func (c *onceCall) startMove(ctx context.Context, m *receiptMover, movable Recei
 	ctx, cancel := c.tableContext(ctx)
 	go func() {
 		defer cancel()
-		m.result <- c.table.insert(ctx, m.moving)
+		err := c.table.insert(ctx, m.moving)
+		m.result <- err
+		if hasStopped := errors.Is(ctx.Err(), context.Canceled); err != nil && !hasStopped {
+			c.warnOfFailedMove(err)
+		}
 	}()
+}
+
+// warnOfFailedMove logs what no caller learns until the value has storedReceiptsMax receipts.
+func (c *onceCall) warnOfFailedMove(err error) {
+	id := c.activation.Identity
+	if suppressed, ok := c.table.moveWarnings.AllowCount(id.Kind); ok {
+		logger := ctxlog.From(c.activation.Context())
+		logger.Warn("cannot move receipts", "kind", id.Kind, "identity", id.String(), "error", err, "more", suppressed)
+	}
 }
 
 // finish waits for the insert, and returns its receipts by ID.

@@ -13,8 +13,12 @@ const defaultReceiptsTable = "berth_receipts"
 // deletes nothing early. Its index is a constraint, so that one statement creates both table and index.
 type receiptDialect struct {
 	create string
-	sweep  string // deletes up to 1,000 expired receipts
-	// find selects the number of matching receipts, and a text with a line for each.
+	sweep  string // deletes up to 1,000 expired receipts, at most from each partition
+	// find selects the number of matching receipts, a text with a line for each, and whether the server
+	// is read-only.
+	//
+	// For a server, it ends with FOR UPDATE, so that proxies such as Pgpool-II send it to the primary.
+	// That clause does not extend to the inner query, so it locks nothing, and a replica accepts it.
 	find func(ids []string) (query string, args []any)
 	// insert skips the receipts that the table has.
 	insert func(receipts Receipts, lifetimeSeconds int64) (query string, args []any)
@@ -39,14 +43,20 @@ const (
 var postgresReceipts = receiptDialect{
 	create: `CREATE TABLE IF NOT EXISTS berth_receipts (id TEXT COLLATE "C" PRIMARY KEY,
 		request TEXT NOT NULL, result TEXT NOT NULL, expires BIGINT NOT NULL, UNIQUE (expires, id))`,
-	sweep: `DELETE FROM berth_receipts WHERE ctid = ANY (ARRAY(
+	// A ctid is unique only within one partition, so the DELETE checks each row again. Without "+ 0", it
+	// could use the index for that, and read all expired rows each time.
+	sweep: `DELETE FROM berth_receipts WHERE expires + 0 < ` + postgresNow + ` AND ctid = ANY (ARRAY(
 		SELECT ctid FROM berth_receipts WHERE expires < ` + postgresNow + ` ORDER BY expires LIMIT 1000))`,
 	find: func(ids []string) (string, []any) {
-		// LIMIT rules out a join that scans the table, whose plan would stay cached as the table grows.
-		const query = `SELECT count(*), string_agg(id || request || result || chr(10), '')
-			FROM unnest(string_to_array($1, chr(10))) AS wanted (hash),
-			LATERAL (SELECT id, request, result FROM berth_receipts WHERE id = hash LIMIT 1) AS found`
-		return query, []any{strings.Join(ids, "\n")}
+		// LIMIT rules out a join, so each ID gets its own search. While the table is small, that is a
+		// scan, whose plan must not stay cached as the table grows. PostgreSQL keeps a plan only if it looks
+		// cheap without the arguments, and it expects 1,000 rows from a series of unknown length.
+		const query = `WITH matches AS (
+			SELECT count(*), string_agg(id || request || result || chr(10), '')
+			FROM ROWS FROM (unnest(string_to_array($1, chr(10))), generate_series(1, $2::int)) AS wanted (hash, n),
+			LATERAL (SELECT id, request, result FROM berth_receipts WHERE id = hash LIMIT 1) AS found
+		) SELECT *, current_setting('transaction_read_only') = 'on' FROM matches FOR UPDATE`
+		return query, []any{strings.Join(ids, "\n"), len(ids)}
 	},
 	insert: func(receipts Receipts, lifetimeSeconds int64) (string, []any) {
 		const query = `INSERT INTO berth_receipts (id, request, result, expires)
@@ -69,25 +79,31 @@ var sqliteReceipts = receiptDialect{
 		request TEXT NOT NULL, result TEXT NOT NULL, expires BIGINT NOT NULL, UNIQUE (expires, id))`,
 	sweep: `DELETE FROM berth_receipts WHERE id IN (
 		SELECT id FROM berth_receipts WHERE expires < ` + sqliteNow + ` LIMIT 1000)`,
-	find:   findByParameters("group_concat(id || request || result || char(10), '')"),
+	find: findByParameters(`SELECT count(*), group_concat(id || request || result || char(10), ''), 0
+		FROM berth_receipts WHERE id IN (%s)`),
 	insert: insertByParameters(sqliteNow, "ON CONFLICT DO NOTHING"),
 }
+
+// mysqlFind is one line, because proxies match it with regular expressions. read_only may be a number or
+// a word, and Aurora's replicas set only innodb_read_only.
+const mysqlFind = "SELECT matches.*, CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only FROM (" +
+	"SELECT count(*) AS n, GROUP_CONCAT(id, request, result, CHAR(10) SEPARATOR '') AS receipts " +
+	"FROM berth_receipts WHERE id IN (%s)) AS matches FOR UPDATE"
 
 var mysqlReceipts = receiptDialect{
 	create: `CREATE TABLE IF NOT EXISTS berth_receipts (id VARBINARY(22) PRIMARY KEY,
 		request VARBINARY(11) NOT NULL, result BLOB NOT NULL, expires BIGINT NOT NULL, KEY (expires)) ENGINE = InnoDB`,
 	sweep:  `DELETE FROM berth_receipts WHERE expires < ` + mysqlNow + ` ORDER BY expires, id LIMIT 1000`,
-	find:   findByParameters("GROUP_CONCAT(id, request, result, CHAR(10) SEPARATOR '')"),
+	find:   findByParameters(mysqlFind),
 	insert: insertByParameters(mysqlNow, "ON DUPLICATE KEY UPDATE id = id"),
 }
 
-func findByParameters(aggregate string) func([]string) (string, []any) {
+func findByParameters(format string) func([]string) (string, []any) {
 	return func(ids []string) (query string, args []any) {
 		for _, id := range ids {
 			args = append(args, id)
 		}
-		const format = "SELECT count(*), %s FROM berth_receipts WHERE id IN (%s)"
-		return fmt.Sprintf(format, aggregate, repeatWithCommas("?", len(ids))), args
+		return fmt.Sprintf(format, repeatWithCommas("?", len(ids))), args
 	}
 }
 

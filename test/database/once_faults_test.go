@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/sqlstate"
@@ -68,18 +69,28 @@ func TestOnce_FailingTable(t *testing.T) {
 				t.Fatalf("%s: got %v, want ErrNotWritten", key, err)
 			}
 		}
+		wantOneWarning := func(message string) {
+			t.Helper()
+			synctest.Wait()
+			if got := o.logs.with(message); len(got) != 1 {
+				t.Errorf("the member's log: got %q, want one line with %q", got, message)
+			}
+		}
 		site.exec(t, "CREATE TRIGGER ban BEFORE INSERT ON berth_receipts BEGIN SELECT RAISE(ABORT, 'no'); END")
 		for keys := range slices.Chunk(numberedKeys("k", 256), 64) {
 			o.mustBatch(keys)
 		}
+		wantOneWarning("cannot move receipts")
 		wantRefusal("one too many")
 		o.wantTicket("ann", "k0", 1)
 		site.exec(t, "DROP TRIGGER ban")
 		o.wantTicket("ann", "one too many", 257)
 
 		site.exec(t, "DROP TABLE berth_receipts")
+		time.Sleep(10 * time.Second) // the next request sweeps
 		wantRefusal("k0")
 		o.wantSold(257)
+		wantOneWarning("cannot delete expired receipts")
 	})
 }
 

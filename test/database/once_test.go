@@ -15,7 +15,6 @@ import (
 
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
 )
@@ -42,12 +41,13 @@ type office struct {
 	t       *testing.T
 	tickets *lookupclient.State[tickets]
 	once    *sqlstate.Once[tickets, string]
+	logs    logLines
 	// fault replaces the next write, which it may call.
 	fault atomic.Pointer[func(write func() error) error]
 }
 
 func newOffice(t *testing.T, site *site, options sqlstate.OnceOptions) *office {
-	o := &office{t: t}
+	o := &office{t: t, logs: make(logLines, 1000)}
 	o.tickets = openWith[tickets](t, site, sqlstate.Options{GroupCommit: strings.HasSuffix(site.name, "+groups")})
 	write := o.tickets.Write
 	o.tickets.Write = func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v tickets) error {
@@ -57,9 +57,7 @@ func newOffice(t *testing.T, site *site, options sqlstate.OnceOptions) *office {
 		return write(ctx, id, epoch, v)
 	}
 	o.once = openOnce[string](t, site, o.tickets, options)
-	c := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
-	kinds := map[string]lookupclient.Kind{"cart": o.tickets.Kind(lookupclient.Kind{QueueTimeout: time.Minute})}
-	o.host = &host{client: c.Client(), member: c.Join(lookupclient.MemberConfig{Name: "m", Kinds: kinds})}
+	o.host = newLoggingHost(t, o.logs, map[string]lookupclient.Kind{"cart": o.tickets.Kind(lookupclient.Kind{QueueTimeout: time.Minute})})
 	return o
 }
 

@@ -183,6 +183,20 @@ func (l logLines) with(text string) (lines []string) {
 	return lines
 }
 
+// newLoggingHost returns a member that writes its log to logs.
+func newLoggingHost(t *testing.T, logs logLines, kinds map[string]lookupclient.Kind) *host {
+	cluster := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
+	config := cluster.Config("m")
+	config.Logger = slog.New(slog.NewTextHandler(logs, nil))
+	client, err := lookupclient.Open(config)
+	check(t, err)
+	t.Cleanup(func() { client.Close() })
+	member, err := client.Join(t.Context(), lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: kinds, Now: cluster.Now})
+	check(t, err)
+	t.Cleanup(func() { member.Close() })
+	return &host{client: client, member: member}
+}
+
 func TestReleases_DroppedFieldsAreLoggedOnce(t *testing.T) {
 	t.Parallel()
 	site := newSite(t, subject{driver: "sqlite"})
@@ -193,16 +207,8 @@ func TestReleases_DroppedFieldsAreLoggedOnce(t *testing.T) {
 		site.exec(t, "INSERT INTO berth_state VALUES ('"+id.String()+"', 1, 1, "+value+")")
 	}
 	logs := make(logLines, 1000)
-	config := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute}).Config("m")
-	config.Logger = slog.New(slog.NewTextHandler(logs, nil))
-	client, err := lookupclient.Open(config)
-	check(t, err)
-	defer client.Close()
 	kinds := map[string]lookupclient.Kind{"show": shows.Kind(lookupclient.Kind{}), "tour": shows.Kind(lookupclient.Kind{})}
-	member, err := client.Join(t.Context(), lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: kinds})
-	check(t, err)
-	defer member.Close()
-	_, err = client.PlaceAll(t.Context(), ids)
+	_, err := newLoggingHost(t, logs, kinds).client.PlaceAll(t.Context(), ids)
 	check(t, err)
 	if got := logs.with("fields=[Waitlist]"); len(got) != 2 {
 		t.Errorf("got %q, want one line for each kind", got)

@@ -1,0 +1,63 @@
+package sqlstate_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/lookupclient/sqlstate"
+	"github.com/berth/berth/placement"
+)
+
+// A repeated order gets its first ticket again.
+func ExampleOnce() {
+	type show struct {
+		Sold     int
+		Receipts sqlstate.Receipts
+	}
+	ctx := context.Background()
+	db := openDatabase() // in a service, sql.Open with your driver
+	defer db.Close()
+	shows, err := sqlstate.Open[show](ctx, db)
+	if err != nil {
+		log.Fatal(err)
+	}
+	orders, err := sqlstate.OpenOnce[int](ctx, db, shows, func(s *show) *sqlstate.Receipts { return &s.Receipts })
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	cluster, err := lookuptest.Open(lookuptest.Config{Servers: 1})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer cluster.Close()
+	member := cluster.Join(lookupclient.MemberConfig{
+		Name:  "office-1",
+		Kinds: map[string]lookupclient.Kind{"show": shows.Kind(lookupclient.Kind{})},
+	})
+
+	for _, key := range []string{"order-a", "order-b", "order-a"} {
+		buy := func(ctx context.Context, a *lookupclient.Activation) error {
+			ticket, err := orders.Update(ctx, a, "ann", key, "buy", func(s *show) (int, error) {
+				s.Sold++
+				return s.Sold, nil
+			})
+			fmt.Println(key, "has ticket", ticket)
+			return err
+		}
+		id := placement.Identity{Kind: "show", Key: "42"}
+		err := cluster.Client().Reach(ctx, id, func(ctx context.Context, p lookupclient.Placement) error {
+			return member.Do(ctx, id, p.Epoch, buy)
+		})
+		if err != nil {
+			log.Fatal(err)
+		}
+	}
+	// Output:
+	// order-a has ticket 1
+	// order-b has ticket 2
+	// order-a has ticket 1
+}
