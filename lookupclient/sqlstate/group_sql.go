@@ -1,5 +1,9 @@
 package sqlstate
 
+import (
+	"strings"
+)
+
 // This file has PostgreSQL's statements for groups. Each takes a JSON array as text, and returns one
 // text, which every driver and pooler treats alike.
 //
@@ -9,20 +13,36 @@ package sqlstate
 // No two of them can deadlock. They skip the rows that are locked. Only an insert waits, for another
 // insert of the same identity. Inserts come first, and all processes make them in the same order.
 // lock_timeout limits that wait, and any that an application's trigger or index adds.
+// group_lock.go has the exception: a row that keeps losing its lock waits for it.
 
-// groupInput starts the statements that change rows. n is a row's position in the array.
+// groupInput starts the statements that change rows. n is a row's position in the array, and $2 is
+// the lock_timeout in milliseconds.
 const groupInput = `WITH input AS (
 	SELECT * FROM ROWS FROM (json_to_recordset($1::text::json) AS (identity text, epoch bigint, version bigint, value text))
 		WITH ORDINALITY AS t (identity, epoch, version, value, n)
-	WHERE (SELECT set_config('lock_timeout', '50ms', true)) IS NOT NULL
+	WHERE (SELECT set_config('lock_timeout', $2::text, true)) IS NOT NULL
 )`
 
 const (
-	// lockRow returns the row of input.identity, unless another transaction has locked it.
-	lockRow = `(SELECT epoch, version FROM berth_state WHERE identity = input.identity FOR NO KEY UPDATE SKIP LOCKED)`
+	// lockRow returns the row of input.identity, unless another transaction has locked it. Without
+	// LIMIT, the planner would expect a row from each partition.
+	lockRow = `(SELECT epoch, version FROM berth_state WHERE identity = input.identity LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED)`
 	// rowExists is true or NULL.
-	rowExists = `(SELECT true FROM berth_state WHERE identity = input.identity)`
+	rowExists = `(SELECT true FROM berth_state WHERE identity = input.identity LIMIT 1)`
 )
+
+// withRowWait returns a statement that waits for a locked row. Two of them could deadlock, unless each
+// gets only one row.
+func withRowWait(statement string) string { return strings.Replace(statement, " SKIP LOCKED", "", 1) }
+
+// groupWriteFor returns groupWrite for the values of an [Options.Schema]. PostgreSQL assigns json to a
+// column of text, json or jsonb, but text only to the first. With a schema number, a value is no JSON.
+func groupWriteFor(schema int) string {
+	if schema > 0 {
+		return groupWrite
+	}
+	return strings.Replace(groupWrite, "locked.value", "locked.value::json", 1)
+}
 
 // groupWrite returns a verdict for each row.
 const groupWrite = groupInput + `, locked AS (
@@ -65,6 +85,7 @@ const (
 	verdictChanged verdict = 'c'
 	verdictEmpty   verdict = 'e' // a claim has inserted the row, so there is nothing to load
 	verdictLocked  verdict = 'l' // nothing, because another transaction has locked the row
+	verdictTimeout verdict = 't' // nothing, because the wait for another lock has timed out, as in a trigger
 	verdictAlone   verdict = 'a' // nothing: a statement for only this row must find out why
 	verdictSplit   verdict = 's' // the database has rejected the group, perhaps for another row
 )

@@ -1,7 +1,9 @@
 package database
 
 import (
+	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -92,4 +94,15 @@ func TestLayout_LookupKeepsNoPlan(t *testing.T) {
 		o.mustBatch(numberedKeys(fmt.Sprint(round, "-"), 100))
 	}
 	site.wantRows(t, "SELECT generic_plans FROM pg_prepared_statements WHERE statement ~ 'string[_]agg'", "0")
+}
+
+func TestLayout_JSONBSharesCommits(t *testing.T) {
+	const keys = 100
+	site := newSite(t, groupStores[0])
+	site.exec(t, "CREATE TABLE berth_state (identity text PRIMARY KEY, epoch bigint, version bigint, value jsonb)")
+	s := site.start(t)
+	claimAll(t, s, keys, 7, noItems)
+	check(t, errors.Join(forAll(keys, func(key int) error { return write(t, s, key, 7, strconv.Itoa(key)) })...))
+	site.wantRows(t, "SELECT count(DISTINCT xmin::text) < count(*) FROM berth_state", "true")
+	claimAll(t, s, keys, 8, strconv.Itoa)
 }

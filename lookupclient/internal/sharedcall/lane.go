@@ -26,8 +26,8 @@ func (l *Lane) schedule(call func(release func())) {
 	}
 }
 
-// tryHold takes the lane if it is free.
-func (l *Lane) tryHold() (release func(), ok bool) {
+// TryHold takes the lane if it is free.
+func (l *Lane) TryHold() (release func(), ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.isBusy {

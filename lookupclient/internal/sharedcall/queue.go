@@ -65,7 +65,7 @@ func (q *Queue[In, Out]) Bypass() (finish func(), ok bool) {
 	if q.isBypass || q.wasShared {
 		return nil, false
 	}
-	release, ok := q.Lane.tryHold()
+	release, ok := q.Lane.TryHold()
 	if !ok {
 		return nil, false
 	}

@@ -1,0 +1,72 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/proctest"
+)
+
+// Other sessions take turns with a lock, so only a statement that waits in its queue ever gets it.
+func TestGroupCommit_ContendedLock(t *testing.T) {
+	t.Parallel()
+	const keys, rivals = 30, 3
+	site := newSite(t, groupStores[0])
+	s := site.start(t)
+	claimAll(t, s, keys, 7, noItems)
+	site.exec(t, `CREATE TABLE gate ();
+		CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN LOCK TABLE gate; RETURN NULL; END';
+		CREATE TRIGGER pass AFTER UPDATE OF value ON berth_state FOR EACH ROW EXECUTE FUNCTION pass()`)
+	var others sync.WaitGroup
+	t.Cleanup(others.Wait)
+	for range rivals {
+		others.Go(func() {
+			for t.Context().Err() == nil {
+				_, _ = site.admin.Exec("DO 'BEGIN LOCK TABLE gate; PERFORM pg_sleep(0.1); END'")
+			}
+		})
+	}
+	proctest.Await(t, "the queue", func() bool {
+		return len(site.rows(t, "SELECT pid FROM pg_locks WHERE relation = 'gate'::regclass")) == rivals
+	})
+	check(t, errors.Join(forAll(keys, func(key int) error {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		return s.Write(ctx, cart(key), 7, []string{"a"})
+	})...))
+	site.wantRows(t, "SELECT count(DISTINCT xmin::text) < count(value) FROM berth_state", "true")
+}
+
+// Rows that stay locked wait in the database, but on one connection.
+func TestGroupCommit_WaitsOnOneConnection(t *testing.T) {
+	t.Parallel()
+	const keys = 30
+	site := newSite(t, groupStores[1])
+	s := site.start(t)
+	claimAll(t, s, keys, 7, noItems)
+	tx, err := site.admin.BeginTx(t.Context(), nil)
+	check(t, err)
+	var holder string
+	check(t, tx.QueryRow("UPDATE berth_state SET value = NULL RETURNING pg_backend_pid()").Scan(&holder))
+
+	results := make(chan []error, 1)
+	go func() {
+		results <- forAll(keys, func(key int) error { return s.Write(t.Context(), cart(key), 7, []string{"a"}) })
+	}()
+	countWaiting := func() int {
+		return len(site.rows(t, "SELECT pid FROM pg_stat_activity WHERE "+holder+" = ANY (pg_blocking_pids(pid))"))
+	}
+	proctest.Await(t, "a statement that waits", func() bool { return countWaiting() > 0 })
+	// One sample may count both a statement and its successor.
+	for range 10 {
+		if got := countWaiting(); got > 2 {
+			t.Fatalf("got %d statements that wait, want one", got)
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+	check(t, tx.Commit())
+	check(t, errors.Join(<-results...))
+}
