@@ -38,8 +38,8 @@ type Tolerance struct {
 	Finish bool
 }
 
-// NewBalance returns the distribution of the kinds that the leader rebalances. It reads no
-// placements. weight returns the weight of an eligible and healthy member for a kind, at most
+// NewBalance returns the distribution of the kinds that the leader rebalances by identities. It
+// reads no placements. weight returns the weight of an eligible and healthy member for a kind, at most
 // [placement.WeightMax]. A member with weight zero takes no part.
 func NewBalance(v *snapshot.View, weight func(kind string, m *placement.Member) uint32) *Balance {
 	return newBalance(v, nil, weight)
@@ -53,7 +53,9 @@ func newBalance(v *snapshot.View, more []string, weight func(string, *placement.
 		b.loads[m.Incarnation] = load.Settled + load.Pending
 	}
 	for kind := range v.RebalancedKinds() {
-		b.rebalanced = append(b.rebalanced, b.addKind(kind, weight))
+		if !v.KindSettings(kind).RebalancesRequests() {
+			b.rebalanced = append(b.rebalanced, b.addKind(kind, weight))
+		}
 	}
 	for _, kind := range more {
 		if b.byKind[kind] == nil {

@@ -189,6 +189,7 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	commands = append(commands, oneOfEachMove()...)
 	commands = append(commands, oneOfEachLease()...)
 	commands = append(commands, oneOfEachRebalancer()...)
+	commands = append(commands, Command{Body: &SetKind{Kind: "cart", Settings: placement.KindSettings{RebalanceBy: placement.RebalanceByRequests}}})
 	owner := AlarmOwner{cart1, 7, 8}
 	commands = append(commands, Command{Body: &SetAlarm{owner, 1, 2}}, Command{Body: &EndAlarm{owner, 3, 4}}, Command{Body: &ClearAlarm{cart1}})
 	commands = append(commands, Command{Body: &Place{Identity: cart1}, Displaced: true})

@@ -19,7 +19,8 @@ const (
 // Rebalancing holds the options of [Rebalance].
 type Rebalancing struct {
 	// Kind restricts the rebalancing to one kind. If it is empty, all kinds are rebalanced except
-	// those that use prefer-local, whose identities are deliberately placed near their callers.
+	// those that use prefer-local, whose identities are deliberately placed near their callers, and
+	// those that the leader rebalances by requests.
 	Kind string
 	// Within is how far a member may deviate from its share without causing a move, in percent, 0
 	// to [RebalanceWithinMax]. See [placement.Spread].
@@ -131,7 +132,8 @@ func planAll(v *snapshot.View, r Rebalancing, scope *RebalanceScope) *Rebalanced
 	selected := []string{r.Kind}
 	if r.Kind == "" {
 		selected = slices.DeleteFunc(slices.Collect(v.Kinds()), func(kind string) bool {
-			return v.KindSettings(kind).Strategy == placement.PreferLocal{}.Name()
+			s := v.KindSettings(kind)
+			return s.Strategy == placement.PreferLocal{}.Name() || s.RebalancesRequests()
 		})
 	}
 	b := newBalance(v, selected, func(kind string, m *placement.Member) uint32 {

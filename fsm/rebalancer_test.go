@@ -45,6 +45,7 @@ func TestSetRebalancer(t *testing.T) {
 		do(c.Body, placement.LevelNotReached)
 	}
 	do(&SetFeatureLevel{LifecycleLevel}, placement.Done)
+	do(&SetKind{Kind: "cart", Settings: placement.KindSettings{RebalanceBy: placement.RebalanceByRequests}}, placement.LevelNotReached)
 	do(commands[0].Body, placement.Done)
 	do(commands[0].Body, placement.Already)
 	do(commands[2].Body, placement.Done)

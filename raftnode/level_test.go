@@ -225,6 +225,7 @@ func TestLevel_OldLeader(t *testing.T) {
 			{apiv1.Placements_BatchPlace_FullMethodName, &apiv1.BatchPlaceRequest{Identities: []*apiv1.Identity{{Kind: "cart", Key: "1"}}, Keep: true}},
 			{apiv1.Kinds_SetKind_FullMethodName, &apiv1.SetKindRequest{Name: "cart", Attempts: 2, Rebalance: new(true)}},
 			{apiv1.Kinds_SetKind_FullMethodName, &apiv1.SetKindRequest{Name: "cart", Attempts: 2, MinMembers: new(uint32(2))}},
+			{apiv1.Kinds_SetKind_FullMethodName, &apiv1.SetKindRequest{Name: "cart", Attempts: 2, RebalanceBy: "requests"}},
 			{apiv1.Members_ListMembers_FullMethodName, &apiv1.ListMembersRequest{PageToken: "a~1"}},
 			{apiv1.Rebalancer_GetRebalancer_FullMethodName, &apiv1.GetRebalancerRequest{}},
 			{apiv1.Cluster_FinalizeUpgrade_FullMethodName, &apiv1.FinalizeUpgradeRequest{}},

@@ -12,7 +12,7 @@ type rebalancerCollector struct{ node *Node }
 
 var (
 	descRebalancerPaused  = desc("rebalancer_paused", "1 if the rebalancer is paused, otherwise 0 (leader only).")
-	descRebalancerKinds   = desc("rebalancer_kinds", "Rebalanced kinds, by state: even, holding or moving (leader only).", "state")
+	descRebalancerKinds   = desc("rebalancer_kinds", "Rebalanced kinds, by state: even, holding, moving, or resting after moves that did not help (leader only).", "state")
 	descRebalancerMoving  = desc("rebalancer_moves_in_progress", "Moves that the rebalancer is waiting for (leader only).")
 	descRebalancerMoves   = desc("rebalancer_moves_total", "Moves of the rebalancer since this server became the leader, by event: started, arrived or failed (leader only).", "event")
 	descRebalancerIgnored = desc("rebalancer_ignored_loads_total", "Load figures that were out of range, since this server became the leader (leader only).")
@@ -41,9 +41,15 @@ func (c rebalancerCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	ch <- prometheus.MustNewConstMetric(descRebalancerPaused, prometheus.GaugeValue, paused)
 	var kinds [rebalance.Moving + 1]float64
+	resting := 0.0 // apart from holding, which raises an alert if it lasts
 	for _, k := range s.Kinds {
-		kinds[k.State]++
+		if k.Resting {
+			resting++
+		} else {
+			kinds[k.State]++
+		}
 	}
+	ch <- prometheus.MustNewConstMetric(descRebalancerKinds, prometheus.GaugeValue, resting, "resting")
 	for state, n := range kinds {
 		ch <- prometheus.MustNewConstMetric(descRebalancerKinds, prometheus.GaugeValue, n, rebalance.State(state).String())
 	}

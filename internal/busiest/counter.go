@@ -2,7 +2,8 @@
 // keys are too many for the labels of a metric.
 //
 // A [Counter] sees every occurrence, and takes a lock for each call. [Keys] passes only a sample of
-// the requests to one, and so suits the path of every request. Neither has a goroutine.
+// the requests to one, and so suits the path of every request. [Requests] counts what a member
+// reports to the rebalancer. None has a goroutine.
 package busiest
 
 import (
@@ -32,7 +33,7 @@ type Rate[T any] struct {
 type Counter[T comparable] struct {
 	mu                sync.Mutex
 	since, began      time.Time // the starts of previous and of current
-	previous, current map[T]int
+	previous, current summary[T]
 }
 
 // Add counts n occurrences of an item.
@@ -40,10 +41,7 @@ func (c *Counter[T]) Add(item T, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.advanceLocked()
-	c.current[item] += n
-	if len(c.current) >= itemsMax {
-		c.shrinkLocked()
-	}
+	c.current.add(item, n)
 }
 
 func (c *Counter[T]) advanceLocked() {
@@ -58,19 +56,29 @@ func (c *Counter[T]) advanceLocked() {
 	}
 }
 
-// shrinkLocked subtracts the median from all counts, which discards at least half of the items.
-func (c *Counter[T]) shrinkLocked() {
+// summary holds the counts of fewer than itemsMax items.
+type summary[T comparable] map[T]int
+
+func (s summary[T]) add(item T, n int) {
+	s[item] += n
+	if len(s) >= itemsMax {
+		s.shrink()
+	}
+}
+
+// shrink subtracts the median from all counts, which discards at least half of the items.
+func (s summary[T]) shrink() {
 	counts := make([]int, 0, itemsMax)
-	for _, n := range c.current {
+	for _, n := range s {
 		counts = append(counts, n)
 	}
 	slices.Sort(counts)
 	median := counts[len(counts)/2]
-	for item, n := range c.current {
+	for item, n := range s {
 		if n <= median {
-			delete(c.current, item)
+			delete(s, item)
 		} else {
-			c.current[item] = n - median
+			s[item] = n - median
 		}
 	}
 }

@@ -40,6 +40,7 @@ func Rebalancer(a *cli.App) *cobra.Command {
 It does so only for kinds that have been switched on:
 
   berth kind set cart --rebalance
+  berth kind set cart --rebalance --rebalance-by requests
 
 To even out the members once instead, use berth rebalance.`
 	return c
@@ -143,12 +144,10 @@ func rebalancerTable(r *output.Rows, s *apiv1.GetRebalancerResponse) {
 		if more := int(k.MemberCount) - len(k.Members); more > 0 {
 			notes = append(notes, fmt.Sprintf("%s has %d more members, which are closer to their shares", k.Name, more))
 		}
+		notes = append(notes, requestNotes(k)...)
 		for _, m := range k.Members {
-			load := ""
-			if m.Load != nil {
-				load = fmt.Sprintf("%.4g", *m.Load)
-			}
-			r.Row(k.Name, state, m.Name, m.Weight, load, humanize.Comma(int64(m.Owned)), humanize.Comma(int64(m.Share)))
+			load, share := loadAndShare(k, m)
+			r.Row(k.Name, state, m.Name, m.Weight, load, humanize.Comma(int64(m.Owned)), share)
 			if m.LoadIgnored {
 				notes = append(notes, fmt.Sprintf("warning: %s of %s reports load figures that are out of range; they are ignored", m.Name, k.Name))
 			}
@@ -160,4 +159,35 @@ func rebalancerTable(r *output.Rows, s *apiv1.GetRebalancerResponse) {
 	for _, note := range notes {
 		r.Line("%s", note)
 	}
+}
+
+// loadAndShare returns a member's cells LOAD and SHARE. Both are rates if the kind is rebalanced by requests.
+func loadAndShare(k *apiv1.KindBalance, m *apiv1.KindBalance_Member) (load, share string) {
+	switch {
+	case m.RequestRate != nil:
+		return requestRateText(m.GetRequestRate()), requestRateText(m.GetRequestShare())
+	case k.RebalanceBy != "":
+		return "", ""
+	case m.Load != nil:
+		load = fmt.Sprintf("%.4g", *m.Load)
+	}
+	return load, humanize.Comma(int64(m.Share))
+}
+
+func requestRateText(rate float64) string { return humanize.FormatFloat("#,###.#", rate) + "/s" }
+
+// requestNotes describes what keeps the requests of a kind from becoming even.
+func requestNotes(k *apiv1.KindBalance) (notes []string) {
+	for _, busy := range k.BusyKeys {
+		key := k.Name + "/" + busy.Key
+		if busy.Key == "" {
+			key = "a secret key of " + k.Name
+		}
+		notes = append(notes, fmt.Sprintf("%s alone fills %s with %s, so no move can help it", key, busy.Member, requestRateText(busy.RequestRate)))
+	}
+	if len(k.NotReporting) > 0 {
+		notes = append(notes, fmt.Sprintf("%s moves nothing to or from members that are too old to report requests: %s",
+			k.Name, strings.Join(k.NotReporting, ", ")))
+	}
+	return notes
 }

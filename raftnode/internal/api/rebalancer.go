@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -23,7 +24,7 @@ type rebalancerService struct {
 	*serving.Base
 }
 
-// balanceKindsMax and balanceMembersMax bound a response of GetRebalancer to about a megabyte.
+// balanceKindsMax and balanceMembersMax bound a response of GetRebalancer to a few megabytes.
 const balanceKindsMax, balanceMembersMax = 100, 100
 
 // GetRebalancer returns the rebalancer's settings and a page of its kinds.
@@ -65,12 +66,29 @@ func kindBalanceMessage(k rebalance.KindStatus) *apiv1.KindBalance {
 		Name: k.Name, State: apiv1.KindBalance_EVEN + apiv1.KindBalance_State(k.State), WaitsFor: k.WaitsFor,
 		MemberCount: uint32(len(k.Members)), Uneven: uint32(k.Uneven),
 	}
-	deviation := func(m rebalance.MemberStatus) uint32 { return max(m.Owned, m.Share) - min(m.Owned, m.Share) }
+	if k.ByRequests {
+		out.RebalanceBy = string(placement.RebalanceByRequests)
+	}
+	for _, key := range k.BusyKeys {
+		out.BusyKeys = append(out.BusyKeys, &apiv1.KindBalance_BusyKey{Key: key.Key, Member: string(key.Member), RequestRate: key.Rate})
+	}
+	for _, name := range k.NotReporting[:min(len(k.NotReporting), balanceMembersMax)] {
+		out.NotReporting = append(out.NotReporting, string(name))
+	}
+	deviation := func(m rebalance.MemberStatus) float64 {
+		if k.ByRequests {
+			return math.Abs(m.RequestRate - m.RequestShare)
+		}
+		return math.Abs(float64(m.Owned) - float64(m.Share))
+	}
 	members := slices.SortedStableFunc(slices.Values(k.Members), func(a, b rebalance.MemberStatus) int { return cmp.Compare(deviation(b), deviation(a)) })
 	for _, m := range members[:min(len(members), balanceMembersMax)] {
 		x := &apiv1.KindBalance_Member{Name: string(m.Member.ID), Weight: m.Member.Weight, Owned: m.Owned, Share: m.Share, LoadIgnored: m.LoadIgnored}
 		if m.HasLoad {
 			x.Load = &m.Load
+		}
+		if m.HasRequests {
+			x.RequestRate, x.RequestShare = &m.RequestRate, &m.RequestShare
 		}
 		out.Members = append(out.Members, x)
 	}

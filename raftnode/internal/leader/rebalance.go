@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,6 +39,8 @@ type Rebalancer struct {
 	reportsMu sync.Mutex
 	// reports holds the figures since the last step.
 	reports map[placement.Incarnation][]rebalance.Report
+	// requests holds the reports of requests since the last step, one list for each keepalive.
+	requests map[placement.Incarnation][][]rebalance.RequestReport
 }
 
 // reportsMax is how many figures of a member wait for a step. A correct member sends no more between
@@ -58,6 +61,25 @@ func (r *Rebalancer) ReportLoad(inc placement.Incarnation, load float64) {
 	}
 	if len(r.reports[inc]) < reportsMax {
 		r.reports[inc] = append(r.reports[inc], report)
+	}
+}
+
+// ReportRequests passes the reports of one keepalive to the rebalancer, which keeps the slice.
+func (r *Rebalancer) ReportRequests(inc placement.Incarnation, reports []rebalance.RequestReport) {
+	if len(reports) == 0 {
+		return
+	}
+	now := r.config.Now()
+	for i := range reports {
+		reports[i].At = now
+	}
+	r.reportsMu.Lock()
+	defer r.reportsMu.Unlock()
+	if r.requests == nil {
+		r.requests = map[placement.Incarnation][][]rebalance.RequestReport{}
+	}
+	if len(r.requests[inc]) < reportsMax {
+		r.requests[inc] = append(r.requests[inc], reports)
 	}
 }
 
@@ -90,12 +112,17 @@ func (r *Rebalancer) withBalancer(f func(*rebalance.Balancer, rebalance.Input)) 
 		r.balancer = rebalance.New(r.config.MemberTTL)
 	}
 	r.reportsMu.Lock()
-	reports := r.reports
-	r.reports = nil
+	reports, requests := r.reports, r.requests
+	r.reports, r.requests = nil, nil
 	r.reportsMu.Unlock()
 	for _, list := range reports { // any order: members are independent
 		for _, report := range list {
 			r.balancer.Report(report)
+		}
+	}
+	for inc, lists := range requests { // any order
+		for _, report := range slices.Concat(lists...) {
+			r.balancer.ReportRequests(inc, report)
 		}
 	}
 	f(r.balancer, rebalance.Input{View: r.group.View(), Now: r.config.Now(), Connected: r.connected})

@@ -338,6 +338,7 @@ func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 		if load := x.Keepalive.Load; load != nil {
 			m.Driver.Rebalancer.ReportLoad(m.session.Incarnation, *load)
 		}
+		m.handleRequestCounts(x.Keepalive.Requests)
 		return m.spawn(func() { m.handleKeepalive(x.Keepalive.Nonce) })
 	case *apiv1.FromMember_Confirm:
 		return m.enqueueReport(memberReport{held: x.Confirm.Held, noncesSuffice: x.Confirm.NoncesSuffice}, func(_ int, id placement.Identity, e placement.Epoch) fsm.Body {

@@ -77,7 +77,7 @@ func (b *Balancer) Report(r Report) {
 	}
 }
 
-// Observe brings the state of each kind up to date. It reads no placements.
+// Observe brings the state of each kind up to date. It starts no moves.
 func (b *Balancer) Observe(in Input) { b.observeAll(&in) }
 
 func (b *Balancer) observeAll(in *Input) *fsm.Balance {

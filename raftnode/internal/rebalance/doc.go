@@ -20,6 +20,16 @@
 //
 // If 16 more moves fail than arrive, or nothing can move, the kind backs off for twice the hold-back
 // time. That doubles up to 64 times, until moves arrive again or its members change. With load figures,
-// a kind also rests for twelve member TTLs after a round. While all kinds are even, the balancer
-// compares counters once a second and reads no placements.
+// a kind also rests for twelve member TTLs after a round, and then backs off if the round has not
+// helped (progress.go). While all kinds are even, the balancer compares counters once a second and
+// scans no placements.
+//
+// A kind that is rebalanced by requests has the same states and budget, but does not use [fsm.Balance].
+// It is even if no move would help, and it plans a whole round at its start:
+//
+//	requests.go          when the rates can be trusted, and the status
+//	requests_history.go  a member's rate, and how far noise or a burst may have changed it
+//	requests_spread.go   the shares, and which members are outside the tolerance
+//	requests_plan.go     which keys move where
+//	requests_round.go    the moves for a plan
 package rebalance

@@ -35,6 +35,8 @@ type kind struct {
 	credit    int                // grows with each move that arrives, and shrinks with each that fails
 	failedTo  placement.MemberID // the target of the latest move that failed
 	round     *round             // nil unless the kind is Moving
+	progress  progress
+	requests  *requestState // nil unless the kind is rebalanced by requests
 }
 
 // prepare follows the kind's members, ends a round that cannot continue, and sets the weights.
@@ -42,6 +44,7 @@ func (b *Balancer) prepare(in *Input, k *kind) {
 	name, v := k.status.Name, in.View
 	if k.hosts.update(in, name, b.holdBack(), b.memberTTL) {
 		k.round, k.restUntil, k.backoffs = nil, 0, 0 // what made moves fail may be gone
+		k.progress = progress{}
 	}
 	k.obstacle = b.obstacle(in, k)
 	if k.credit <= 0 || k.round != nil && k.round.idleSweeps >= idleSweepsMax {
@@ -56,12 +59,16 @@ func (b *Balancer) prepare(in *Input, k *kind) {
 	if k.obstacle != "" {
 		k.round = nil
 	}
-	if k.round == nil {
-		members := slices.DeleteFunc(v.Eligible(nil, name), func(m *placement.Member) bool {
-			return m.Health(name) != placement.Healthy || k.hosts.onProbation(m.Incarnation)
-		})
-		k.weights = b.figures.weights(members, func(m *placement.Member) uint32 { return v.MemberKindLoad(m.Incarnation, name) })
+	if k.round == nil && k.requests == nil {
+		k.weights = b.figures.weights(k.participants(v), func(m *placement.Member) uint32 { return v.MemberKindLoad(m.Incarnation, name) })
 	}
+}
+
+// participants returns the members that identities may move to and from, sorted by name.
+func (k *kind) participants(v *snapshot.View) []*placement.Member {
+	return slices.DeleteFunc(v.Eligible(nil, k.status.Name), func(m *placement.Member) bool {
+		return m.Health(k.status.Name) != placement.Healthy || k.hosts.onProbation(m.Incarnation)
+	})
 }
 
 // weight returns the weight with which a member takes part in the kind, or zero.
@@ -77,20 +84,42 @@ func (k *kind) weight(m *placement.Member) uint32 {
 
 // observe brings the kind's status up to date, and starts or completes a round.
 func (b *Balancer) observe(in *Input, balance *fsm.Balance, k *kind) {
+	k.status.Resting = false
+	if k.requests != nil {
+		b.observeRequests(in, k)
+		return
+	}
 	if r := k.round; r != nil {
-		if r.left > 0 && b.measure(in, balance, k, b.roundTolerance()) > 0 {
+		if b.measure(in, balance, k, b.roundTolerance()) > 0 && r.left > 0 {
 			k.status.State, k.status.WaitsFor = Moving, b.slowMoves(in, k)
 			return
 		}
 		k.round, k.uneven = nil, false
 		if k.weights != nil { // one window for the figures to catch up, and one to collect them
 			k.restUntil, k.restsFor = in.Now.Add(2*b.window()), "load figures that reflect the latest moves"
+			k.progress.judgeAt, k.progress.result = k.restUntil, k.status.Members
 		}
 	}
-	if b.measure(in, balance, k, fsm.Tolerance{Within: b.settings.Within}) == 0 {
+	b.measure(in, balance, k, fsm.Tolerance{Within: b.settings.Within})
+	if k.weights == nil { // counts are exact, so every move helps
+		k.progress = progress{}
+	}
+	k.progress.forgiveDrift(k.status.Members, b.settings.Within)
+	if b.decide(in, k, loadImbalance(k.status.Members)) {
+		k.round = newRound(k.status.Members)
+		k.round.spareFrom = k.progress.firstMoved
+	}
+}
+
+// decide sets the state of a kind that has been measured and is in no round. It reports whether a
+// round must start.
+func (b *Balancer) decide(in *Input, k *kind, imbalance float64) bool {
+	even := k.status.Uneven == 0
+	k.progress.judge(in.Now, imbalance, even, b.window())
+	if even {
 		k.uneven = false
 		k.status.State, k.status.WaitsFor = Even, cmp.Or(b.slowMoves(in, k), k.hosts.leftOut)
-		return
+		return false
 	}
 	if !k.uneven {
 		k.uneven, k.unevenAt = true, in.Now
@@ -100,11 +129,15 @@ func (b *Balancer) observe(in *Input, balance *fsm.Balance, k *kind) {
 	case k.obstacle != "":
 	case in.Now < k.restUntil:
 		k.status.WaitsFor = k.restsFor + left(in.Now, k.restUntil)
+	case in.Now < k.progress.until:
+		k.status.Resting = true
+		k.status.WaitsFor = "a backoff, because the latest moves did not even out the load" + left(in.Now, k.progress.until)
 	case in.Now < k.unevenAt.Add(b.holdBack()):
 		k.status.WaitsFor = "the imbalance to last" + left(in.Now, k.unevenAt.Add(b.holdBack()))
 	default:
-		k.status.State, k.round = Moving, newRound(k.status.Members)
+		k.status.State, k.progress.imbalance = Moving, imbalance
 	}
+	return k.status.State == Moving
 }
 
 func left(now, until lease.Instant) string {
@@ -128,7 +161,7 @@ func (b *Balancer) obstacle(in *Input, k *kind) string {
 		case !m.TakesPlacements() || m.Health(name) != placement.Healthy: // it takes no part
 		case !in.Connected(m.Incarnation):
 			return fmt.Sprintf("%s to connect to the leader", m.ID)
-		case b.figures[m.Incarnation].gathering(in.Now, b.window()):
+		case k.requests == nil && b.figures[m.Incarnation].gathering(in.Now, b.window()):
 			return fmt.Sprintf("more load figures from %s", m.ID)
 		}
 	}
@@ -170,8 +203,12 @@ func (b *Balancer) syncKinds(v *snapshot.View) {
 	b.kinds, b.byName = b.kinds[:0], make(map[string]*kind, len(old))
 	for name := range v.RebalancedKinds() {
 		k := old[name]
-		if k == nil {
-			k = &kind{status: KindStatus{Name: name}, credit: creditMax}
+		byRequests := v.KindSettings(name).RebalancesRequests()
+		if k == nil || k.status.ByRequests != byRequests {
+			k = &kind{status: KindStatus{Name: name, ByRequests: byRequests}, credit: creditMax}
+			if byRequests {
+				k.requests = &requestState{}
+			}
 		}
 		b.kinds, b.byName[name] = append(b.kinds, k), k
 	}

@@ -1,6 +1,7 @@
 package rebalance
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -68,13 +69,13 @@ func (b *Balancer) advanceMoves(v *snapshot.View, now lease.Instant) (places []f
 			return false
 		}
 		// A move whose command was rejected or lost ends here too, under its old epoch.
-		b.recordOutcome(m, e.Phase == placement.Settled && e.Epoch != m.from && owner.ID == m.To)
+		b.recordOutcome(m, e.Epoch, e.Phase == placement.Settled && e.Epoch != m.from && owner.ID == m.To)
 		return true
 	})
 	return places
 }
 
-func (b *Balancer) recordOutcome(m *move, arrived bool) {
+func (b *Balancer) recordOutcome(m *move, epoch placement.Epoch, arrived bool) {
 	if arrived {
 		b.counts.Arrived++
 	} else {
@@ -82,6 +83,9 @@ func (b *Balancer) recordOutcome(m *move, arrived bool) {
 	}
 	if k := b.byName[m.Identity.Kind]; k != nil {
 		k.recordOutcome(m.To, arrived)
+		if arrived {
+			k.progress.firstMoved = min(epoch, cmp.Or(k.progress.firstMoved, epoch))
+		}
 	}
 }
 
@@ -91,21 +95,25 @@ func (b *Balancer) slowMoves(in *Input, k *kind) string {
 	i := slices.IndexFunc(b.moves, func(m *move) bool { return m.Identity.Kind == k.status.Name })
 	switch {
 	case i >= 0 && in.Now.Sub(b.moves[i].since) >= slowMove:
-		return b.moves[i].waitsFor(in)
+		return b.moves[i].waitsFor(in, k.hidesKeys())
 	case i < 0 && k.round != nil && b.freeSlots(k) <= 0:
 		return fmt.Sprintf("moves of other kinds to end: the limit of %d at once is reached", b.settings.AtOnce)
 	}
 	return ""
 }
 
-func (m *move) waitsFor(in *Input) string {
+func (m *move) waitsFor(in *Input, hideKey bool) string {
+	what := m.Identity.String()
+	if hideKey {
+		what = "an identity"
+	}
 	age := in.Now.Sub(m.since).Truncate(time.Second)
 	switch e, owner := in.View.Lookup(m.Identity); {
 	case owner == nil:
-		return fmt.Sprintf("%v to be placed on %s (moving for %v)", m.Identity, m.To, age)
+		return fmt.Sprintf("%v to be placed on %s (moving for %v)", what, m.To, age)
 	case e.Phase == placement.Pending:
-		return fmt.Sprintf("%s to activate %v (moving for %v)", owner.ID, m.Identity, age)
+		return fmt.Sprintf("%s to activate %v (moving for %v)", owner.ID, what, age)
 	default:
-		return fmt.Sprintf("%s to release %v (moving for %v)", owner.ID, m.Identity, age)
+		return fmt.Sprintf("%s to release %v (moving for %v)", owner.ID, what, age)
 	}
 }

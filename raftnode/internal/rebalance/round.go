@@ -19,6 +19,9 @@ const (
 	// idleSweepsMax is how often the search may reach the end of the index without a move before a
 	// round is abandoned. The first sweep may have been partial.
 	idleSweepsMax = 2
+	// idleSearchesMax is after how many searches without a move a round spares no identities, even if
+	// it has not swept the index, which takes minutes for a large kind.
+	idleSearchesMax = 32
 )
 
 // round is one uninterrupted series of moves of a kind.
@@ -28,6 +31,15 @@ type round struct {
 	left       int
 	idleSweeps int
 	cursor     snapshot.Cursor // approximate, because it comes from an older view
+	// spareFrom, unless it is zero, is the epoch from which identities move only if no others can.
+	// Load figures do not show which identity is the busy one, so it could otherwise move in every round.
+	spareFrom    placement.Epoch
+	idleSearches int
+
+	// A round by requests has only these fields. planned holds its remaining moves, and partial
+	// indicates that the plan has reached its limit, so that it is not expected to even out the kind.
+	planned []fsm.RebalancedMove
+	partial bool
 }
 
 func newRound(members []MemberStatus) *round {
@@ -41,6 +53,9 @@ func newRound(members []MemberStatus) *round {
 // nextMoves plans up to n moves of a kind that is in a round.
 func (b *Balancer) nextMoves(in *Input, balance *fsm.Balance, k *kind, n int) []fsm.RebalancedMove {
 	r, name := k.round, k.status.Name
+	if k.requests != nil {
+		return r.nextPlanned(in.View, n)
+	}
 	n = min(n, r.left)
 	movable := r.search(in, k, n)
 	// Oldest first: an identity that has just moved, perhaps a hot one, is the last to move again.
@@ -48,9 +63,14 @@ func (b *Balancer) nextMoves(in *Input, balance *fsm.Balance, k *kind, n int) []
 	moves := balance.Plan(name, b.roundTolerance(), movable, n)
 	r.left -= len(moves)
 	if len(moves) > 0 {
-		r.idleSweeps = 0
+		r.idleSweeps, r.idleSearches = 0, 0
+		return moves
 	}
-	return moves
+	r.idleSearches++
+	if r.spareFrom != 0 && (r.idleSweeps >= idleSweepsMax || r.idleSearches >= idleSearchesMax) {
+		r.spareFrom, r.idleSweeps = 0, 0
+	}
+	return nil
 }
 
 // search returns candidates for some moves: identities of the kind on members that are above their
@@ -66,7 +86,9 @@ func (r *round) search(in *Input, k *kind, moves int) (found []placement.OwnedId
 		if len(found) == n || seen[p.Identity] {
 			return false
 		}
-		if e := &p.Entry; above[e.Owner] && !e.Draining {
+		e := &p.Entry
+		spared := r.spareFrom != 0 && e.Epoch >= r.spareFrom
+		if above[e.Owner] && !e.Draining && !spared {
 			found, seen[p.Identity] = append(found, placement.OwnedIdentity{Identity: p.Identity, Owner: e.Owner, Epoch: e.Epoch}), true
 		}
 		return true

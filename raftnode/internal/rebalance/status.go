@@ -46,6 +46,22 @@ type KindStatus struct {
 	// outside the tolerance, which is halved in the state Moving.
 	Members []MemberStatus
 	Uneven  int
+	// Resting indicates that the state is Holding only because moves have not helped.
+	Resting bool
+
+	// ByRequests indicates that the kind is rebalanced by requests. Only then are the other fields set.
+	ByRequests bool
+	// BusyKeys lists the busiest keys that alone fill a member, busiest first.
+	BusyKeys []BusyKey
+	// NotReporting lists those of Members that report no requests. Nothing moves to or from them.
+	NotReporting []placement.MemberID
+}
+
+// BusyKey is a key that alone fills a member.
+type BusyKey struct {
+	Key    string // empty if it is secret
+	Member placement.MemberID
+	Rate   float64
 }
 
 // MemberStatus is a member's part of one kind.
@@ -58,6 +74,10 @@ type MemberStatus struct {
 	HasLoad bool
 	// LoadIgnored indicates that a recent figure was out of range.
 	LoadIgnored bool
+	// RequestRate and RequestShare are the requests per second that the member serves and should
+	// serve, if HasRequests is set.
+	RequestRate, RequestShare float64
+	HasRequests               bool
 }
 
 // Status returns the balancer's state.

@@ -31,6 +31,7 @@ type world struct {
 	moves    []*fsm.Move // all that the balancer has returned
 
 	load                  func(*placement.Member) (figure float64, ok bool)
+	keepalive             func() // if set, it is called four times per TTL
 	away, refusing, stuck placement.MemberID
 	stuckKind             string
 }
@@ -128,6 +129,9 @@ func (w *world) run(d time.Duration) int {
 					w.balancer.Report(Report{m.Incarnation, w.now, figure, w.view.MemberLoad(m.Incarnation).Settled})
 				}
 			}
+		}
+		if w.keepalive != nil && time.Duration(w.now)%(ttl/4) < tick {
+			w.keepalive()
 		}
 		if w.now >= w.nextStep {
 			w.step()

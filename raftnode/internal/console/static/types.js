@@ -61,6 +61,7 @@
  * @property {string} [confirmWithin]
  * @property {number} [minMembers]
  * @property {boolean} [rebalance]
+ * @property {string} [rebalanceBy]
  */
 
 /**
@@ -70,7 +71,7 @@
  * @property {string} [waitsFor]
  * @property {number} [memberCount]
  * @property {number} [uneven]
- * @property {{name: string, weight?: number, owned?: number, share?: number, load?: number}[]} [members]
+ * @property {{name: string, weight?: number, owned?: number, share?: number, load?: number, requestRate?: number, requestShare?: number}[]} [members]
  */
 
 /**

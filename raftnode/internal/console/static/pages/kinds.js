@@ -139,13 +139,16 @@ function failuresCard(failures) {
  */
 function balanceCard(kind, balance) {
   if (!kind.rebalance) return card("Rebalancer", empty("It does not move this kind."));
+  const byRequests = kind.rebalanceBy === "requests";
+  /** @param {number | undefined} value */
+  const figure = (value, unit = "") => (value === undefined ? "–" : compact(value) + unit);
   /** @type {Column<NonNullable<Balance["members"]>[number]>[]} */
   const columns = [
     ["Member", (m) => memberLink(m.name), "text"],
     ["Weight", (m) => count(m.weight), "number"],
-    ["Load", (m) => (m.load === undefined ? "–" : compact(m.load)), "number"],
+    [byRequests ? "Requests" : "Load", (m) => (byRequests ? figure(m.requestRate, "/s") : figure(m.load)), "number"],
     ["Owns", (m) => count(m.owned), "number"],
-    ["Its share", (m) => count(m.share), "number"],
+    ["Its share", (m) => (byRequests ? figure(m.requestShare, "/s") : count(m.share)), "number"],
   ];
   const members = balance?.members ?? [];
   return card(

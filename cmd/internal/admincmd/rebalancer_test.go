@@ -1,0 +1,33 @@
+package admincmd
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+func TestRebalancerTable_Requests(t *testing.T) {
+	status := &apiv1.GetRebalancerResponse{Kinds: []*apiv1.KindBalance{{
+		Name: "cart", State: apiv1.KindBalance_EVEN, RebalanceBy: "requests", NotReporting: []string{"old"},
+		Members: []*apiv1.KindBalance_Member{
+			{Name: "a", Weight: 1, Owned: 7, Share: 7, RequestRate: new(1234.56), RequestShare: new(1200.0)},
+			{Name: "old", Weight: 1, Owned: 9, Share: 9},
+		},
+		BusyKeys: []*apiv1.KindBalance_BusyKey{{Key: "42", Member: "a", RequestRate: 1200}, {Member: "b", RequestRate: 900}},
+	}}}
+	var got strings.Builder
+	if err := (&output.Printer{Out: &got}).Table(func(r *output.Rows) { rebalancerTable(r, status) }); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		`a +1 +1,234.6/s +7 +1,200.0/s`, `old +1 +- +9 +-`, `cart/42 alone fills a with 1,200.0/s`,
+		`a secret key of cart alone fills b`, `too old to report requests: old`,
+	} {
+		if !regexp.MustCompile(want).MatchString(got.String()) {
+			t.Errorf("got\n%s\nwant a match for %q", &got, want)
+		}
+	}
+}

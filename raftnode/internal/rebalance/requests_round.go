@@ -1,0 +1,62 @@
+package rebalance
+
+import (
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/snapshot"
+)
+
+// newRequestRound returns a round that makes the transfers of a plan for s, the known keys first.
+func newRequestRound(v *snapshot.View, kind string, s *requestSpread, transfers []transfer) *round {
+	r := &round{}
+	targets := map[placement.Incarnation][]*placement.Member{} // for each of a donor's others
+	missing := 0
+	for _, t := range transfers {
+		if t.key != "" {
+			id := placement.Identity{Kind: kind, Key: t.key}
+			e, _ := v.Lookup(id)
+			r.planned = append(r.planned, fsm.RebalancedMove{Identity: id, Epoch: e.Epoch, To: t.to.Member})
+			continue
+		}
+		for range t.count {
+			targets[t.from.Incarnation] = append(targets[t.from.Incarnation], t.to.Member)
+		}
+		missing += t.count
+	}
+
+	known := map[string]bool{}
+	for _, m := range s.members {
+		for _, k := range m.keys {
+			known[k.key] = true
+		}
+	}
+	take := func(p snapshot.Placement) bool {
+		e := &p.Entry
+		if to := targets[e.Owner]; len(to) > 0 && isMovable(e) && !known[p.Identity.Key] {
+			r.planned = append(r.planned, fsm.RebalancedMove{Identity: p.Identity, Epoch: e.Epoch, To: to[0]})
+			targets[e.Owner] = to[1:]
+			missing--
+		}
+		return missing > 0
+	}
+	for done := false; missing > 0 && !done; {
+		r.cursor, done = v.Scan(snapshot.Filter{Kind: kind}, r.cursor, scanMax, take)
+	}
+	return r
+}
+
+// nextPlanned removes up to n moves from the plan, and returns them. It skips those that the cluster
+// has overtaken.
+func (r *round) nextPlanned(v *snapshot.View, n int) (moves []fsm.RebalancedMove) {
+	for len(r.planned) > 0 && len(moves) < n {
+		m := r.planned[0]
+		r.planned = r.planned[1:]
+		e, _ := v.Lookup(m.Identity)
+		to, kind := v.Incarnation(m.To.Incarnation), m.Identity.Kind
+		canTake := to != nil && to.Health(kind) == placement.Healthy && roomOn(v, kind, to) > 0
+		if canTake && e.Epoch == m.Epoch && isMovable(&e) {
+			moves = append(moves, m)
+		}
+	}
+	return moves
+}
