@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -34,13 +36,47 @@ func isRefusal(err error) bool {
 	return code == codes.PermissionDenied || code == codes.Unauthenticated
 }
 
+// auditedCall is a call in progress, as the audit log sees it.
+type auditedCall struct {
+	method string
+	req    any
+	// privileged means that the handler has demanded the role operator or a higher one.
+	privileged atomic.Bool
+}
+
+type auditedCallKey struct{}
+
+// run calls handler with a context in which [Require] finds the call.
+func (c *auditedCall) run(ctx context.Context, handler grpc.UnaryHandler) (any, error) {
+	return handler(context.WithValue(ctx, auditedCallKey{}, c), c.req)
+}
+
+// Require is for a handler whose request turns out to need a higher role than its method does, and to
+// affect every kind. It returns PERMISSION_DENIED unless the caller may take that action. The call is
+// then audited like a method that needs the role.
+func Require(ctx context.Context, action string, need role.Role) error {
+	if call, ok := ctx.Value(auditedCallKey{}).(*auditedCall); ok && need >= role.Operator {
+		call.privileged.Store(true)
+	}
+	return originOf(ctx).authorizeAllKinds(action, need)
+}
+
+// Audit runs a call that is authorized already and passes no interceptor, and audits its outcome.
+func (g *Guard) Audit(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
+	call := &auditedCall{method: method, req: req}
+	resp, err := call.run(ctx, handler)
+	g.audit(originOf(ctx), call, err)
+	return resp, err
+}
+
 // audit logs a finished call if it was refused, or if it is an operator's or admin's action.
-func (g *Guard) audit(o *Origin, method string, req any, err error, more ...any) {
+func (g *Guard) audit(o *Origin, call *auditedCall, err error, more ...any) {
+	method := call.method
 	if isRefusal(err) {
 		g.logRefusal(o, method, err)
 		return
 	}
-	if needs[method] < role.Operator {
+	if needs[method] < role.Operator && !call.privileged.Load() {
 		return
 	}
 	result := "OK"
@@ -49,7 +85,7 @@ func (g *Guard) audit(o *Origin, method string, req any, err error, more ...any)
 		result = cmp.Or(string(reason), status.Code(err).String())
 	}
 	fields := append(o.logFields(method), "result", result)
-	g.config.Logger.Info("action", append(append(fields, more...), requestFields(req)...)...)
+	g.config.Logger.Info("action", append(append(fields, more...), requestFields(call.req)...)...)
 }
 
 func (g *Guard) logRefusal(o *Origin, method string, err error) {

@@ -55,8 +55,8 @@ func (g *Guard) AdmitServer(certificate *x509.Certificate) error {
 func (g *Guard) authorize(c *Caller, method string, req any) error {
 	lacksRole := c.Role == role.None && g.config.Roles.Required
 	if c.Unknown || lacksRole {
-		if need := needed(method); need != role.None {
-			return c.lacksRole(shortName(method), need)
+		if needed(method) != role.None {
+			return c.mayNotCall(method)
 		}
 	}
 	return c.Authorize(method, req)
@@ -69,16 +69,17 @@ func (g *Guard) Do(ctx context.Context, method string, req any, call func() erro
 	if err == nil {
 		err = call()
 	}
-	g.audit(o, method, req, err)
+	g.audit(o, &auditedCall{method: method, req: req}, err)
 	return err
 }
 
 // Unary is the unary interceptor for clients' calls.
 func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
-	err = g.Do(ctx, info.FullMethod, req, func() (err error) {
-		resp, err = handler(ctx, req)
-		return err
-	})
+	o, call := originOf(ctx), &auditedCall{method: info.FullMethod, req: req}
+	if err = g.authorize(&o.Caller, info.FullMethod, req); err == nil {
+		resp, err = call.run(ctx, handler)
+	}
+	g.audit(o, call, err)
 	return resp, err
 }
 
@@ -91,10 +92,10 @@ func (g *Guard) Stream(srv any, stream grpc.ServerStream, info *grpc.StreamServe
 // to the role that the first server determined. If the caller has no role, it accepts that server's
 // decision to admit it, so that the servers' settings can change one server at a time.
 func (g *Guard) UnaryForwarded(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
-	o := originOf(ctx)
+	o, call := originOf(ctx), &auditedCall{method: info.FullMethod, req: req}
 	if err = o.Authorize(info.FullMethod, req); err == nil {
-		resp, err = handler(ctx, req)
+		resp, err = call.run(ctx, handler)
 	}
-	g.audit(o, info.FullMethod, req, err, "forwarded", true)
+	g.audit(o, call, err, "forwarded", true)
 	return resp, err
 }

@@ -106,7 +106,7 @@ func (c *Caller) Authorize(method string, req any) error {
 	need := needed(method)
 	backup := c.Role == role.Backup && method == apiv1.Snapshots_Save_FullMethodName
 	if c.Role != role.None && c.Role < need && !backup {
-		return c.lacksRole(shortName(method), need)
+		return c.mayNotCall(method)
 	}
 	if len(c.Kinds) == 0 {
 		return nil
@@ -133,9 +133,9 @@ func (c *Caller) AuthorizeHost(member string, kinds []string) error {
 	return nil
 }
 
-// AuthorizeAllKinds returns PERMISSION_DENIED unless the caller may take an action that needs a role
+// authorizeAllKinds returns PERMISSION_DENIED unless the caller may take an action that needs a role
 // and affects every kind.
-func (c *Caller) AuthorizeAllKinds(action string, need role.Role) error {
+func (c *Caller) authorizeAllKinds(action string, need role.Role) error {
 	switch {
 	case c.Unlimited(need):
 		return nil
@@ -182,6 +182,15 @@ func shortName(method string) string {
 		return method[i+1:]
 	}
 	return method
+}
+
+// mayNotCall returns the error for a caller whose role is too low for a method.
+func (c *Caller) mayNotCall(method string) error {
+	need := needed(method)
+	if method == apiv1.Snapshots_Save_FullMethodName {
+		return c.denied(map[string]string{"needs": need.String()}, "%s, but Save needs role %s or %s", c.describe(), need, role.Backup)
+	}
+	return c.lacksRole(shortName(method), need)
 }
 
 func (c *Caller) lacksRole(what string, need role.Role) error {

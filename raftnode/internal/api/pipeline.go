@@ -13,13 +13,16 @@ import (
 )
 
 // RegisterPipeline adds the Pipeline service to a gRPC server for clients. Its calls bypass the
-// unary interceptors, so guard is there to log their refusals, and observe to count them.
+// unary interceptors, so guard is there to audit them, and observe to count them.
 func (s *Server) RegisterPipeline(to grpc.ServiceRegistrar, guard *access.Guard, observe pipeline.Observer) {
-	pipeline.Register(to, pipeline.Config{Server: s.Base, Handler: pipelineHandler{s}, Memory: &s.memory, Guard: guard, Observe: observe})
+	pipeline.Register(to, pipeline.Config{Server: s.Base, Handler: pipelineHandler{s, guard}, Memory: &s.memory, Guard: guard, Observe: observe})
 }
 
 // pipelineHandler implements [pipeline.Handler].
-type pipelineHandler struct{ server *Server }
+type pipelineHandler struct {
+	server *Server
+	guard  *access.Guard
+}
 
 func (h pipelineHandler) LookUpLeased(ctx context.Context, found []snapshot.Placement) *apiv1.Read {
 	v, l, now := h.server.Backend.Leased()
@@ -41,9 +44,13 @@ func (h pipelineHandler) Handle(ctx context.Context, request any) (any, error) {
 	case *apiv1.PlaceRequest:
 		return h.server.Place(ctx, req)
 	case *apiv1.AcquireLockRequest:
-		return h.server.locks.AcquireLock(ctx, req)
+		return h.guard.Audit(ctx, apiv1.Locks_AcquireLock_FullMethodName, req, func(ctx context.Context, _ any) (any, error) {
+			return h.server.locks.AcquireLock(ctx, req)
+		})
 	case *apiv1.ReleaseLockRequest:
-		return h.server.locks.ReleaseLock(ctx, req)
+		return h.guard.Audit(ctx, apiv1.Locks_ReleaseLock_FullMethodName, req, func(ctx context.Context, _ any) (any, error) {
+			return h.server.locks.ReleaseLock(ctx, req)
+		})
 	}
 	return nil, apimsg.Errorf(apiv1.ReasonInternal, nil, "a pipeline cannot carry a %T", request)
 }

@@ -71,16 +71,12 @@ func (t Leader) CheckSession(ctx context.Context, id placement.SessionID) error 
 
 // CheckRestoreSession returns PERMISSION_DENIED if id is the session that stands for the lock
 // holders from before a restore, and the caller has a role below operator or is limited to kinds.
-// That session has no owner, and ending it early can give any lock two holders.
+// That session has no owner, and ending it early can give any lock two holders, so the call is audited.
 func (t Leader) CheckRestoreSession(ctx context.Context, id placement.SessionID) error {
-	c := access.CallerOf(ctx)
-	if c.Unlimited(role.Operator) {
-		return nil
-	}
 	if _, claim, held := fsm.FormerHolders(t.Group.View()); !held || claim.Session != id {
 		return nil
 	}
-	return c.AuthorizeAllKinds("changing the wait for locks after a restore", role.Operator)
+	return access.Require(ctx, "changing the wait for locks after a restore", role.Operator)
 }
 
 // ForeignSession returns the error for using another caller's session.
