@@ -20,6 +20,7 @@ func (e *Editor) SetBarrier(b uint64) (completed bool) {
 		g := &e.tombstones[n]
 		e.v.recordsDigest -= g.digest
 		e.collectable = append(e.collectable, g.hashes...)
+		e.v.tombstoneKinds = e.v.tombstoneKinds[len(g.hashes):]
 	}
 	e.tombstones = slices.Delete(e.tombstones, 0, n)
 	completed = n > 0
@@ -42,7 +43,8 @@ func (e *Editor) hide(i uint32) {
 }
 
 // addTombstone tracks a removal above the barrier.
-func (e *Editor) addTombstone(at, hash, digest uint64) {
+func (e *Editor) addTombstone(at, hash, digest uint64, kind KindNumber) {
+	e.v.tombstoneKinds = append(e.v.tombstoneKinds, kind)
 	n := len(e.tombstones)
 	if n == 0 || e.tombstones[n-1].at != at {
 		e.tombstones = append(e.tombstones, tombstoneGroup{at: at})
@@ -127,6 +129,7 @@ func (e *Editor) rebuildSlotLists() {
 // rebuildTombstones derives the pending and the collectable tombstones from the view.
 func (e *Editor) rebuildTombstones() {
 	groups := map[uint64]*tombstoneGroup{}
+	kinds := map[uint64][]KindNumber{} // by the index of removal, like groups
 	for r := range e.v.storedRecords() {
 		s := r.value()
 		if s.phase() != placement.Tombstone {
@@ -145,11 +148,16 @@ func (e *Editor) rebuildTombstones() {
 		}
 		g.digest += e.v.recordDigest(hash, s)
 		g.hashes = append(g.hashes, hash)
+		kinds[s.number] = append(kinds[s.number], k.kind)
 	}
 	for _, g := range groups { // any order: sorted below
 		e.tombstones = append(e.tombstones, *g)
 	}
 	slices.SortFunc(e.tombstones, func(a, b tombstoneGroup) int { return compare(a.at, b.at) })
+	e.v.tombstoneKinds = nil // a decoded view has them in the order of its file
+	for _, g := range e.tombstones {
+		e.v.tombstoneKinds = append(e.v.tombstoneKinds, kinds[g.at]...)
+	}
 }
 
 func compare(a, b uint64) int {

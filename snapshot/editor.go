@@ -179,7 +179,7 @@ func (e *Editor) account(hash uint64, kind KindNumber, s recordValue) {
 	d := e.v.recordDigest(hash, s)
 	e.v.recordsDigest += d
 	if s.phase() == placement.Tombstone {
-		e.addTombstone(s.number, hash, d)
+		e.addTombstone(s.number, hash, d, kind)
 		return
 	}
 	slot := e.v.slots.edit(e.v.gen, s.slot())

@@ -56,6 +56,10 @@ type View struct {
 	kept          keptTable
 	alarms        alarmTable
 	awaiting      *dict[struct{}] // kinds that wait for their minimum of members
+
+	// tombstoneKinds has the kind of each tombstone record above the barrier. An editor keeps it in the
+	// order of removal, so it only appends and drops a prefix, and views can share the array.
+	tombstoneKinds []KindNumber
 }
 
 // OldestRemoval returns the log index of the oldest removal above the barrier, or zero if there is

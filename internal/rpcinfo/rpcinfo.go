@@ -49,6 +49,7 @@ var table = map[string]Info{
 	apiv1.Placements_Remove_FullMethodName:          {LeaderOnly: true, Direct: true, Write: true, RequestID: true},
 	apiv1.Placements_Move_FullMethodName:            {LeaderOnly: true, Direct: true, Write: true, RequestID: true},
 	apiv1.Placements_List_FullMethodName:            {},
+	apiv1.Placements_Count_FullMethodName:           {},
 	apiv1.Placements_ListKept_FullMethodName:        {},
 	apiv1.Placements_ListAlarms_FullMethodName:      {LeaderOnly: true},
 	apiv1.Placements_ClearAlarm_FullMethodName:      {LeaderOnly: true, Write: true, RequestID: true},

@@ -282,7 +282,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{34, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{37, 0}
 }
 
 type KindBalance_State int32
@@ -336,7 +336,7 @@ func (x KindBalance_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KindBalance_State.Descriptor instead.
 func (KindBalance_State) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66, 0}
 }
 
 type LockMode_Name int32
@@ -388,7 +388,7 @@ func (x LockMode_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockMode_Name.Descriptor instead.
 func (LockMode_Name) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79, 0}
 }
 
 type LockClaim_Loss int32
@@ -439,7 +439,7 @@ func (x LockClaim_Loss) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockClaim_Loss.Descriptor instead.
 func (LockClaim_Loss) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81, 0}
 }
 
 type AlarmReport_Type int32
@@ -495,7 +495,7 @@ func (x AlarmReport_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AlarmReport_Type.Descriptor instead.
 func (AlarmReport_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123, 0}
 }
 
 type Warning_Code int32
@@ -594,7 +594,7 @@ func (x Warning_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Warning_Code.Descriptor instead.
 func (Warning_Code) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 0}
 }
 
 type LockChange_Type int32
@@ -646,7 +646,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
 }
 
 type SnapshotChange_Type int32
@@ -704,7 +704,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -771,7 +771,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 0}
 }
 
 type PlacementEvent_Type int32
@@ -834,7 +834,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165, 0}
 }
 
 type WatchReset_Why int32
@@ -894,7 +894,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169, 0}
 }
 
 type Event_Type int32
@@ -1046,7 +1046,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171, 0}
 }
 
 type Identity struct {
@@ -3192,6 +3192,269 @@ func (x *ListResponse) GetHold() *Hold {
 	return nil
 }
 
+// CountRequest selects placements as a ListRequest does, and says how to group them.
+type CountRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A filter. Empty matches all.
+	Kind   string          `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Member string          `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
+	Phase  Placement_Phase `protobuf:"varint,3,opt,name=phase,proto3,enum=berth.v1.Placement_Phase" json:"phase,omitempty"`
+	// A key prefix. Empty matches all.
+	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// Count only unsettled placements.
+	Unsettled bool `protobuf:"varint,5,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
+	// Up to 8 dimensions: "kind", "member", "phase", or "label:NAME" for a label of the owner.
+	By []string `protobuf:"bytes,6,rep,name=by,proto3" json:"by,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountRequest) Reset() {
+	*x = CountRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountRequest) ProtoMessage() {}
+
+func (x *CountRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
+func (*CountRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *CountRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *CountRequest) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *CountRequest) GetPhase() Placement_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return Placement_UNSPECIFIED
+}
+
+func (x *CountRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *CountRequest) GetUnsettled() bool {
+	if x != nil {
+		return x.Unsettled
+	}
+	return false
+}
+
+func (x *CountRequest) GetBy() []string {
+	if x != nil {
+		return x.By
+	}
+	return nil
+}
+
+func (x *CountRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
+}
+
+// CountResponse has the numbers of placements.
+type CountResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The total. It is always set, so JSON has it even if it is zero.
+	Count *uint32 `protobuf:"varint,1,opt,name=count,proto3,oneof" json:"count,omitempty"`
+	// Sorted by the request's dimensions, and empty if it has none. The list has no pages, and
+	// can exceed 4 MiB. By member or label, each member that hosts a selected kind is in a group, even
+	// if it owns nothing.
+	Groups        []*CountGroup `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	Read          *Read         `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountResponse) Reset() {
+	*x = CountResponse{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountResponse) ProtoMessage() {}
+
+func (x *CountResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
+func (*CountResponse) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *CountResponse) GetCount() uint32 {
+	if x != nil && x.Count != nil {
+		return *x.Count
+	}
+	return 0
+}
+
+func (x *CountResponse) GetGroups() []*CountGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *CountResponse) GetRead() *Read {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+// CountGroup is the placements that agree in each dimension of a count. The other dimensions are unset.
+type CountGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Empty for placements without an owner.
+	Member string          `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
+	Phase  Placement_Phase `protobuf:"varint,3,opt,name=phase,proto3,enum=berth.v1.Placement_Phase" json:"phase,omitempty"`
+	// The requested labels of the owner. A missing label has an empty value.
+	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Always set.
+	Count *uint32 `protobuf:"varint,5,opt,name=count,proto3,oneof" json:"count,omitempty"`
+	// By member or label, the count that the group would have if the eligible members divided their
+	// placements of each kind by weight. It ignores capacities, and is unset if the group would have none.
+	Share *float64 `protobuf:"fixed64,6,opt,name=share,proto3,oneof" json:"share,omitempty"`
+	// The count divided by the share, if there is one.
+	Multiple      *float64 `protobuf:"fixed64,7,opt,name=multiple,proto3,oneof" json:"multiple,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountGroup) Reset() {
+	*x = CountGroup{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountGroup) ProtoMessage() {}
+
+func (x *CountGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountGroup.ProtoReflect.Descriptor instead.
+func (*CountGroup) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *CountGroup) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *CountGroup) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *CountGroup) GetPhase() Placement_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return Placement_UNSPECIFIED
+}
+
+func (x *CountGroup) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *CountGroup) GetCount() uint32 {
+	if x != nil && x.Count != nil {
+		return *x.Count
+	}
+	return 0
+}
+
+func (x *CountGroup) GetShare() float64 {
+	if x != nil && x.Share != nil {
+		return *x.Share
+	}
+	return 0
+}
+
+func (x *CountGroup) GetMultiple() float64 {
+	if x != nil && x.Multiple != nil {
+		return *x.Multiple
+	}
+	return 0
+}
+
 // KeptIdentity is an identity that the cluster places again whenever it has no owner.
 type KeptIdentity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3210,7 +3473,7 @@ type KeptIdentity struct {
 
 func (x *KeptIdentity) Reset() {
 	*x = KeptIdentity{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[26]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3485,7 @@ func (x *KeptIdentity) String() string {
 func (*KeptIdentity) ProtoMessage() {}
 
 func (x *KeptIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[26]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3498,7 @@ func (x *KeptIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptIdentity.ProtoReflect.Descriptor instead.
 func (*KeptIdentity) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{26}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *KeptIdentity) GetPlacement() *Placement {
@@ -3286,7 +3549,7 @@ type ListKeptRequest struct {
 
 func (x *ListKeptRequest) Reset() {
 	*x = ListKeptRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[27]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3298,7 +3561,7 @@ func (x *ListKeptRequest) String() string {
 func (*ListKeptRequest) ProtoMessage() {}
 
 func (x *ListKeptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[27]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3311,7 +3574,7 @@ func (x *ListKeptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeptRequest.ProtoReflect.Descriptor instead.
 func (*ListKeptRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{27}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListKeptRequest) GetKind() string {
@@ -3375,7 +3638,7 @@ type ListKeptResponse struct {
 
 func (x *ListKeptResponse) Reset() {
 	*x = ListKeptResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[28]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3387,7 +3650,7 @@ func (x *ListKeptResponse) String() string {
 func (*ListKeptResponse) ProtoMessage() {}
 
 func (x *ListKeptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[28]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3400,7 +3663,7 @@ func (x *ListKeptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeptResponse.ProtoReflect.Descriptor instead.
 func (*ListKeptResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{28}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListKeptResponse) GetKept() []*KeptIdentity {
@@ -3445,7 +3708,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3720,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3733,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{29}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Alarm) GetKind() string {
@@ -3543,7 +3806,7 @@ type ListAlarmsRequest struct {
 
 func (x *ListAlarmsRequest) Reset() {
 	*x = ListAlarmsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3555,7 +3818,7 @@ func (x *ListAlarmsRequest) String() string {
 func (*ListAlarmsRequest) ProtoMessage() {}
 
 func (x *ListAlarmsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3568,7 +3831,7 @@ func (x *ListAlarmsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlarmsRequest.ProtoReflect.Descriptor instead.
 func (*ListAlarmsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{30}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListAlarmsRequest) GetKind() string {
@@ -3618,7 +3881,7 @@ type ListAlarmsResponse struct {
 
 func (x *ListAlarmsResponse) Reset() {
 	*x = ListAlarmsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3630,7 +3893,7 @@ func (x *ListAlarmsResponse) String() string {
 func (*ListAlarmsResponse) ProtoMessage() {}
 
 func (x *ListAlarmsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3643,7 +3906,7 @@ func (x *ListAlarmsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlarmsResponse.ProtoReflect.Descriptor instead.
 func (*ListAlarmsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{31}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListAlarmsResponse) GetAlarms() []*Alarm {
@@ -3678,7 +3941,7 @@ type ClearAlarmRequest struct {
 
 func (x *ClearAlarmRequest) Reset() {
 	*x = ClearAlarmRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3690,7 +3953,7 @@ func (x *ClearAlarmRequest) String() string {
 func (*ClearAlarmRequest) ProtoMessage() {}
 
 func (x *ClearAlarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3703,7 +3966,7 @@ func (x *ClearAlarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearAlarmRequest.ProtoReflect.Descriptor instead.
 func (*ClearAlarmRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{32}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ClearAlarmRequest) GetKind() string {
@@ -3738,7 +4001,7 @@ type ClearAlarmResponse struct {
 
 func (x *ClearAlarmResponse) Reset() {
 	*x = ClearAlarmResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +4013,7 @@ func (x *ClearAlarmResponse) String() string {
 func (*ClearAlarmResponse) ProtoMessage() {}
 
 func (x *ClearAlarmResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3763,7 +4026,7 @@ func (x *ClearAlarmResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearAlarmResponse.ProtoReflect.Descriptor instead.
 func (*ClearAlarmResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{33}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ClearAlarmResponse) GetChanged() bool {
@@ -3814,7 +4077,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3826,7 +4089,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3839,7 +4102,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{34}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Member) GetName() string {
@@ -3966,7 +4229,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3978,7 +4241,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3991,7 +4254,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{35}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListMembersRequest) GetPageSize() uint32 {
@@ -4042,7 +4305,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4054,7 +4317,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4067,7 +4330,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{36}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -4127,7 +4390,7 @@ type DrainMemberRequest struct {
 
 func (x *DrainMemberRequest) Reset() {
 	*x = DrainMemberRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4139,7 +4402,7 @@ func (x *DrainMemberRequest) String() string {
 func (*DrainMemberRequest) ProtoMessage() {}
 
 func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4152,7 +4415,7 @@ func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainMemberRequest.ProtoReflect.Descriptor instead.
 func (*DrainMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{37}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DrainMemberRequest) GetName() string {
@@ -4195,7 +4458,7 @@ type DrainMemberResponse struct {
 
 func (x *DrainMemberResponse) Reset() {
 	*x = DrainMemberResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4207,7 +4470,7 @@ func (x *DrainMemberResponse) String() string {
 func (*DrainMemberResponse) ProtoMessage() {}
 
 func (x *DrainMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4220,7 +4483,7 @@ func (x *DrainMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainMemberResponse.ProtoReflect.Descriptor instead.
 func (*DrainMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{38}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DrainMemberResponse) GetMember() *Member {
@@ -4258,7 +4521,7 @@ type CordonMemberRequest struct {
 
 func (x *CordonMemberRequest) Reset() {
 	*x = CordonMemberRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4270,7 +4533,7 @@ func (x *CordonMemberRequest) String() string {
 func (*CordonMemberRequest) ProtoMessage() {}
 
 func (x *CordonMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4283,7 +4546,7 @@ func (x *CordonMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CordonMemberRequest.ProtoReflect.Descriptor instead.
 func (*CordonMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{39}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CordonMemberRequest) GetName() string {
@@ -4326,7 +4589,7 @@ type CordonMemberResponse struct {
 
 func (x *CordonMemberResponse) Reset() {
 	*x = CordonMemberResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4338,7 +4601,7 @@ func (x *CordonMemberResponse) String() string {
 func (*CordonMemberResponse) ProtoMessage() {}
 
 func (x *CordonMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4351,7 +4614,7 @@ func (x *CordonMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CordonMemberResponse.ProtoReflect.Descriptor instead.
 func (*CordonMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{40}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CordonMemberResponse) GetMember() *Member {
@@ -4389,7 +4652,7 @@ type ExpireMemberRequest struct {
 
 func (x *ExpireMemberRequest) Reset() {
 	*x = ExpireMemberRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4664,7 @@ func (x *ExpireMemberRequest) String() string {
 func (*ExpireMemberRequest) ProtoMessage() {}
 
 func (x *ExpireMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4677,7 @@ func (x *ExpireMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireMemberRequest.ProtoReflect.Descriptor instead.
 func (*ExpireMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{41}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ExpireMemberRequest) GetName() string {
@@ -4452,7 +4715,7 @@ type ExpireMemberResponse struct {
 
 func (x *ExpireMemberResponse) Reset() {
 	*x = ExpireMemberResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4464,7 +4727,7 @@ func (x *ExpireMemberResponse) String() string {
 func (*ExpireMemberResponse) ProtoMessage() {}
 
 func (x *ExpireMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4477,7 +4740,7 @@ func (x *ExpireMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireMemberResponse.ProtoReflect.Descriptor instead.
 func (*ExpireMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{42}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ExpireMemberResponse) GetDone() bool {
@@ -4520,7 +4783,7 @@ type DeclareStoppedRequest struct {
 
 func (x *DeclareStoppedRequest) Reset() {
 	*x = DeclareStoppedRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4532,7 +4795,7 @@ func (x *DeclareStoppedRequest) String() string {
 func (*DeclareStoppedRequest) ProtoMessage() {}
 
 func (x *DeclareStoppedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4545,7 +4808,7 @@ func (x *DeclareStoppedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStoppedRequest.ProtoReflect.Descriptor instead.
 func (*DeclareStoppedRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{43}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DeclareStoppedRequest) GetName() string {
@@ -4582,7 +4845,7 @@ type DeclareStoppedResponse struct {
 
 func (x *DeclareStoppedResponse) Reset() {
 	*x = DeclareStoppedResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4594,7 +4857,7 @@ func (x *DeclareStoppedResponse) String() string {
 func (*DeclareStoppedResponse) ProtoMessage() {}
 
 func (x *DeclareStoppedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4607,7 +4870,7 @@ func (x *DeclareStoppedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStoppedResponse.ProtoReflect.Descriptor instead.
 func (*DeclareStoppedResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{44}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeclareStoppedResponse) GetEnded() bool {
@@ -4643,7 +4906,7 @@ type ReportWaitsRequest struct {
 
 func (x *ReportWaitsRequest) Reset() {
 	*x = ReportWaitsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4655,7 +4918,7 @@ func (x *ReportWaitsRequest) String() string {
 func (*ReportWaitsRequest) ProtoMessage() {}
 
 func (x *ReportWaitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4668,7 +4931,7 @@ func (x *ReportWaitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportWaitsRequest.ProtoReflect.Descriptor instead.
 func (*ReportWaitsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReportWaitsRequest) GetReporter() uint64 {
@@ -4701,7 +4964,7 @@ type TurnWait struct {
 
 func (x *TurnWait) Reset() {
 	*x = TurnWait{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4713,7 +4976,7 @@ func (x *TurnWait) String() string {
 func (*TurnWait) ProtoMessage() {}
 
 func (x *TurnWait) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4726,7 +4989,7 @@ func (x *TurnWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnWait.ProtoReflect.Descriptor instead.
 func (*TurnWait) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TurnWait) GetCaller() uint64 {
@@ -4760,7 +5023,7 @@ type ReportWaitsResponse struct {
 
 func (x *ReportWaitsResponse) Reset() {
 	*x = ReportWaitsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4772,7 +5035,7 @@ func (x *ReportWaitsResponse) String() string {
 func (*ReportWaitsResponse) ProtoMessage() {}
 
 func (x *ReportWaitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4785,7 +5048,7 @@ func (x *ReportWaitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportWaitsResponse.ProtoReflect.Descriptor instead.
 func (*ReportWaitsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReportWaitsResponse) GetVictims() []*TurnWait {
@@ -4815,7 +5078,7 @@ type BlockEntry struct {
 
 func (x *BlockEntry) Reset() {
 	*x = BlockEntry{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +5090,7 @@ func (x *BlockEntry) String() string {
 func (*BlockEntry) ProtoMessage() {}
 
 func (x *BlockEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +5103,7 @@ func (x *BlockEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockEntry.ProtoReflect.Descriptor instead.
 func (*BlockEntry) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BlockEntry) GetMember() string {
@@ -4914,7 +5177,7 @@ type ListBlocksRequest struct {
 
 func (x *ListBlocksRequest) Reset() {
 	*x = ListBlocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4926,7 +5189,7 @@ func (x *ListBlocksRequest) String() string {
 func (*ListBlocksRequest) ProtoMessage() {}
 
 func (x *ListBlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4939,7 +5202,7 @@ func (x *ListBlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlocksRequest.ProtoReflect.Descriptor instead.
 func (*ListBlocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListBlocksRequest) GetPageSize() uint32 {
@@ -4975,7 +5238,7 @@ type ListBlocksResponse struct {
 
 func (x *ListBlocksResponse) Reset() {
 	*x = ListBlocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4987,7 +5250,7 @@ func (x *ListBlocksResponse) String() string {
 func (*ListBlocksResponse) ProtoMessage() {}
 
 func (x *ListBlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5000,7 +5263,7 @@ func (x *ListBlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlocksResponse.ProtoReflect.Descriptor instead.
 func (*ListBlocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListBlocksResponse) GetBlocks() []*BlockEntry {
@@ -5043,7 +5306,7 @@ type BlockRequest struct {
 
 func (x *BlockRequest) Reset() {
 	*x = BlockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5055,7 +5318,7 @@ func (x *BlockRequest) String() string {
 func (*BlockRequest) ProtoMessage() {}
 
 func (x *BlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5068,7 +5331,7 @@ func (x *BlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRequest.ProtoReflect.Descriptor instead.
 func (*BlockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BlockRequest) GetMember() string {
@@ -5134,7 +5397,7 @@ type BlockResponse struct {
 
 func (x *BlockResponse) Reset() {
 	*x = BlockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5409,7 @@ func (x *BlockResponse) String() string {
 func (*BlockResponse) ProtoMessage() {}
 
 func (x *BlockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5422,7 @@ func (x *BlockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockResponse.ProtoReflect.Descriptor instead.
 func (*BlockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BlockResponse) GetBlock() *BlockEntry {
@@ -5202,7 +5465,7 @@ type UnblockRequest struct {
 
 func (x *UnblockRequest) Reset() {
 	*x = UnblockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5214,7 +5477,7 @@ func (x *UnblockRequest) String() string {
 func (*UnblockRequest) ProtoMessage() {}
 
 func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5227,7 +5490,7 @@ func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockRequest.ProtoReflect.Descriptor instead.
 func (*UnblockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UnblockRequest) GetMember() string {
@@ -5269,7 +5532,7 @@ type UnblockResponse struct {
 
 func (x *UnblockResponse) Reset() {
 	*x = UnblockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5281,7 +5544,7 @@ func (x *UnblockResponse) String() string {
 func (*UnblockResponse) ProtoMessage() {}
 
 func (x *UnblockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5294,7 +5557,7 @@ func (x *UnblockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockResponse.ProtoReflect.Descriptor instead.
 func (*UnblockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UnblockResponse) GetChanged() bool {
@@ -5344,7 +5607,7 @@ type Kind struct {
 
 func (x *Kind) Reset() {
 	*x = Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5356,7 +5619,7 @@ func (x *Kind) String() string {
 func (*Kind) ProtoMessage() {}
 
 func (x *Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5369,7 +5632,7 @@ func (x *Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kind.ProtoReflect.Descriptor instead.
 func (*Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Kind) GetName() string {
@@ -5471,7 +5734,7 @@ type ListKindsRequest struct {
 
 func (x *ListKindsRequest) Reset() {
 	*x = ListKindsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5483,7 +5746,7 @@ func (x *ListKindsRequest) String() string {
 func (*ListKindsRequest) ProtoMessage() {}
 
 func (x *ListKindsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5496,7 +5759,7 @@ func (x *ListKindsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKindsRequest.ProtoReflect.Descriptor instead.
 func (*ListKindsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListKindsRequest) GetPageSize() uint32 {
@@ -5532,7 +5795,7 @@ type ListKindsResponse struct {
 
 func (x *ListKindsResponse) Reset() {
 	*x = ListKindsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5544,7 +5807,7 @@ func (x *ListKindsResponse) String() string {
 func (*ListKindsResponse) ProtoMessage() {}
 
 func (x *ListKindsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5557,7 +5820,7 @@ func (x *ListKindsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKindsResponse.ProtoReflect.Descriptor instead.
 func (*ListKindsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListKindsResponse) GetKinds() []*Kind {
@@ -5615,7 +5878,7 @@ type SetKindRequest struct {
 
 func (x *SetKindRequest) Reset() {
 	*x = SetKindRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5627,7 +5890,7 @@ func (x *SetKindRequest) String() string {
 func (*SetKindRequest) ProtoMessage() {}
 
 func (x *SetKindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5640,7 +5903,7 @@ func (x *SetKindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKindRequest.ProtoReflect.Descriptor instead.
 func (*SetKindRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetKindRequest) GetName() string {
@@ -5739,7 +6002,7 @@ type SetKindResponse struct {
 
 func (x *SetKindResponse) Reset() {
 	*x = SetKindResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5751,7 +6014,7 @@ func (x *SetKindResponse) String() string {
 func (*SetKindResponse) ProtoMessage() {}
 
 func (x *SetKindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5764,7 +6027,7 @@ func (x *SetKindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKindResponse.ProtoReflect.Descriptor instead.
 func (*SetKindResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetKindResponse) GetKind() *Kind {
@@ -5809,7 +6072,7 @@ type RebalancerSettings struct {
 
 func (x *RebalancerSettings) Reset() {
 	*x = RebalancerSettings{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5821,7 +6084,7 @@ func (x *RebalancerSettings) String() string {
 func (*RebalancerSettings) ProtoMessage() {}
 
 func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5834,7 +6097,7 @@ func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalancerSettings.ProtoReflect.Descriptor instead.
 func (*RebalancerSettings) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RebalancerSettings) GetPaused() bool {
@@ -5884,7 +6147,7 @@ type GetRebalancerRequest struct {
 
 func (x *GetRebalancerRequest) Reset() {
 	*x = GetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5896,7 +6159,7 @@ func (x *GetRebalancerRequest) String() string {
 func (*GetRebalancerRequest) ProtoMessage() {}
 
 func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5909,7 +6172,7 @@ func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*GetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetRebalancerRequest) GetPageSize() uint32 {
@@ -5947,7 +6210,7 @@ type GetRebalancerResponse struct {
 
 func (x *GetRebalancerResponse) Reset() {
 	*x = GetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5959,7 +6222,7 @@ func (x *GetRebalancerResponse) String() string {
 func (*GetRebalancerResponse) ProtoMessage() {}
 
 func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5972,7 +6235,7 @@ func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*GetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -6057,7 +6320,7 @@ type KindBalance struct {
 
 func (x *KindBalance) Reset() {
 	*x = KindBalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6069,7 +6332,7 @@ func (x *KindBalance) String() string {
 func (*KindBalance) ProtoMessage() {}
 
 func (x *KindBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,7 +6345,7 @@ func (x *KindBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance.ProtoReflect.Descriptor instead.
 func (*KindBalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *KindBalance) GetName() string {
@@ -6166,7 +6429,7 @@ type SetRebalancerRequest struct {
 
 func (x *SetRebalancerRequest) Reset() {
 	*x = SetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6178,7 +6441,7 @@ func (x *SetRebalancerRequest) String() string {
 func (*SetRebalancerRequest) ProtoMessage() {}
 
 func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6191,7 +6454,7 @@ func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SetRebalancerRequest) GetPaused() bool {
@@ -6248,7 +6511,7 @@ type SetRebalancerResponse struct {
 
 func (x *SetRebalancerResponse) Reset() {
 	*x = SetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6260,7 +6523,7 @@ func (x *SetRebalancerResponse) String() string {
 func (*SetRebalancerResponse) ProtoMessage() {}
 
 func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6273,7 +6536,7 @@ func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -6319,7 +6582,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6331,7 +6594,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6344,7 +6607,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Session) GetId() uint64 {
@@ -6411,7 +6674,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6423,7 +6686,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6436,7 +6699,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -6477,7 +6740,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6752,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6765,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *OpenSessionResponse) GetSession() *Session {
@@ -6528,7 +6791,7 @@ type KeepSessionRequest struct {
 
 func (x *KeepSessionRequest) Reset() {
 	*x = KeepSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6540,7 +6803,7 @@ func (x *KeepSessionRequest) String() string {
 func (*KeepSessionRequest) ProtoMessage() {}
 
 func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6553,7 +6816,7 @@ func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionRequest.ProtoReflect.Descriptor instead.
 func (*KeepSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *KeepSessionRequest) GetSession() uint64 {
@@ -6574,7 +6837,7 @@ type KeepSessionResponse struct {
 
 func (x *KeepSessionResponse) Reset() {
 	*x = KeepSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6586,7 +6849,7 @@ func (x *KeepSessionResponse) String() string {
 func (*KeepSessionResponse) ProtoMessage() {}
 
 func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6599,7 +6862,7 @@ func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionResponse.ProtoReflect.Descriptor instead.
 func (*KeepSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *KeepSessionResponse) GetTtl() *durationpb.Duration {
@@ -6627,7 +6890,7 @@ type LostLock struct {
 
 func (x *LostLock) Reset() {
 	*x = LostLock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6639,7 +6902,7 @@ func (x *LostLock) String() string {
 func (*LostLock) ProtoMessage() {}
 
 func (x *LostLock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6652,7 +6915,7 @@ func (x *LostLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostLock.ProtoReflect.Descriptor instead.
 func (*LostLock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LostLock) GetName() string {
@@ -6679,7 +6942,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6691,7 +6954,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6704,7 +6967,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -6730,7 +6993,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6742,7 +7005,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6755,7 +7018,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CloseSessionResponse) GetRead() *Read {
@@ -6781,7 +7044,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6793,7 +7056,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6806,7 +7069,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListSessionsRequest) GetPageSize() uint32 {
@@ -6842,7 +7105,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6854,7 +7117,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6867,7 +7130,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*Session {
@@ -6899,7 +7162,7 @@ type LockMode struct {
 
 func (x *LockMode) Reset() {
 	*x = LockMode{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6911,7 +7174,7 @@ func (x *LockMode) String() string {
 func (*LockMode) ProtoMessage() {}
 
 func (x *LockMode) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6924,7 +7187,7 @@ func (x *LockMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockMode.ProtoReflect.Descriptor instead.
 func (*LockMode) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
 }
 
 // Lock is a lock that has a holder or a waiter.
@@ -6944,7 +7207,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6956,7 +7219,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6969,7 +7232,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Lock) GetName() string {
@@ -7030,7 +7293,7 @@ type LockClaim struct {
 
 func (x *LockClaim) Reset() {
 	*x = LockClaim{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7042,7 +7305,7 @@ func (x *LockClaim) String() string {
 func (*LockClaim) ProtoMessage() {}
 
 func (x *LockClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7055,7 +7318,7 @@ func (x *LockClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockClaim.ProtoReflect.Descriptor instead.
 func (*LockClaim) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LockClaim) GetToken() uint64 {
@@ -7147,7 +7410,7 @@ type AcquireLockRequest struct {
 
 func (x *AcquireLockRequest) Reset() {
 	*x = AcquireLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7159,7 +7422,7 @@ func (x *AcquireLockRequest) String() string {
 func (*AcquireLockRequest) ProtoMessage() {}
 
 func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7172,7 +7435,7 @@ func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockRequest.ProtoReflect.Descriptor instead.
 func (*AcquireLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AcquireLockRequest) GetName() string {
@@ -7262,7 +7525,7 @@ type AcquireLockResponse struct {
 
 func (x *AcquireLockResponse) Reset() {
 	*x = AcquireLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7274,7 +7537,7 @@ func (x *AcquireLockResponse) String() string {
 func (*AcquireLockResponse) ProtoMessage() {}
 
 func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7287,7 +7550,7 @@ func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockResponse.ProtoReflect.Descriptor instead.
 func (*AcquireLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *AcquireLockResponse) GetName() string {
@@ -7344,7 +7607,7 @@ type RenewLockRequest struct {
 
 func (x *RenewLockRequest) Reset() {
 	*x = RenewLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7356,7 +7619,7 @@ func (x *RenewLockRequest) String() string {
 func (*RenewLockRequest) ProtoMessage() {}
 
 func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7369,7 +7632,7 @@ func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockRequest.ProtoReflect.Descriptor instead.
 func (*RenewLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RenewLockRequest) GetName() string {
@@ -7406,7 +7669,7 @@ type RenewLockResponse struct {
 
 func (x *RenewLockResponse) Reset() {
 	*x = RenewLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7418,7 +7681,7 @@ func (x *RenewLockResponse) String() string {
 func (*RenewLockResponse) ProtoMessage() {}
 
 func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7431,7 +7694,7 @@ func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockResponse.ProtoReflect.Descriptor instead.
 func (*RenewLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RenewLockResponse) GetToken() uint64 {
@@ -7477,7 +7740,7 @@ type ReleaseLockRequest struct {
 
 func (x *ReleaseLockRequest) Reset() {
 	*x = ReleaseLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7489,7 +7752,7 @@ func (x *ReleaseLockRequest) String() string {
 func (*ReleaseLockRequest) ProtoMessage() {}
 
 func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7502,7 +7765,7 @@ func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReleaseLockRequest) GetName() string {
@@ -7563,7 +7826,7 @@ type ReleaseLockResponse struct {
 
 func (x *ReleaseLockResponse) Reset() {
 	*x = ReleaseLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7575,7 +7838,7 @@ func (x *ReleaseLockResponse) String() string {
 func (*ReleaseLockResponse) ProtoMessage() {}
 
 func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7588,7 +7851,7 @@ func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReleaseLockResponse) GetRead() *Read {
@@ -7610,7 +7873,7 @@ type BreakLockRequest struct {
 
 func (x *BreakLockRequest) Reset() {
 	*x = BreakLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7622,7 +7885,7 @@ func (x *BreakLockRequest) String() string {
 func (*BreakLockRequest) ProtoMessage() {}
 
 func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7635,7 +7898,7 @@ func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockRequest.ProtoReflect.Descriptor instead.
 func (*BreakLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *BreakLockRequest) GetName() string {
@@ -7674,7 +7937,7 @@ type BreakLockResponse struct {
 
 func (x *BreakLockResponse) Reset() {
 	*x = BreakLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7686,7 +7949,7 @@ func (x *BreakLockResponse) String() string {
 func (*BreakLockResponse) ProtoMessage() {}
 
 func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7699,7 +7962,7 @@ func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockResponse.ProtoReflect.Descriptor instead.
 func (*BreakLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *BreakLockResponse) GetLock() *Lock {
@@ -7743,7 +8006,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7755,7 +8018,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7768,7 +8031,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetLockRequest) GetName() string {
@@ -7795,7 +8058,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7807,7 +8070,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7820,7 +8083,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -7855,7 +8118,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7867,7 +8130,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7880,7 +8143,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListLocksRequest) GetPageSize() uint32 {
@@ -7923,7 +8186,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7935,7 +8198,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7948,7 +8211,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -7990,7 +8253,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8002,7 +8265,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8015,7 +8278,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Held) GetKind() string {
@@ -8079,7 +8342,7 @@ type FromMember struct {
 
 func (x *FromMember) Reset() {
 	*x = FromMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8091,7 +8354,7 @@ func (x *FromMember) String() string {
 func (*FromMember) ProtoMessage() {}
 
 func (x *FromMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8104,7 +8367,7 @@ func (x *FromMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromMember.ProtoReflect.Descriptor instead.
 func (*FromMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *FromMember) GetMessage() isFromMember_Message {
@@ -8351,7 +8614,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8363,7 +8626,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8376,7 +8639,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Join) GetMember() *Member {
@@ -8442,7 +8705,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8454,7 +8717,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8467,7 +8730,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Resume) GetIncarnation() uint64 {
@@ -8535,7 +8798,7 @@ type Keepalive struct {
 
 func (x *Keepalive) Reset() {
 	*x = Keepalive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8547,7 +8810,7 @@ func (x *Keepalive) String() string {
 func (*Keepalive) ProtoMessage() {}
 
 func (x *Keepalive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8560,7 +8823,7 @@ func (x *Keepalive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keepalive.ProtoReflect.Descriptor instead.
 func (*Keepalive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Keepalive) GetNonce() uint64 {
@@ -8606,7 +8869,7 @@ type KindRequests struct {
 
 func (x *KindRequests) Reset() {
 	*x = KindRequests{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8618,7 +8881,7 @@ func (x *KindRequests) String() string {
 func (*KindRequests) ProtoMessage() {}
 
 func (x *KindRequests) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8631,7 +8894,7 @@ func (x *KindRequests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindRequests.ProtoReflect.Descriptor instead.
 func (*KindRequests) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *KindRequests) GetKind() string {
@@ -8688,7 +8951,7 @@ type Confirm struct {
 
 func (x *Confirm) Reset() {
 	*x = Confirm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8700,7 +8963,7 @@ func (x *Confirm) String() string {
 func (*Confirm) ProtoMessage() {}
 
 func (x *Confirm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8713,7 +8976,7 @@ func (x *Confirm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirm.ProtoReflect.Descriptor instead.
 func (*Confirm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Confirm) GetHeld() []*Held {
@@ -8740,7 +9003,7 @@ type Failed struct {
 
 func (x *Failed) Reset() {
 	*x = Failed{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8752,7 +9015,7 @@ func (x *Failed) String() string {
 func (*Failed) ProtoMessage() {}
 
 func (x *Failed) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8765,7 +9028,7 @@ func (x *Failed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failed.ProtoReflect.Descriptor instead.
 func (*Failed) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Failed) GetFailures() []*Failure {
@@ -8793,7 +9056,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8805,7 +9068,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8818,7 +9081,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Failure) GetHeld() *Held {
@@ -8869,7 +9132,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8881,7 +9144,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8894,7 +9157,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Released) GetHeld() []*Held {
@@ -8922,7 +9185,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8934,7 +9197,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8947,7 +9210,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Drain) GetRate() uint32 {
@@ -8967,7 +9230,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8979,7 +9242,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8992,7 +9255,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
 }
 
 // Starting follows a Resume. It lists the activations that the member is starting and, during the
@@ -9008,7 +9271,7 @@ type Starting struct {
 
 func (x *Starting) Reset() {
 	*x = Starting{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9020,7 +9283,7 @@ func (x *Starting) String() string {
 func (*Starting) ProtoMessage() {}
 
 func (x *Starting) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9033,7 +9296,7 @@ func (x *Starting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Starting.ProtoReflect.Descriptor instead.
 func (*Starting) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Starting) GetHeld() []*Held {
@@ -9055,7 +9318,7 @@ type Started struct {
 
 func (x *Started) Reset() {
 	*x = Started{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9067,7 +9330,7 @@ func (x *Started) String() string {
 func (*Started) ProtoMessage() {}
 
 func (x *Started) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9080,7 +9343,7 @@ func (x *Started) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Started.ProtoReflect.Descriptor instead.
 func (*Started) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Started) GetHeld() []*Held {
@@ -9102,7 +9365,7 @@ type Overflow struct {
 
 func (x *Overflow) Reset() {
 	*x = Overflow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9114,7 +9377,7 @@ func (x *Overflow) String() string {
 func (*Overflow) ProtoMessage() {}
 
 func (x *Overflow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9127,7 +9390,7 @@ func (x *Overflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overflow.ProtoReflect.Descriptor instead.
 func (*Overflow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Overflow) GetHeld() []*Held {
@@ -9149,7 +9412,7 @@ type DeclareStopped struct {
 
 func (x *DeclareStopped) Reset() {
 	*x = DeclareStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9161,7 +9424,7 @@ func (x *DeclareStopped) String() string {
 func (*DeclareStopped) ProtoMessage() {}
 
 func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9174,7 +9437,7 @@ func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStopped.ProtoReflect.Descriptor instead.
 func (*DeclareStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DeclareStopped) GetIncarnation() uint64 {
@@ -9197,7 +9460,7 @@ type DeclaredStopped struct {
 
 func (x *DeclaredStopped) Reset() {
 	*x = DeclaredStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9209,7 +9472,7 @@ func (x *DeclaredStopped) String() string {
 func (*DeclaredStopped) ProtoMessage() {}
 
 func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9222,7 +9485,7 @@ func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclaredStopped.ProtoReflect.Descriptor instead.
 func (*DeclaredStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *DeclaredStopped) GetIncarnation() uint64 {
@@ -9271,7 +9534,7 @@ type ToMember struct {
 
 func (x *ToMember) Reset() {
 	*x = ToMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9283,7 +9546,7 @@ func (x *ToMember) String() string {
 func (*ToMember) ProtoMessage() {}
 
 func (x *ToMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9296,7 +9559,7 @@ func (x *ToMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToMember.ProtoReflect.Descriptor instead.
 func (*ToMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ToMember) GetMessage() isToMember_Message {
@@ -9529,7 +9792,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9541,7 +9804,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9554,7 +9817,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Welcome) GetIncarnation() uint64 {
@@ -9631,7 +9894,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9643,7 +9906,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9656,7 +9919,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Alive) GetNonce() uint64 {
@@ -9698,7 +9961,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9710,7 +9973,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9723,7 +9986,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Gone) GetReason() string {
@@ -9744,7 +10007,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9756,7 +10019,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9769,7 +10032,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Activate) GetHeld() []*Held {
@@ -9791,7 +10054,7 @@ type Owned struct {
 
 func (x *Owned) Reset() {
 	*x = Owned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9803,7 +10066,7 @@ func (x *Owned) String() string {
 func (*Owned) ProtoMessage() {}
 
 func (x *Owned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9816,7 +10079,7 @@ func (x *Owned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owned.ProtoReflect.Descriptor instead.
 func (*Owned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Owned) GetHeld() []*Held {
@@ -9837,7 +10100,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9849,7 +10112,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9862,7 +10125,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Stop) GetHeld() []*Held {
@@ -9886,7 +10149,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9898,7 +10161,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9911,7 +10174,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
@@ -9942,7 +10205,7 @@ type HeldOutcome struct {
 
 func (x *HeldOutcome) Reset() {
 	*x = HeldOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9954,7 +10217,7 @@ func (x *HeldOutcome) String() string {
 func (*HeldOutcome) ProtoMessage() {}
 
 func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9967,7 +10230,7 @@ func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldOutcome.ProtoReflect.Descriptor instead.
 func (*HeldOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *HeldOutcome) GetHeld() *Held {
@@ -10017,7 +10280,7 @@ type AlarmOrders struct {
 
 func (x *AlarmOrders) Reset() {
 	*x = AlarmOrders{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10029,7 +10292,7 @@ func (x *AlarmOrders) String() string {
 func (*AlarmOrders) ProtoMessage() {}
 
 func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10042,7 +10305,7 @@ func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrders.ProtoReflect.Descriptor instead.
 func (*AlarmOrders) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *AlarmOrders) GetOrders() []*AlarmOrder {
@@ -10063,7 +10326,7 @@ type AlarmOrder struct {
 
 func (x *AlarmOrder) Reset() {
 	*x = AlarmOrder{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10075,7 +10338,7 @@ func (x *AlarmOrder) String() string {
 func (*AlarmOrder) ProtoMessage() {}
 
 func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10088,7 +10351,7 @@ func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrder.ProtoReflect.Descriptor instead.
 func (*AlarmOrder) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *AlarmOrder) GetHeld() *Held {
@@ -10118,7 +10381,7 @@ type AlarmReports struct {
 
 func (x *AlarmReports) Reset() {
 	*x = AlarmReports{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10130,7 +10393,7 @@ func (x *AlarmReports) String() string {
 func (*AlarmReports) ProtoMessage() {}
 
 func (x *AlarmReports) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10143,7 +10406,7 @@ func (x *AlarmReports) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReports.ProtoReflect.Descriptor instead.
 func (*AlarmReports) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *AlarmReports) GetReports() []*AlarmReport {
@@ -10172,7 +10435,7 @@ type AlarmReport struct {
 
 func (x *AlarmReport) Reset() {
 	*x = AlarmReport{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10184,7 +10447,7 @@ func (x *AlarmReport) String() string {
 func (*AlarmReport) ProtoMessage() {}
 
 func (x *AlarmReport) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10197,7 +10460,7 @@ func (x *AlarmReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReport.ProtoReflect.Descriptor instead.
 func (*AlarmReport) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *AlarmReport) GetType() AlarmReport_Type {
@@ -10245,7 +10508,7 @@ type AlarmOutcomes struct {
 
 func (x *AlarmOutcomes) Reset() {
 	*x = AlarmOutcomes{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10257,7 +10520,7 @@ func (x *AlarmOutcomes) String() string {
 func (*AlarmOutcomes) ProtoMessage() {}
 
 func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10270,7 +10533,7 @@ func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcomes.ProtoReflect.Descriptor instead.
 func (*AlarmOutcomes) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *AlarmOutcomes) GetOutcomes() []*AlarmOutcome {
@@ -10302,7 +10565,7 @@ type AlarmOutcome struct {
 
 func (x *AlarmOutcome) Reset() {
 	*x = AlarmOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10314,7 +10577,7 @@ func (x *AlarmOutcome) String() string {
 func (*AlarmOutcome) ProtoMessage() {}
 
 func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10327,7 +10590,7 @@ func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcome.ProtoReflect.Descriptor instead.
 func (*AlarmOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *AlarmOutcome) GetNonce() uint64 {
@@ -10376,7 +10639,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10388,7 +10651,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10401,7 +10664,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Redirect) GetServer() string {
@@ -10429,7 +10692,7 @@ type Left struct {
 
 func (x *Left) Reset() {
 	*x = Left{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10441,7 +10704,7 @@ func (x *Left) String() string {
 func (*Left) ProtoMessage() {}
 
 func (x *Left) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10454,7 +10717,7 @@ func (x *Left) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Left.ProtoReflect.Descriptor instead.
 func (*Left) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Left) GetDraining() bool {
@@ -10474,7 +10737,7 @@ type Cordon struct {
 
 func (x *Cordon) Reset() {
 	*x = Cordon{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10486,7 +10749,7 @@ func (x *Cordon) String() string {
 func (*Cordon) ProtoMessage() {}
 
 func (x *Cordon) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10499,7 +10762,7 @@ func (x *Cordon) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordon.ProtoReflect.Descriptor instead.
 func (*Cordon) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 type Cordoned struct {
@@ -10513,7 +10776,7 @@ type Cordoned struct {
 
 func (x *Cordoned) Reset() {
 	*x = Cordoned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10525,7 +10788,7 @@ func (x *Cordoned) String() string {
 func (*Cordoned) ProtoMessage() {}
 
 func (x *Cordoned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10538,7 +10801,7 @@ func (x *Cordoned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordoned.ProtoReflect.Descriptor instead.
 func (*Cordoned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *Cordoned) GetUnsupported() string {
@@ -10556,7 +10819,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10568,7 +10831,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10581,7 +10844,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 type StatusResponse struct {
@@ -10644,7 +10907,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10656,7 +10919,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10669,7 +10932,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -10897,7 +11160,7 @@ type UnevenKind struct {
 
 func (x *UnevenKind) Reset() {
 	*x = UnevenKind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10909,7 +11172,7 @@ func (x *UnevenKind) String() string {
 func (*UnevenKind) ProtoMessage() {}
 
 func (x *UnevenKind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10922,7 +11185,7 @@ func (x *UnevenKind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnevenKind.ProtoReflect.Descriptor instead.
 func (*UnevenKind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *UnevenKind) GetKind() string {
@@ -10974,7 +11237,7 @@ type KeptWait struct {
 
 func (x *KeptWait) Reset() {
 	*x = KeptWait{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10986,7 +11249,7 @@ func (x *KeptWait) String() string {
 func (*KeptWait) ProtoMessage() {}
 
 func (x *KeptWait) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10999,7 +11262,7 @@ func (x *KeptWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptWait.ProtoReflect.Descriptor instead.
 func (*KeptWait) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *KeptWait) GetKind() string {
@@ -11045,7 +11308,7 @@ type PendingUpgrade struct {
 
 func (x *PendingUpgrade) Reset() {
 	*x = PendingUpgrade{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11057,7 +11320,7 @@ func (x *PendingUpgrade) String() string {
 func (*PendingUpgrade) ProtoMessage() {}
 
 func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11070,7 +11333,7 @@ func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingUpgrade.ProtoReflect.Descriptor instead.
 func (*PendingUpgrade) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *PendingUpgrade) GetFeatureLevel() uint32 {
@@ -11109,7 +11372,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11121,7 +11384,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11134,7 +11397,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *Warning) GetCode() Warning_Code {
@@ -11179,7 +11442,7 @@ type CallerRate struct {
 
 func (x *CallerRate) Reset() {
 	*x = CallerRate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11191,7 +11454,7 @@ func (x *CallerRate) String() string {
 func (*CallerRate) ProtoMessage() {}
 
 func (x *CallerRate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11204,7 +11467,7 @@ func (x *CallerRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
 func (*CallerRate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *CallerRate) GetCaller() string {
@@ -11243,7 +11506,7 @@ type RequestFailures struct {
 
 func (x *RequestFailures) Reset() {
 	*x = RequestFailures{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11255,7 +11518,7 @@ func (x *RequestFailures) String() string {
 func (*RequestFailures) ProtoMessage() {}
 
 func (x *RequestFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11268,7 +11531,7 @@ func (x *RequestFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestFailures.ProtoReflect.Descriptor instead.
 func (*RequestFailures) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RequestFailures) GetMethod() string {
@@ -11327,7 +11590,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11339,7 +11602,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11352,7 +11615,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -11449,7 +11712,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11461,7 +11724,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11474,7 +11737,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ServerStatusRequest) GetListServers() bool {
@@ -11527,7 +11790,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11539,7 +11802,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11552,7 +11815,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -11724,7 +11987,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11736,7 +11999,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11749,7 +12012,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
 }
 
 type DiscoverResponse struct {
@@ -11762,7 +12025,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11774,7 +12037,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11787,7 +12050,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -11810,7 +12073,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11822,7 +12085,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11835,7 +12098,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -11860,7 +12123,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11872,7 +12135,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11885,7 +12148,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
 }
 
 type WatchLeaderResponse struct {
@@ -11903,7 +12166,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11915,7 +12178,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11928,7 +12191,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -11968,7 +12231,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11980,7 +12243,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11993,7 +12256,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -12012,7 +12275,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12024,7 +12287,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12037,7 +12300,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -12057,7 +12320,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12069,7 +12332,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12082,7 +12345,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -12101,7 +12364,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12113,7 +12376,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12126,7 +12389,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -12144,7 +12407,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12156,7 +12419,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12169,7 +12432,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -12187,7 +12450,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12199,7 +12462,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12212,7 +12475,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -12263,7 +12526,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12275,7 +12538,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12288,7 +12551,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -12328,7 +12591,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12340,7 +12603,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12353,7 +12616,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -12394,6 +12657,8 @@ type SnapshotInfo struct {
 	Blocks       uint64 `protobuf:"varint,19,opt,name=blocks,proto3" json:"blocks,omitempty"`
 	Moves        uint64 `protobuf:"varint,20,opt,name=moves,proto3" json:"moves,omitempty"`
 	FeatureLevel uint32 `protobuf:"varint,21,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	// The time of the last change to the state, on the replicated clock. The file was saved then or later.
+	Time *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=time,proto3" json:"time,omitempty"`
 	// The number of kept identities.
 	Kept uint32 `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
 	// The number of alarms.
@@ -12407,7 +12672,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12419,7 +12684,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12432,7 +12697,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -12582,6 +12847,13 @@ func (x *SnapshotInfo) GetFeatureLevel() uint32 {
 	return 0
 }
 
+func (x *SnapshotInfo) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 func (x *SnapshotInfo) GetKept() uint32 {
 	if x != nil {
 		return x.Kept
@@ -12636,7 +12908,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12648,7 +12920,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12661,7 +12933,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -12747,7 +13019,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12759,7 +13031,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12772,7 +13044,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -12881,7 +13153,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12893,7 +13165,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12906,7 +13178,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -12959,7 +13231,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12971,7 +13243,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12984,7 +13256,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -13079,7 +13351,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13091,7 +13363,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13104,7 +13376,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *Plan) GetCluster() string {
@@ -13181,7 +13453,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13193,7 +13465,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13206,7 +13478,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -13279,7 +13551,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13291,7 +13563,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13304,7 +13576,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -13413,7 +13685,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13425,7 +13697,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13438,7 +13710,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -13521,7 +13793,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13533,7 +13805,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13546,7 +13818,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -13602,7 +13874,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13614,7 +13886,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13627,7 +13899,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -13696,7 +13968,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13708,7 +13980,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13721,7 +13993,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -13842,7 +14114,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13854,7 +14126,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13867,7 +14139,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -13946,7 +14218,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13958,7 +14230,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13971,7 +14243,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -14026,7 +14298,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14038,7 +14310,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14051,7 +14323,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -14101,7 +14373,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14113,7 +14385,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14126,7 +14398,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -14159,7 +14431,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14171,7 +14443,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14184,7 +14456,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -14285,7 +14557,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14297,7 +14569,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14310,7 +14582,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -14496,7 +14768,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14508,7 +14780,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14521,7 +14793,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -14575,7 +14847,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14587,7 +14859,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14600,7 +14872,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -14671,7 +14943,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14683,7 +14955,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14696,7 +14968,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *Call) GetId() uint64 {
@@ -14768,7 +15040,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14780,7 +15052,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14793,7 +15065,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -14852,7 +15124,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14864,7 +15136,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14877,7 +15149,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -14921,7 +15193,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14933,7 +15205,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14946,7 +15218,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -15011,7 +15283,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15023,7 +15295,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15036,7 +15308,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -15121,7 +15393,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15133,7 +15405,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15229,7 +15501,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15241,7 +15513,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15254,7 +15526,7 @@ func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance_Member.ProtoReflect.Descriptor instead.
 func (*KindBalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66, 0}
 }
 
 func (x *KindBalance_Member) GetName() string {
@@ -15327,7 +15599,7 @@ type KindBalance_BusyKey struct {
 
 func (x *KindBalance_BusyKey) Reset() {
 	*x = KindBalance_BusyKey{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15339,7 +15611,7 @@ func (x *KindBalance_BusyKey) String() string {
 func (*KindBalance_BusyKey) ProtoMessage() {}
 
 func (x *KindBalance_BusyKey) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15352,7 +15624,7 @@ func (x *KindBalance_BusyKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance_BusyKey.ProtoReflect.Descriptor instead.
 func (*KindBalance_BusyKey) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66, 1}
 }
 
 func (x *KindBalance_BusyKey) GetKey() string {
@@ -15386,7 +15658,7 @@ type KindRequests_Key struct {
 
 func (x *KindRequests_Key) Reset() {
 	*x = KindRequests_Key{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15398,7 +15670,7 @@ func (x *KindRequests_Key) String() string {
 func (*KindRequests_Key) ProtoMessage() {}
 
 func (x *KindRequests_Key) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15411,7 +15683,7 @@ func (x *KindRequests_Key) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindRequests_Key.ProtoReflect.Descriptor instead.
 func (*KindRequests_Key) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99, 0}
 }
 
 func (x *KindRequests_Key) GetKey() string {
@@ -15439,7 +15711,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15451,7 +15723,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15464,7 +15736,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -15508,7 +15780,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15520,7 +15792,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15533,7 +15805,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -15596,7 +15868,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15608,7 +15880,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15621,7 +15893,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -15639,12 +15911,13 @@ func (x *SnapshotDiff_KindChange) GetTo() *Kind {
 }
 
 // FactChange is a difference in a block, a server, a move in progress, a kept identity, an
-// alarm, or a member that is live in both snapshots.
+// alarm, the rebalancer's settings, or a member that is live in both snapshots.
 type SnapshotDiff_FactChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "alarm", "block", "kept", "member", "move" or "server".
+	// "alarm", "block", "kept", "member", "move", "rebalancer" or "server". Further settings of a
+	// member are "member-address", "member-caller", "member-drain", "member-kinds" and "member-labels".
 	What string `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
-	// The identity, the member or the server.
+	// The identity, the member, the server or the rebalancer's setting.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// A human-readable description of the item in each snapshot. Empty if it is absent there.
 	From          string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
@@ -15655,7 +15928,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15667,7 +15940,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15680,7 +15953,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -15734,7 +16007,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15746,7 +16019,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15759,7 +16032,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -15823,7 +16096,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15835,7 +16108,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15848,7 +16121,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -15913,7 +16186,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15925,7 +16198,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15938,7 +16211,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -15978,7 +16251,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15990,7 +16263,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16003,7 +16276,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -16049,7 +16322,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16061,7 +16334,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16074,7 +16347,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -16333,7 +16606,35 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\x04R\x04more\x12\"\n" +
 	"\rmore_at_least\x18\x05 \x01(\bR\vmoreAtLeast\x12\"\n" +
-	"\x04hold\x18\x06 \x01(\v2\x0e.berth.v1.HoldR\x04hold\"\xb4\x01\n" +
+	"\x04hold\x18\x06 \x01(\v2\x0e.berth.v1.HoldR\x04hold\"\xdd\x01\n" +
+	"\fCountRequest\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\x12/\n" +
+	"\x05phase\x18\x03 \x01(\x0e2\x19.berth.v1.Placement.PhaseR\x05phase\x12\x16\n" +
+	"\x06prefix\x18\x04 \x01(\tR\x06prefix\x12\x1c\n" +
+	"\tunsettled\x18\x05 \x01(\bR\tunsettled\x12\x0e\n" +
+	"\x02by\x18\x06 \x03(\tR\x02by\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\x86\x01\n" +
+	"\rCountResponse\x12\x19\n" +
+	"\x05count\x18\x01 \x01(\rH\x00R\x05count\x88\x01\x01\x12,\n" +
+	"\x06groups\x18\x02 \x03(\v2\x14.berth.v1.CountGroupR\x06groups\x12\"\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04readB\b\n" +
+	"\x06_count\"\xd6\x02\n" +
+	"\n" +
+	"CountGroup\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\x12/\n" +
+	"\x05phase\x18\x03 \x01(\x0e2\x19.berth.v1.Placement.PhaseR\x05phase\x128\n" +
+	"\x06labels\x18\x04 \x03(\v2 .berth.v1.CountGroup.LabelsEntryR\x06labels\x12\x19\n" +
+	"\x05count\x18\x05 \x01(\rH\x00R\x05count\x88\x01\x01\x12\x19\n" +
+	"\x05share\x18\x06 \x01(\x01H\x01R\x05share\x88\x01\x01\x12\x1f\n" +
+	"\bmultiple\x18\a \x01(\x01H\x02R\bmultiple\x88\x01\x01\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
+	"\x06_countB\b\n" +
+	"\x06_shareB\v\n" +
+	"\t_multiple\"\xb4\x01\n" +
 	"\fKeptIdentity\x121\n" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\"\n" +
 	"\x04near\x18\x02 \x01(\v2\x0e.berth.v1.NearR\x04near\x120\n" +
@@ -17108,7 +17409,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06stored\x183 \x01(\bR\x06stored\x12*\n" +
 	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\"\n" +
 	"\fSaveResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xa5\x06\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xd5\x06\n" +
 	"\fSnapshotInfo\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
@@ -17135,7 +17436,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\bsettings\x18\x12 \x03(\v2\x0e.berth.v1.KindR\bsettings\x12\x16\n" +
 	"\x06blocks\x18\x13 \x01(\x04R\x06blocks\x12\x14\n" +
 	"\x05moves\x18\x14 \x01(\x04R\x05moves\x12#\n" +
-	"\rfeature_level\x18\x15 \x01(\rR\ffeatureLevel\x12\x12\n" +
+	"\rfeature_level\x18\x15 \x01(\rR\ffeatureLevel\x12.\n" +
+	"\x04time\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04kept\x182 \x01(\rR\x04kept\x12\x16\n" +
 	"\x06alarms\x18< \x01(\x04R\x06alarms\x12\x1a\n" +
 	"\bsessions\x18\x1e \x01(\x04R\bsessions\x12\x14\n" +
@@ -17494,7 +17796,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06lookup\x18\x05 \x01(\v2\x18.berth.v1.LookupResponseR\x06lookup\x12-\n" +
 	"\x05place\x18\x06 \x01(\v2\x17.berth.v1.PlaceResponseR\x05place\x12@\n" +
 	"\facquire_lock\x18\a \x01(\v2\x1d.berth.v1.AcquireLockResponseR\vacquireLock\x12@\n" +
-	"\frelease_lock\x18\b \x01(\v2\x1d.berth.v1.ReleaseLockResponseR\vreleaseLock2\xca\t\n" +
+	"\frelease_lock\x18\b \x01(\v2\x1d.berth.v1.ReleaseLockResponseR\vreleaseLock2\xa2\n" +
+	"\n" +
 	"\n" +
 	"Placements\x12c\n" +
 	"\x06Lookup\x12\x17.berth.v1.LookupRequest\x1a\x18.berth.v1.LookupResponse\"&\x82\xd3\xe4\x93\x02 \x12\x1e/v1/placements/{kind}/{key=**}\x12q\n" +
@@ -17504,7 +17807,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"BatchPlace\x12\x1b.berth.v1.BatchPlaceRequest\x1a\x1c.berth.v1.BatchPlaceResponse\"$\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/placements:batchPlace\x12m\n" +
 	"\x06Remove\x12\x17.berth.v1.RemoveRequest\x1a\x18.berth.v1.RemoveResponse\"0\x82\xd3\xe4\x93\x02*:\x01*\"%/v1/placements/{kind}/{key=**}:remove\x12e\n" +
 	"\x04Move\x12\x15.berth.v1.MoveRequest\x1a\x16.berth.v1.MoveResponse\".\x82\xd3\xe4\x93\x02(:\x01*\"#/v1/placements/{kind}/{key=**}:move\x12M\n" +
-	"\x04List\x12\x15.berth.v1.ListRequest\x1a\x16.berth.v1.ListResponse\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/v1/placements\x12S\n" +
+	"\x04List\x12\x15.berth.v1.ListRequest\x1a\x16.berth.v1.ListResponse\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/v1/placements\x12V\n" +
+	"\x05Count\x12\x16.berth.v1.CountRequest\x1a\x17.berth.v1.CountResponse\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/v1/placements:count\x12S\n" +
 	"\bListKept\x12\x19.berth.v1.ListKeptRequest\x1a\x1a.berth.v1.ListKeptResponse\"\x10\x82\xd3\xe4\x93\x02\n" +
 	"\x12\b/v1/kept\x12[\n" +
 	"\n" +
@@ -17575,7 +17879,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 198)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 202)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -17618,210 +17922,214 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*MoveResponse)(nil),               // 38: berth.v1.MoveResponse
 	(*ListRequest)(nil),                // 39: berth.v1.ListRequest
 	(*ListResponse)(nil),               // 40: berth.v1.ListResponse
-	(*KeptIdentity)(nil),               // 41: berth.v1.KeptIdentity
-	(*ListKeptRequest)(nil),            // 42: berth.v1.ListKeptRequest
-	(*ListKeptResponse)(nil),           // 43: berth.v1.ListKeptResponse
-	(*Alarm)(nil),                      // 44: berth.v1.Alarm
-	(*ListAlarmsRequest)(nil),          // 45: berth.v1.ListAlarmsRequest
-	(*ListAlarmsResponse)(nil),         // 46: berth.v1.ListAlarmsResponse
-	(*ClearAlarmRequest)(nil),          // 47: berth.v1.ClearAlarmRequest
-	(*ClearAlarmResponse)(nil),         // 48: berth.v1.ClearAlarmResponse
-	(*Member)(nil),                     // 49: berth.v1.Member
-	(*ListMembersRequest)(nil),         // 50: berth.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 51: berth.v1.ListMembersResponse
-	(*DrainMemberRequest)(nil),         // 52: berth.v1.DrainMemberRequest
-	(*DrainMemberResponse)(nil),        // 53: berth.v1.DrainMemberResponse
-	(*CordonMemberRequest)(nil),        // 54: berth.v1.CordonMemberRequest
-	(*CordonMemberResponse)(nil),       // 55: berth.v1.CordonMemberResponse
-	(*ExpireMemberRequest)(nil),        // 56: berth.v1.ExpireMemberRequest
-	(*ExpireMemberResponse)(nil),       // 57: berth.v1.ExpireMemberResponse
-	(*DeclareStoppedRequest)(nil),      // 58: berth.v1.DeclareStoppedRequest
-	(*DeclareStoppedResponse)(nil),     // 59: berth.v1.DeclareStoppedResponse
-	(*ReportWaitsRequest)(nil),         // 60: berth.v1.ReportWaitsRequest
-	(*TurnWait)(nil),                   // 61: berth.v1.TurnWait
-	(*ReportWaitsResponse)(nil),        // 62: berth.v1.ReportWaitsResponse
-	(*BlockEntry)(nil),                 // 63: berth.v1.BlockEntry
-	(*ListBlocksRequest)(nil),          // 64: berth.v1.ListBlocksRequest
-	(*ListBlocksResponse)(nil),         // 65: berth.v1.ListBlocksResponse
-	(*BlockRequest)(nil),               // 66: berth.v1.BlockRequest
-	(*BlockResponse)(nil),              // 67: berth.v1.BlockResponse
-	(*UnblockRequest)(nil),             // 68: berth.v1.UnblockRequest
-	(*UnblockResponse)(nil),            // 69: berth.v1.UnblockResponse
-	(*Kind)(nil),                       // 70: berth.v1.Kind
-	(*ListKindsRequest)(nil),           // 71: berth.v1.ListKindsRequest
-	(*ListKindsResponse)(nil),          // 72: berth.v1.ListKindsResponse
-	(*SetKindRequest)(nil),             // 73: berth.v1.SetKindRequest
-	(*SetKindResponse)(nil),            // 74: berth.v1.SetKindResponse
-	(*RebalancerSettings)(nil),         // 75: berth.v1.RebalancerSettings
-	(*GetRebalancerRequest)(nil),       // 76: berth.v1.GetRebalancerRequest
-	(*GetRebalancerResponse)(nil),      // 77: berth.v1.GetRebalancerResponse
-	(*KindBalance)(nil),                // 78: berth.v1.KindBalance
-	(*SetRebalancerRequest)(nil),       // 79: berth.v1.SetRebalancerRequest
-	(*SetRebalancerResponse)(nil),      // 80: berth.v1.SetRebalancerResponse
-	(*Session)(nil),                    // 81: berth.v1.Session
-	(*OpenSessionRequest)(nil),         // 82: berth.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 83: berth.v1.OpenSessionResponse
-	(*KeepSessionRequest)(nil),         // 84: berth.v1.KeepSessionRequest
-	(*KeepSessionResponse)(nil),        // 85: berth.v1.KeepSessionResponse
-	(*LostLock)(nil),                   // 86: berth.v1.LostLock
-	(*CloseSessionRequest)(nil),        // 87: berth.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),       // 88: berth.v1.CloseSessionResponse
-	(*ListSessionsRequest)(nil),        // 89: berth.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 90: berth.v1.ListSessionsResponse
-	(*LockMode)(nil),                   // 91: berth.v1.LockMode
-	(*Lock)(nil),                       // 92: berth.v1.Lock
-	(*LockClaim)(nil),                  // 93: berth.v1.LockClaim
-	(*AcquireLockRequest)(nil),         // 94: berth.v1.AcquireLockRequest
-	(*AcquireLockResponse)(nil),        // 95: berth.v1.AcquireLockResponse
-	(*RenewLockRequest)(nil),           // 96: berth.v1.RenewLockRequest
-	(*RenewLockResponse)(nil),          // 97: berth.v1.RenewLockResponse
-	(*ReleaseLockRequest)(nil),         // 98: berth.v1.ReleaseLockRequest
-	(*ReleaseLockResponse)(nil),        // 99: berth.v1.ReleaseLockResponse
-	(*BreakLockRequest)(nil),           // 100: berth.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),          // 101: berth.v1.BreakLockResponse
-	(*GetLockRequest)(nil),             // 102: berth.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 103: berth.v1.GetLockResponse
-	(*ListLocksRequest)(nil),           // 104: berth.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 105: berth.v1.ListLocksResponse
-	(*Held)(nil),                       // 106: berth.v1.Held
-	(*FromMember)(nil),                 // 107: berth.v1.FromMember
-	(*Join)(nil),                       // 108: berth.v1.Join
-	(*Resume)(nil),                     // 109: berth.v1.Resume
-	(*Keepalive)(nil),                  // 110: berth.v1.Keepalive
-	(*KindRequests)(nil),               // 111: berth.v1.KindRequests
-	(*Confirm)(nil),                    // 112: berth.v1.Confirm
-	(*Failed)(nil),                     // 113: berth.v1.Failed
-	(*Failure)(nil),                    // 114: berth.v1.Failure
-	(*Released)(nil),                   // 115: berth.v1.Released
-	(*Drain)(nil),                      // 116: berth.v1.Drain
-	(*Leave)(nil),                      // 117: berth.v1.Leave
-	(*Starting)(nil),                   // 118: berth.v1.Starting
-	(*Started)(nil),                    // 119: berth.v1.Started
-	(*Overflow)(nil),                   // 120: berth.v1.Overflow
-	(*DeclareStopped)(nil),             // 121: berth.v1.DeclareStopped
-	(*DeclaredStopped)(nil),            // 122: berth.v1.DeclaredStopped
-	(*ToMember)(nil),                   // 123: berth.v1.ToMember
-	(*Welcome)(nil),                    // 124: berth.v1.Welcome
-	(*Alive)(nil),                      // 125: berth.v1.Alive
-	(*Gone)(nil),                       // 126: berth.v1.Gone
-	(*Activate)(nil),                   // 127: berth.v1.Activate
-	(*Owned)(nil),                      // 128: berth.v1.Owned
-	(*Stop)(nil),                       // 129: berth.v1.Stop
-	(*Outcome)(nil),                    // 130: berth.v1.Outcome
-	(*HeldOutcome)(nil),                // 131: berth.v1.HeldOutcome
-	(*AlarmOrders)(nil),                // 132: berth.v1.AlarmOrders
-	(*AlarmOrder)(nil),                 // 133: berth.v1.AlarmOrder
-	(*AlarmReports)(nil),               // 134: berth.v1.AlarmReports
-	(*AlarmReport)(nil),                // 135: berth.v1.AlarmReport
-	(*AlarmOutcomes)(nil),              // 136: berth.v1.AlarmOutcomes
-	(*AlarmOutcome)(nil),               // 137: berth.v1.AlarmOutcome
-	(*Redirect)(nil),                   // 138: berth.v1.Redirect
-	(*Left)(nil),                       // 139: berth.v1.Left
-	(*Cordon)(nil),                     // 140: berth.v1.Cordon
-	(*Cordoned)(nil),                   // 141: berth.v1.Cordoned
-	(*StatusRequest)(nil),              // 142: berth.v1.StatusRequest
-	(*StatusResponse)(nil),             // 143: berth.v1.StatusResponse
-	(*UnevenKind)(nil),                 // 144: berth.v1.UnevenKind
-	(*KeptWait)(nil),                   // 145: berth.v1.KeptWait
-	(*PendingUpgrade)(nil),             // 146: berth.v1.PendingUpgrade
-	(*Warning)(nil),                    // 147: berth.v1.Warning
-	(*CallerRate)(nil),                 // 148: berth.v1.CallerRate
-	(*RequestFailures)(nil),            // 149: berth.v1.RequestFailures
-	(*ServerInfo)(nil),                 // 150: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 151: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 152: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 153: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 154: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 155: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 156: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 157: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 158: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 159: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 160: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 161: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 162: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 163: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 164: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 165: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 166: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 167: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 168: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 169: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 170: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 171: berth.v1.Plan
-	(*PlanMove)(nil),                   // 172: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 173: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 174: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 175: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 176: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 177: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 178: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 179: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 180: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 181: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 182: berth.v1.WatchRecord
-	(*Event)(nil),                      // 183: berth.v1.Event
-	(*CallBatch)(nil),                  // 184: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 185: berth.v1.CallGroup
-	(*Call)(nil),                       // 186: berth.v1.Call
-	(*ResultBatch)(nil),                // 187: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 188: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 189: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 190: berth.v1.CallResult
-	nil,                                // 191: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 192: berth.v1.Explanation.Candidate
-	nil,                                // 193: berth.v1.Member.LabelsEntry
-	nil,                                // 194: berth.v1.Kind.RequireEntry
-	nil,                                // 195: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 196: berth.v1.KindBalance.Member
-	(*KindBalance_BusyKey)(nil),        // 197: berth.v1.KindBalance.BusyKey
-	nil,                                // 198: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 199: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 200: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 201: berth.v1.Resume.IdleTimeoutMsEntry
-	(*KindRequests_Key)(nil),           // 202: berth.v1.KindRequests.Key
-	nil,                                // 203: berth.v1.ServerStatusResponse.SettingsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 204: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 205: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 206: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 207: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 208: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 209: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 210: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 211: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 212: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 213: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 214: google.protobuf.Duration
+	(*CountRequest)(nil),               // 41: berth.v1.CountRequest
+	(*CountResponse)(nil),              // 42: berth.v1.CountResponse
+	(*CountGroup)(nil),                 // 43: berth.v1.CountGroup
+	(*KeptIdentity)(nil),               // 44: berth.v1.KeptIdentity
+	(*ListKeptRequest)(nil),            // 45: berth.v1.ListKeptRequest
+	(*ListKeptResponse)(nil),           // 46: berth.v1.ListKeptResponse
+	(*Alarm)(nil),                      // 47: berth.v1.Alarm
+	(*ListAlarmsRequest)(nil),          // 48: berth.v1.ListAlarmsRequest
+	(*ListAlarmsResponse)(nil),         // 49: berth.v1.ListAlarmsResponse
+	(*ClearAlarmRequest)(nil),          // 50: berth.v1.ClearAlarmRequest
+	(*ClearAlarmResponse)(nil),         // 51: berth.v1.ClearAlarmResponse
+	(*Member)(nil),                     // 52: berth.v1.Member
+	(*ListMembersRequest)(nil),         // 53: berth.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 54: berth.v1.ListMembersResponse
+	(*DrainMemberRequest)(nil),         // 55: berth.v1.DrainMemberRequest
+	(*DrainMemberResponse)(nil),        // 56: berth.v1.DrainMemberResponse
+	(*CordonMemberRequest)(nil),        // 57: berth.v1.CordonMemberRequest
+	(*CordonMemberResponse)(nil),       // 58: berth.v1.CordonMemberResponse
+	(*ExpireMemberRequest)(nil),        // 59: berth.v1.ExpireMemberRequest
+	(*ExpireMemberResponse)(nil),       // 60: berth.v1.ExpireMemberResponse
+	(*DeclareStoppedRequest)(nil),      // 61: berth.v1.DeclareStoppedRequest
+	(*DeclareStoppedResponse)(nil),     // 62: berth.v1.DeclareStoppedResponse
+	(*ReportWaitsRequest)(nil),         // 63: berth.v1.ReportWaitsRequest
+	(*TurnWait)(nil),                   // 64: berth.v1.TurnWait
+	(*ReportWaitsResponse)(nil),        // 65: berth.v1.ReportWaitsResponse
+	(*BlockEntry)(nil),                 // 66: berth.v1.BlockEntry
+	(*ListBlocksRequest)(nil),          // 67: berth.v1.ListBlocksRequest
+	(*ListBlocksResponse)(nil),         // 68: berth.v1.ListBlocksResponse
+	(*BlockRequest)(nil),               // 69: berth.v1.BlockRequest
+	(*BlockResponse)(nil),              // 70: berth.v1.BlockResponse
+	(*UnblockRequest)(nil),             // 71: berth.v1.UnblockRequest
+	(*UnblockResponse)(nil),            // 72: berth.v1.UnblockResponse
+	(*Kind)(nil),                       // 73: berth.v1.Kind
+	(*ListKindsRequest)(nil),           // 74: berth.v1.ListKindsRequest
+	(*ListKindsResponse)(nil),          // 75: berth.v1.ListKindsResponse
+	(*SetKindRequest)(nil),             // 76: berth.v1.SetKindRequest
+	(*SetKindResponse)(nil),            // 77: berth.v1.SetKindResponse
+	(*RebalancerSettings)(nil),         // 78: berth.v1.RebalancerSettings
+	(*GetRebalancerRequest)(nil),       // 79: berth.v1.GetRebalancerRequest
+	(*GetRebalancerResponse)(nil),      // 80: berth.v1.GetRebalancerResponse
+	(*KindBalance)(nil),                // 81: berth.v1.KindBalance
+	(*SetRebalancerRequest)(nil),       // 82: berth.v1.SetRebalancerRequest
+	(*SetRebalancerResponse)(nil),      // 83: berth.v1.SetRebalancerResponse
+	(*Session)(nil),                    // 84: berth.v1.Session
+	(*OpenSessionRequest)(nil),         // 85: berth.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 86: berth.v1.OpenSessionResponse
+	(*KeepSessionRequest)(nil),         // 87: berth.v1.KeepSessionRequest
+	(*KeepSessionResponse)(nil),        // 88: berth.v1.KeepSessionResponse
+	(*LostLock)(nil),                   // 89: berth.v1.LostLock
+	(*CloseSessionRequest)(nil),        // 90: berth.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 91: berth.v1.CloseSessionResponse
+	(*ListSessionsRequest)(nil),        // 92: berth.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 93: berth.v1.ListSessionsResponse
+	(*LockMode)(nil),                   // 94: berth.v1.LockMode
+	(*Lock)(nil),                       // 95: berth.v1.Lock
+	(*LockClaim)(nil),                  // 96: berth.v1.LockClaim
+	(*AcquireLockRequest)(nil),         // 97: berth.v1.AcquireLockRequest
+	(*AcquireLockResponse)(nil),        // 98: berth.v1.AcquireLockResponse
+	(*RenewLockRequest)(nil),           // 99: berth.v1.RenewLockRequest
+	(*RenewLockResponse)(nil),          // 100: berth.v1.RenewLockResponse
+	(*ReleaseLockRequest)(nil),         // 101: berth.v1.ReleaseLockRequest
+	(*ReleaseLockResponse)(nil),        // 102: berth.v1.ReleaseLockResponse
+	(*BreakLockRequest)(nil),           // 103: berth.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),          // 104: berth.v1.BreakLockResponse
+	(*GetLockRequest)(nil),             // 105: berth.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 106: berth.v1.GetLockResponse
+	(*ListLocksRequest)(nil),           // 107: berth.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 108: berth.v1.ListLocksResponse
+	(*Held)(nil),                       // 109: berth.v1.Held
+	(*FromMember)(nil),                 // 110: berth.v1.FromMember
+	(*Join)(nil),                       // 111: berth.v1.Join
+	(*Resume)(nil),                     // 112: berth.v1.Resume
+	(*Keepalive)(nil),                  // 113: berth.v1.Keepalive
+	(*KindRequests)(nil),               // 114: berth.v1.KindRequests
+	(*Confirm)(nil),                    // 115: berth.v1.Confirm
+	(*Failed)(nil),                     // 116: berth.v1.Failed
+	(*Failure)(nil),                    // 117: berth.v1.Failure
+	(*Released)(nil),                   // 118: berth.v1.Released
+	(*Drain)(nil),                      // 119: berth.v1.Drain
+	(*Leave)(nil),                      // 120: berth.v1.Leave
+	(*Starting)(nil),                   // 121: berth.v1.Starting
+	(*Started)(nil),                    // 122: berth.v1.Started
+	(*Overflow)(nil),                   // 123: berth.v1.Overflow
+	(*DeclareStopped)(nil),             // 124: berth.v1.DeclareStopped
+	(*DeclaredStopped)(nil),            // 125: berth.v1.DeclaredStopped
+	(*ToMember)(nil),                   // 126: berth.v1.ToMember
+	(*Welcome)(nil),                    // 127: berth.v1.Welcome
+	(*Alive)(nil),                      // 128: berth.v1.Alive
+	(*Gone)(nil),                       // 129: berth.v1.Gone
+	(*Activate)(nil),                   // 130: berth.v1.Activate
+	(*Owned)(nil),                      // 131: berth.v1.Owned
+	(*Stop)(nil),                       // 132: berth.v1.Stop
+	(*Outcome)(nil),                    // 133: berth.v1.Outcome
+	(*HeldOutcome)(nil),                // 134: berth.v1.HeldOutcome
+	(*AlarmOrders)(nil),                // 135: berth.v1.AlarmOrders
+	(*AlarmOrder)(nil),                 // 136: berth.v1.AlarmOrder
+	(*AlarmReports)(nil),               // 137: berth.v1.AlarmReports
+	(*AlarmReport)(nil),                // 138: berth.v1.AlarmReport
+	(*AlarmOutcomes)(nil),              // 139: berth.v1.AlarmOutcomes
+	(*AlarmOutcome)(nil),               // 140: berth.v1.AlarmOutcome
+	(*Redirect)(nil),                   // 141: berth.v1.Redirect
+	(*Left)(nil),                       // 142: berth.v1.Left
+	(*Cordon)(nil),                     // 143: berth.v1.Cordon
+	(*Cordoned)(nil),                   // 144: berth.v1.Cordoned
+	(*StatusRequest)(nil),              // 145: berth.v1.StatusRequest
+	(*StatusResponse)(nil),             // 146: berth.v1.StatusResponse
+	(*UnevenKind)(nil),                 // 147: berth.v1.UnevenKind
+	(*KeptWait)(nil),                   // 148: berth.v1.KeptWait
+	(*PendingUpgrade)(nil),             // 149: berth.v1.PendingUpgrade
+	(*Warning)(nil),                    // 150: berth.v1.Warning
+	(*CallerRate)(nil),                 // 151: berth.v1.CallerRate
+	(*RequestFailures)(nil),            // 152: berth.v1.RequestFailures
+	(*ServerInfo)(nil),                 // 153: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 154: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 155: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 156: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 157: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 158: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 159: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 160: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 161: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 162: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 163: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 164: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 165: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 166: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 167: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 168: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 169: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 170: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 171: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 172: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 173: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 174: berth.v1.Plan
+	(*PlanMove)(nil),                   // 175: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 176: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 177: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 178: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 179: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 180: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 181: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 182: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 183: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 184: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 185: berth.v1.WatchRecord
+	(*Event)(nil),                      // 186: berth.v1.Event
+	(*CallBatch)(nil),                  // 187: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 188: berth.v1.CallGroup
+	(*Call)(nil),                       // 189: berth.v1.Call
+	(*ResultBatch)(nil),                // 190: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 191: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 192: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 193: berth.v1.CallResult
+	nil,                                // 194: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 195: berth.v1.Explanation.Candidate
+	nil,                                // 196: berth.v1.CountGroup.LabelsEntry
+	nil,                                // 197: berth.v1.Member.LabelsEntry
+	nil,                                // 198: berth.v1.Kind.RequireEntry
+	nil,                                // 199: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 200: berth.v1.KindBalance.Member
+	(*KindBalance_BusyKey)(nil),        // 201: berth.v1.KindBalance.BusyKey
+	nil,                                // 202: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 203: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 204: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 205: berth.v1.Resume.IdleTimeoutMsEntry
+	(*KindRequests_Key)(nil),           // 206: berth.v1.KindRequests.Key
+	nil,                                // 207: berth.v1.ServerStatusResponse.SettingsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 208: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 209: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 210: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 211: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 212: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 213: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 214: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 215: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 216: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 217: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 218: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	213, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	217, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	214, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	214, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	191, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	214, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	218, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	218, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	194, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	218, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	214, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	218, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	213, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	213, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	213, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	213, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	192, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	213, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	217, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	217, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	217, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	217, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	195, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	217, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
-	41,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
-	44,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	214, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	214, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	214, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	44,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
+	47,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
+	218, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	218, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	218, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	214, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	218, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -17835,15 +18143,15 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 38: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	34,  // 39: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	19,  // 40: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	189, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	192, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
 	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	214, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	218, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	214, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	218, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -17851,356 +18159,365 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	16,  // 54: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
 	19,  // 55: berth.v1.ListResponse.read:type_name -> berth.v1.Read
 	24,  // 56: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
-	16,  // 57: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
-	29,  // 58: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	213, // 59: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
-	2,   // 60: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
-	41,  // 61: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
-	19,  // 62: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	213, // 63: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	214, // 64: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
-	2,   // 65: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
-	44,  // 66: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
-	19,  // 67: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
-	28,  // 68: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
-	19,  // 69: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
-	193, // 70: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
-	3,   // 71: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	214, // 72: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
-	2,   // 73: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
-	49,  // 74: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
-	19,  // 75: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
-	28,  // 76: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
-	49,  // 77: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
-	19,  // 78: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
-	28,  // 79: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
-	49,  // 80: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
-	19,  // 81: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	214, // 82: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
-	19,  // 83: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
-	19,  // 84: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
-	61,  // 85: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
-	61,  // 86: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	213, // 87: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	213, // 88: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
-	2,   // 89: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
-	63,  // 90: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
-	19,  // 91: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	214, // 92: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
-	28,  // 93: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
-	63,  // 94: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
-	16,  // 95: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
-	19,  // 96: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
-	28,  // 97: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
-	19,  // 98: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	194, // 99: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	214, // 100: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
-	2,   // 101: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
-	70,  // 102: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
-	19,  // 103: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
-	28,  // 104: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	195, // 105: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	214, // 106: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
-	70,  // 107: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
-	19,  // 108: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	214, // 109: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
-	75,  // 110: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	78,  // 111: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
-	19,  // 112: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
-	4,   // 113: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	196, // 114: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	197, // 115: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
-	214, // 116: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
-	28,  // 117: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
-	75,  // 118: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	19,  // 119: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	214, // 120: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	214, // 121: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	214, // 122: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	28,  // 123: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
-	81,  // 124: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
-	19,  // 125: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	214, // 126: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
-	86,  // 127: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
-	28,  // 128: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
-	19,  // 129: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
-	2,   // 130: berth.v1.ListSessionsRequest.level:type_name -> berth.v1.Level.Name
-	81,  // 131: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
-	19,  // 132: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
-	93,  // 133: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
-	5,   // 134: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
-	6,   // 135: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	214, // 136: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	213, // 137: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
-	5,   // 138: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	214, // 139: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	214, // 140: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
-	28,  // 141: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	214, // 142: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	214, // 143: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
-	19,  // 144: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	214, // 145: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
-	86,  // 146: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
-	28,  // 147: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
-	19,  // 148: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
-	28,  // 149: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
-	92,  // 150: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	214, // 151: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
-	19,  // 152: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
-	2,   // 153: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
-	92,  // 154: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
-	19,  // 155: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
-	2,   // 156: berth.v1.ListLocksRequest.level:type_name -> berth.v1.Level.Name
-	92,  // 157: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
-	19,  // 158: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
-	108, // 159: berth.v1.FromMember.join:type_name -> berth.v1.Join
-	109, // 160: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
-	110, // 161: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
-	112, // 162: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
-	113, // 163: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
-	115, // 164: berth.v1.FromMember.released:type_name -> berth.v1.Released
-	116, // 165: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
-	117, // 166: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	140, // 167: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
-	118, // 168: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	119, // 169: berth.v1.FromMember.started:type_name -> berth.v1.Started
-	120, // 170: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
-	121, // 171: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	134, // 172: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
-	49,  // 173: berth.v1.Join.member:type_name -> berth.v1.Member
-	28,  // 174: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	198, // 175: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	199, // 176: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	200, // 177: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	201, // 178: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
-	111, // 179: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
-	214, // 180: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
-	202, // 181: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
-	106, // 182: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	114, // 183: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	106, // 184: berth.v1.Failure.held:type_name -> berth.v1.Held
-	106, // 185: berth.v1.Released.held:type_name -> berth.v1.Held
-	114, // 186: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	106, // 187: berth.v1.Starting.held:type_name -> berth.v1.Held
-	106, // 188: berth.v1.Started.held:type_name -> berth.v1.Held
-	106, // 189: berth.v1.Overflow.held:type_name -> berth.v1.Held
-	124, // 190: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	125, // 191: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	126, // 192: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	127, // 193: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	129, // 194: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	130, // 195: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	138, // 196: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	139, // 197: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	141, // 198: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
-	122, // 199: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	128, // 200: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
-	132, // 201: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
-	136, // 202: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	214, // 203: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	155, // 204: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
-	214, // 205: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	155, // 206: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	106, // 207: berth.v1.Activate.held:type_name -> berth.v1.Held
-	106, // 208: berth.v1.Owned.held:type_name -> berth.v1.Held
-	106, // 209: berth.v1.Stop.held:type_name -> berth.v1.Held
-	131, // 210: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	106, // 211: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	133, // 212: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
-	106, // 213: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
-	135, // 214: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
-	7,   // 215: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
-	106, // 216: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
-	137, // 217: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	150, // 218: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	19,  // 219: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	24,  // 220: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	145, // 221: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	147, // 222: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	213, // 223: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	149, // 224: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	146, // 225: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	148, // 226: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	144, // 227: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
-	8,   // 228: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 229: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	214, // 230: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 231: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	213, // 232: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	214, // 233: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	214, // 234: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	150, // 235: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	203, // 236: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
-	155, // 237: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	19,  // 238: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 239: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 240: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	204, // 241: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	49,  // 242: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	70,  // 243: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	166, // 244: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	166, // 245: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	166, // 246: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	205, // 247: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	205, // 248: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	206, // 249: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	207, // 250: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	169, // 251: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 252: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	93,  // 253: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	93,  // 254: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 255: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 256: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 257: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	169, // 258: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	206, // 259: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	207, // 260: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	208, // 261: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	209, // 262: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	210, // 263: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	211, // 264: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	174, // 265: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 266: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 267: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 268: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	177, // 269: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 270: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	213, // 271: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 272: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 273: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	181, // 274: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	182, // 275: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	183, // 276: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	180, // 277: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	213, // 278: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 279: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 280: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	49,  // 281: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	92,  // 282: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	81,  // 283: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	70,  // 284: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	63,  // 285: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	213, // 286: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 287: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	49,  // 288: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 289: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	63,  // 290: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	213, // 291: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	186, // 292: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	185, // 293: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	186, // 294: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 295: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 296: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	94,  // 297: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	98,  // 298: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	190, // 299: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 300: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	189, // 301: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	188, // 302: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 303: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 304: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 305: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 306: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	95,  // 307: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	99,  // 308: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	70,  // 309: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	70,  // 310: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	212, // 311: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 312: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 313: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 314: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 315: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 316: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 317: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 318: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	42,  // 319: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	45,  // 320: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	47,  // 321: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	175, // 322: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	178, // 323: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	50,  // 324: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	52,  // 325: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	54,  // 326: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	56,  // 327: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	58,  // 328: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	107, // 329: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	60,  // 330: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	64,  // 331: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	66,  // 332: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	68,  // 333: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	71,  // 334: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	73,  // 335: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	76,  // 336: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	79,  // 337: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	82,  // 338: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	84,  // 339: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	87,  // 340: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	89,  // 341: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	94,  // 342: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	96,  // 343: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	98,  // 344: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	100, // 345: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	102, // 346: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	104, // 347: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	142, // 348: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	151, // 349: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	153, // 350: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	156, // 351: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	158, // 352: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	160, // 353: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	162, // 354: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	164, // 355: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	184, // 356: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 357: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 358: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 359: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 360: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 361: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 362: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 363: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	43,  // 364: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	46,  // 365: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	48,  // 366: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	176, // 367: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	179, // 368: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	51,  // 369: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	53,  // 370: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	55,  // 371: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	57,  // 372: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	59,  // 373: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	123, // 374: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	62,  // 375: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	65,  // 376: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	67,  // 377: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	69,  // 378: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	72,  // 379: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	74,  // 380: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	77,  // 381: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	80,  // 382: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	83,  // 383: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	85,  // 384: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	88,  // 385: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	90,  // 386: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	95,  // 387: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	97,  // 388: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	99,  // 389: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	101, // 390: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	103, // 391: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	105, // 392: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	143, // 393: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	152, // 394: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	154, // 395: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	157, // 396: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	159, // 397: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	161, // 398: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	163, // 399: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	165, // 400: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	187, // 401: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	357, // [357:402] is the sub-list for method output_type
-	312, // [312:357] is the sub-list for method input_type
-	312, // [312:312] is the sub-list for extension type_name
-	312, // [312:312] is the sub-list for extension extendee
-	0,   // [0:312] is the sub-list for field type_name
+	0,   // 57: berth.v1.CountRequest.phase:type_name -> berth.v1.Placement.Phase
+	2,   // 58: berth.v1.CountRequest.level:type_name -> berth.v1.Level.Name
+	43,  // 59: berth.v1.CountResponse.groups:type_name -> berth.v1.CountGroup
+	19,  // 60: berth.v1.CountResponse.read:type_name -> berth.v1.Read
+	0,   // 61: berth.v1.CountGroup.phase:type_name -> berth.v1.Placement.Phase
+	196, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
+	16,  // 63: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
+	29,  // 64: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
+	217, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	2,   // 66: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
+	44,  // 67: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
+	19,  // 68: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
+	217, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	218, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	2,   // 71: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
+	47,  // 72: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
+	19,  // 73: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
+	28,  // 74: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
+	19,  // 75: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
+	197, // 76: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	3,   // 77: berth.v1.Member.state:type_name -> berth.v1.Member.State
+	218, // 78: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	2,   // 79: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
+	52,  // 80: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
+	19,  // 81: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
+	28,  // 82: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
+	52,  // 83: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
+	19,  // 84: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
+	28,  // 85: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
+	52,  // 86: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
+	19,  // 87: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
+	218, // 88: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	19,  // 89: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
+	19,  // 90: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
+	64,  // 91: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
+	64,  // 92: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
+	217, // 93: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	217, // 94: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	2,   // 95: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
+	66,  // 96: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
+	19,  // 97: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
+	218, // 98: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	28,  // 99: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
+	66,  // 100: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
+	16,  // 101: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
+	19,  // 102: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
+	28,  // 103: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
+	19,  // 104: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
+	198, // 105: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	218, // 106: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	2,   // 107: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
+	73,  // 108: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
+	19,  // 109: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
+	28,  // 110: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
+	199, // 111: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	218, // 112: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	73,  // 113: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
+	19,  // 114: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
+	218, // 115: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	78,  // 116: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	81,  // 117: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
+	19,  // 118: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
+	4,   // 119: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
+	200, // 120: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	201, // 121: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
+	218, // 122: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	28,  // 123: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
+	78,  // 124: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	19,  // 125: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
+	218, // 126: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	218, // 127: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	218, // 128: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	28,  // 129: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
+	84,  // 130: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
+	19,  // 131: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
+	218, // 132: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	89,  // 133: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 134: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
+	19,  // 135: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
+	2,   // 136: berth.v1.ListSessionsRequest.level:type_name -> berth.v1.Level.Name
+	84,  // 137: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
+	19,  // 138: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
+	96,  // 139: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
+	5,   // 140: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
+	6,   // 141: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
+	218, // 142: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	217, // 143: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	5,   // 144: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
+	218, // 145: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	218, // 146: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	28,  // 147: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
+	218, // 148: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	218, // 149: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	19,  // 150: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
+	218, // 151: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	89,  // 152: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
+	28,  // 153: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
+	19,  // 154: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
+	28,  // 155: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
+	95,  // 156: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
+	218, // 157: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	19,  // 158: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
+	2,   // 159: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
+	95,  // 160: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
+	19,  // 161: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
+	2,   // 162: berth.v1.ListLocksRequest.level:type_name -> berth.v1.Level.Name
+	95,  // 163: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
+	19,  // 164: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
+	111, // 165: berth.v1.FromMember.join:type_name -> berth.v1.Join
+	112, // 166: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
+	113, // 167: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
+	115, // 168: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
+	116, // 169: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
+	118, // 170: berth.v1.FromMember.released:type_name -> berth.v1.Released
+	119, // 171: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
+	120, // 172: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
+	143, // 173: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
+	121, // 174: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
+	122, // 175: berth.v1.FromMember.started:type_name -> berth.v1.Started
+	123, // 176: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
+	124, // 177: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	137, // 178: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
+	52,  // 179: berth.v1.Join.member:type_name -> berth.v1.Member
+	28,  // 180: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	202, // 181: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	203, // 182: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	204, // 183: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	205, // 184: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	114, // 185: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
+	218, // 186: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
+	206, // 187: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
+	109, // 188: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	117, // 189: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	109, // 190: berth.v1.Failure.held:type_name -> berth.v1.Held
+	109, // 191: berth.v1.Released.held:type_name -> berth.v1.Held
+	117, // 192: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	109, // 193: berth.v1.Starting.held:type_name -> berth.v1.Held
+	109, // 194: berth.v1.Started.held:type_name -> berth.v1.Held
+	109, // 195: berth.v1.Overflow.held:type_name -> berth.v1.Held
+	127, // 196: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	128, // 197: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	129, // 198: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	130, // 199: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	132, // 200: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	133, // 201: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	141, // 202: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	142, // 203: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	144, // 204: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
+	125, // 205: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	131, // 206: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
+	135, // 207: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
+	139, // 208: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
+	218, // 209: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	158, // 210: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
+	218, // 211: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	158, // 212: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	109, // 213: berth.v1.Activate.held:type_name -> berth.v1.Held
+	109, // 214: berth.v1.Owned.held:type_name -> berth.v1.Held
+	109, // 215: berth.v1.Stop.held:type_name -> berth.v1.Held
+	134, // 216: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	109, // 217: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	136, // 218: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	109, // 219: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	138, // 220: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	7,   // 221: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	109, // 222: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	140, // 223: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	153, // 224: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	19,  // 225: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	24,  // 226: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	148, // 227: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	150, // 228: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	217, // 229: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	152, // 230: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	149, // 231: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	151, // 232: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	147, // 233: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
+	8,   // 234: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 235: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	218, // 236: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 237: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	217, // 238: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	218, // 239: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	218, // 240: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	153, // 241: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	207, // 242: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	158, // 243: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	19,  // 244: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 245: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 246: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	208, // 247: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	52,  // 248: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	73,  // 249: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	217, // 250: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
+	169, // 251: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	169, // 252: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	169, // 253: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	209, // 254: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	209, // 255: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	210, // 256: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	211, // 257: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	172, // 258: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 259: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	96,  // 260: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	96,  // 261: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 262: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 263: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 264: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	172, // 265: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	210, // 266: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	211, // 267: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	212, // 268: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	213, // 269: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	214, // 270: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	215, // 271: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	177, // 272: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 273: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 274: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 275: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	180, // 276: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 277: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	217, // 278: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 279: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 280: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	184, // 281: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	185, // 282: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	186, // 283: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	183, // 284: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	217, // 285: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 286: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 287: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	52,  // 288: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	95,  // 289: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	84,  // 290: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	73,  // 291: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	66,  // 292: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	217, // 293: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 294: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	52,  // 295: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 296: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	66,  // 297: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	217, // 298: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	189, // 299: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	188, // 300: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	189, // 301: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 302: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 303: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	97,  // 304: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	101, // 305: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	193, // 306: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 307: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	192, // 308: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	191, // 309: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 310: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 311: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 312: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 313: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	98,  // 314: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	102, // 315: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	73,  // 316: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	73,  // 317: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	216, // 318: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 319: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 320: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 321: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 322: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 323: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 324: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 325: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	41,  // 326: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
+	45,  // 327: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	48,  // 328: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	50,  // 329: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	178, // 330: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	181, // 331: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	53,  // 332: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	55,  // 333: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	57,  // 334: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	59,  // 335: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	61,  // 336: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	110, // 337: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	63,  // 338: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	67,  // 339: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	69,  // 340: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	71,  // 341: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	74,  // 342: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	76,  // 343: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	79,  // 344: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	82,  // 345: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	85,  // 346: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	87,  // 347: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	90,  // 348: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	92,  // 349: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	97,  // 350: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	99,  // 351: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	101, // 352: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	103, // 353: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	105, // 354: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	107, // 355: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	145, // 356: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	154, // 357: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	156, // 358: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	159, // 359: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	161, // 360: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	163, // 361: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	165, // 362: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	167, // 363: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	187, // 364: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 365: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 366: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 367: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 368: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 369: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 370: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 371: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	42,  // 372: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
+	46,  // 373: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	49,  // 374: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	51,  // 375: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	179, // 376: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	182, // 377: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	54,  // 378: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	56,  // 379: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	58,  // 380: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	60,  // 381: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	62,  // 382: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	126, // 383: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	65,  // 384: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	68,  // 385: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	70,  // 386: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	72,  // 387: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	75,  // 388: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	77,  // 389: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	80,  // 390: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	83,  // 391: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	86,  // 392: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	88,  // 393: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	91,  // 394: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	93,  // 395: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	98,  // 396: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	100, // 397: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	102, // 398: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	104, // 399: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	106, // 400: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	108, // 401: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	146, // 402: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	155, // 403: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	157, // 404: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	160, // 405: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	162, // 406: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	164, // 407: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	166, // 408: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	168, // 409: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	190, // 410: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	365, // [365:411] is the sub-list for method output_type
+	319, // [319:365] is the sub-list for method input_type
+	319, // [319:319] is the sub-list for extension type_name
+	319, // [319:319] is the sub-list for extension extendee
+	0,   // [0:319] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -18208,9 +18525,11 @@ func file_lookupclient_apiv1_berth_proto_init() {
 	if File_lookupclient_apiv1_berth_proto != nil {
 		return
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[58].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[64].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[92].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[27].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[28].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[61].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[67].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[95].OneofWrappers = []any{
 		(*FromMember_Join)(nil),
 		(*FromMember_Resume)(nil),
 		(*FromMember_Keepalive)(nil),
@@ -18226,8 +18545,8 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_DeclareStopped)(nil),
 		(*FromMember_AlarmReports)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[95].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[108].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[98].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[111].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
 		(*ToMember_Alive)(nil),
 		(*ToMember_Gone)(nil),
@@ -18242,17 +18561,17 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_AlarmOrders)(nil),
 		(*ToMember_AlarmOutcomes)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[128].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[137].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[163].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[181].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[131].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[140].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[166].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[185].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   198,
+			NumMessages:   202,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

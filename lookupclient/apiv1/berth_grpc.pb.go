@@ -49,6 +49,7 @@ const (
 	Placements_Remove_FullMethodName      = "/berth.v1.Placements/Remove"
 	Placements_Move_FullMethodName        = "/berth.v1.Placements/Move"
 	Placements_List_FullMethodName        = "/berth.v1.Placements/List"
+	Placements_Count_FullMethodName       = "/berth.v1.Placements/Count"
 	Placements_ListKept_FullMethodName    = "/berth.v1.Placements/ListKept"
 	Placements_ListAlarms_FullMethodName  = "/berth.v1.Placements/ListAlarms"
 	Placements_ClearAlarm_FullMethodName  = "/berth.v1.Placements/ClearAlarm"
@@ -110,6 +111,14 @@ type PlacementsClient interface {
 	//     then has "evicted"). Retry from the first page.
 	//   - OVERLOADED if the server has no space for a new list.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
+	// Count returns the number of placements that List would return, in total and by group, as of one
+	// log index. With a prefix, a phase, unsettled or a grouping by phase, the server scans its
+	// placements. Otherwise it reads its counters. A server of release 0.8.0 or earlier lacks this call.
+	//
+	// Errors:
+	//   - INVALID_ARGUMENT if there would be more than 200,000 groups.
+	//   - OVERLOADED if the call needs a scan, and 16 are in progress.
+	Count(ctx context.Context, in *CountRequest, opts ...grpc.CallOption) (*CountResponse, error)
 	// ListKept returns the kept identities in pages, sorted by their string form. It includes those
 	// that have no owner at the moment.
 	ListKept(ctx context.Context, in *ListKeptRequest, opts ...grpc.CallOption) (*ListKeptResponse, error)
@@ -217,6 +226,16 @@ func (c *placementsClient) List(ctx context.Context, in *ListRequest, opts ...gr
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListResponse)
 	err := c.cc.Invoke(ctx, Placements_List_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementsClient) Count(ctx context.Context, in *CountRequest, opts ...grpc.CallOption) (*CountResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CountResponse)
+	err := c.cc.Invoke(ctx, Placements_Count_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -336,6 +355,14 @@ type PlacementsServer interface {
 	//     then has "evicted"). Retry from the first page.
 	//   - OVERLOADED if the server has no space for a new list.
 	List(context.Context, *ListRequest) (*ListResponse, error)
+	// Count returns the number of placements that List would return, in total and by group, as of one
+	// log index. With a prefix, a phase, unsettled or a grouping by phase, the server scans its
+	// placements. Otherwise it reads its counters. A server of release 0.8.0 or earlier lacks this call.
+	//
+	// Errors:
+	//   - INVALID_ARGUMENT if there would be more than 200,000 groups.
+	//   - OVERLOADED if the call needs a scan, and 16 are in progress.
+	Count(context.Context, *CountRequest) (*CountResponse, error)
 	// ListKept returns the kept identities in pages, sorted by their string form. It includes those
 	// that have no owner at the moment.
 	ListKept(context.Context, *ListKeptRequest) (*ListKeptResponse, error)
@@ -399,6 +426,9 @@ func (UnimplementedPlacementsServer) Move(context.Context, *MoveRequest) (*MoveR
 }
 func (UnimplementedPlacementsServer) List(context.Context, *ListRequest) (*ListResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method List not implemented")
+}
+func (UnimplementedPlacementsServer) Count(context.Context, *CountRequest) (*CountResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Count not implemented")
 }
 func (UnimplementedPlacementsServer) ListKept(context.Context, *ListKeptRequest) (*ListKeptResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListKept not implemented")
@@ -562,6 +592,24 @@ func _Placements_List_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placements_Count_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CountRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementsServer).Count(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placements_Count_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementsServer).Count(ctx, req.(*CountRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placements_ListKept_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListKeptRequest)
 	if err := dec(in); err != nil {
@@ -679,6 +727,10 @@ var Placements_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "List",
 			Handler:    _Placements_List_Handler,
+		},
+		{
+			MethodName: "Count",
+			Handler:    _Placements_Count_Handler,
 		},
 		{
 			MethodName: "ListKept",

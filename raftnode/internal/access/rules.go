@@ -40,6 +40,7 @@ var needs = map[string]role.Role{
 	apiv1.Placements_Lookup_FullMethodName:      role.Reader,
 	apiv1.Placements_BatchLookup_FullMethodName: role.Reader,
 	apiv1.Placements_List_FullMethodName:        role.Reader,
+	apiv1.Placements_Count_FullMethodName:       role.Reader,
 	apiv1.Placements_ListKept_FullMethodName:    role.Reader,
 	apiv1.Placements_History_FullMethodName:     role.Reader,
 	apiv1.Placements_Watch_FullMethodName:       role.Reader,

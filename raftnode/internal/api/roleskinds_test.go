@@ -53,6 +53,7 @@ func TestRolesKindsRefused(t *testing.T) {
 					"Placements/BatchLookup": &apiv1.BatchLookupRequest{Identities: batch}, "Placements/BatchPlace": &apiv1.BatchPlaceRequest{Identities: batch},
 					"Placements/Remove": &apiv1.RemoveRequest{Kind: kind, Key: "2"}, "Placements/Move": &apiv1.MoveRequest{Kind: kind, Key: "2", To: "m1"},
 					"Placements/List": &apiv1.ListRequest{Kind: kind}, "Placements/Watch": &apiv1.WatchRequest{Kind: kind},
+					"Placements/Count":    &apiv1.CountRequest{Kind: kind},
 					"Placements/ListKept": &apiv1.ListKeptRequest{Kind: kind}, "Placements/History": &apiv1.HistoryRequest{Kind: kind, Key: "1"}, "Kinds/SetKind": &apiv1.SetKindRequest{Name: kind, Attempts: 2},
 					"Placements/ListAlarms": &apiv1.ListAlarmsRequest{Kind: kind}, "Placements/ClearAlarm": &apiv1.ClearAlarmRequest{Kind: kind, Key: "1"},
 					"Blocks/Block": &apiv1.BlockRequest{Kind: kind, Key: "3"}, "Blocks/Unblock": &apiv1.UnblockRequest{Kind: kind, Key: "3"},
@@ -116,6 +117,13 @@ func TestRolesKindsFiltered(t *testing.T) {
 		one, other := c.Caller(c.Servers[0], files), c.Caller(c.Servers[1], files)
 		check("kinds", must(apiv1.NewKindsClient(one).ListKinds(ctx, &apiv1.ListKindsRequest{})))
 		check("kept", must(apiv1.NewPlacementsClient(one).ListKept(ctx, &apiv1.ListKeptRequest{})))
+		for _, by := range [][]string{{"kind", "member"}, {"kind", "phase"}} { // from the counters, and from a scan
+			counted, err := apiv1.NewPlacementsClient(one).Count(ctx, &apiv1.CountRequest{By: by})
+			check("count", must(counted, err))
+			if counted.GetCount() != 3 {
+				t.Errorf("by %s: counted %d placements, want 3", by, counted.GetCount())
+			}
+		}
 		check("blocks", must(apiv1.NewBlocksClient(one).ListBlocks(ctx, &apiv1.ListBlocksRequest{})))
 		first, err := apiv1.NewPlacementsClient(one).List(ctx, &apiv1.ListRequest{PageSize: 1, CountMore: true})
 		check("first page", must(first, err))

@@ -26,6 +26,7 @@ type Server struct {
 
 	locks     lockService         // also serves the lock calls of pipelines
 	pins      listPins            // the views of lists that are being read
+	scans     countScans          // the counts that are scanning
 	watching  *watch.Service      // serves Watch
 	memory    requestlimit.Memory // the budget for requests in flight, over gRPC and HTTP
 	admission *admission.Control  // shared with locks

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/berth/berth/internal/tally"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
@@ -35,6 +36,7 @@ var itemLimits = map[protoreflect.FullName]itemLimit{
 	"berth.v1.CallGroup.sessions":               callLimit,
 	"berth.v1.CallGroup.tokens":                 callLimit,
 	"berth.v1.CallBatch.cancel":                 {maxItems: apiv1.BatchMax, noun: "cancellations", scope: " in one batch"},
+	"berth.v1.CountRequest.by":                  {maxItems: tally.DimensionsMax, noun: "dimensions"},
 	"berth.v1.ExpireMemberRequest.incarnations": {maxItems: apimsg.HeldMax, noun: "incarnations"},
 	"berth.v1.ReportWaitsRequest.waits":         {maxItems: apiv1.BatchMax, noun: "waits"},
 	"berth.v1.SetKindRequest.require":           {maxItems: placement.RequireMax, noun: "labels", distinct: true},
