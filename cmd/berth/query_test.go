@@ -24,6 +24,7 @@ import (
 var queries = []string{
 	"lookup cart/0", "lookup cart/none", "lookup cart/0 room/0 cart/none",
 	"list --all", "list --all --kind room", "list --all --member m1", "list --all --prefix 1", "list --unsettled", "list --kept --all",
+	"count", "count --by kind,member", "count cart --by phase --prefix 1", "count --kept --by member",
 	"member list", "kind list", "block list", "alarm list --all", "alarm list --overdue",
 	"lock list", "lock list --limit 1 --page l0", "lock get l0", "lock get none", "lock sessions",
 }
@@ -137,6 +138,17 @@ func TestQuery_Messages(t *testing.T) {
 		{"list --kept --member m9", 0, `no member "m9"`},
 		{"alarm list --kind crat", 0, `no kind "crat"`},
 		{"list --prefix cart/eu", 0, "--kind cart --prefix eu"},
+		{"count crat", 0, `no kind "crat"`},
+		{"count cart/eu", cli.ExitUsage, "berth count cart --prefix eu"},
+		{"count --by zone", cli.ExitUsage, "label:NAME"},
+		{"count --by label:zone", 0, `for the label "zone"`},
+		{"count --kind room --kind cart", 0, `warning: --kind is repeated, and only its last value applies: "cart"`},
+		{"list --member=", 0, "warning: --member is empty"},
+		{"alarm list --kind= -o jsonl", 0, `{"warning":"--kind is empty`},
+		{"list --limit 3 -o json", 0, `{"note":"7 more`},
+		{"kind list -o csv", cli.ExitUsage, "only count, list, lookup and member list"},
+		{"lookup cart/1 --explain -o csv", cli.ExitUsage, "cannot be combined"},
+		{"lookup cart/1 -o csv", cli.ExitNotFound, "error: NOT_PLACED"},
 		{"list --cluster other", cli.ExitOther, "belongs to cluster old"},
 		{"lookup cart/1 --history", cli.ExitUsage, "no history"},
 		{"lookup cart/1 --min-index 11", cli.ExitUnavailable, "at index 10"},
@@ -190,7 +202,11 @@ func TestQuery_OldAndCorruptFiles(t *testing.T) {
 func BenchmarkSnapshotFile(b *testing.B) {
 	file := filepath.Join(b.TempDir(), "a")
 	writeSnapshot(b, file, 1_000_000)
-	for name, line := range map[string]string{"verify": "snapshot verify", "lookup": "lookup cart/0-0000000000000000 --snapshot"} {
+	for name, line := range map[string]string{
+		"verify": "snapshot verify",
+		"lookup": "lookup cart/0-0000000000000000 --snapshot",
+		"count":  "count --by kind,member,phase --snapshot",
+	} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

@@ -130,12 +130,39 @@ func (a *Authority) Profile(name string) (p Profile, err error) {
 	if err != nil {
 		return p, fmt.Errorf("%s: %w", path, err)
 	}
+	return profileOf(cert), nil
+}
+
+// LastProfile returns the profile of the certificate that a new one of that name would succeed: NAME.crt
+// or, if that file is missing or damaged, the newest copy that a has kept. It skips unreadable files.
+func (a *Authority) LastProfile(name string) (p Profile, found bool) {
+	if cert, err := ReadCertificate(filepath.Join(a.dir, name+".crt")); err == nil {
+		return profileOf(cert), true
+	}
+	var issued, written time.Time
+	entries, _ := os.ReadDir(filepath.Join(a.dir, issuedDir))
+	for _, entry := range entries {
+		cert, err := ReadCertificate(filepath.Join(a.dir, issuedDir, entry.Name()))
+		if err != nil || cert.Subject.CommonName != name {
+			continue
+		}
+		// A certificate has its time in whole seconds, so the file's time breaks a tie.
+		info, err := entry.Info()
+		if err == nil && cmp.Or(cert.NotBefore.Compare(issued), info.ModTime().Compare(written)) > 0 {
+			p, found = profileOf(cert), true
+			issued, written = cert.NotBefore, info.ModTime()
+		}
+	}
+	return p, found
+}
+
+func profileOf(cert *x509.Certificate) (p Profile) {
 	p.Hosts = cert.DNSNames
 	for _, ip := range cert.IPAddresses {
 		p.Hosts = append(p.Hosts, ip.String())
 	}
 	p.Role, p.Kinds = role.Of(cert)
-	return p, nil
+	return p
 }
 
 // clockSkew is how far a verifier's clock may lag and still accept a new certificate.

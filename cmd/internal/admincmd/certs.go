@@ -46,7 +46,10 @@ servers run with --require-roles.
 An existing certificate with the same name is replaced, and running processes reload it, so run the
 command again to renew a certificate before it expires. The new certificate keeps the hosts, the
 role and the kinds of the old one, unless a flag replaces them. --kinds '' removes the limit. The
-old certificate stays valid until it expires or you revoke it.`
+old certificate stays valid until it expires or you revoke it.
+
+A renewal widens access if --host makes the certificate a server's, or if NAME.crt is missing. A
+warning then has the commands that undo it.`
 	c.Example = `  berth certs s1 --host s1.berth
   berth certs shop --role member --kinds cart,order
   berth certs alice --role admin`
@@ -124,6 +127,7 @@ func (i *certsCmd) run(name string, given func(flag string) bool) error {
 			return err
 		}
 	}
+	last, renewal := authority.LastProfile(name)
 	files, err := authority.IssueProfile(name, i.valid, p)
 	if err != nil {
 		return err
@@ -132,6 +136,14 @@ func (i *certsCmd) run(name string, given func(flag string) bool) error {
 	if p.Role == role.None {
 		done.Role = ""
 		i.Note("this certificate has no role, so it has full access, or none if the servers run with --require-roles; pass --role")
+	} else if !i.Printer.Format.IsJSON() {
+		// Not on standard output, which a script may use as the flags of another command.
+		i.Logf("issued %s with %s", files.Cert, accessText(p))
+	}
+	if renewal && widensUnasked(last, p, given) {
+		if err := i.warnOfWidening(name, files.Cert, last, p, given); err != nil {
+			return err
+		}
 	}
 	return i.Printer.Print(done, func(r *output.Rows) {
 		if made {

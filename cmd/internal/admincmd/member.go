@@ -3,6 +3,8 @@ package admincmd
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 )
 
 // memberCmd implements the subcommands of berth member, except those for blocks and cordons.
@@ -28,6 +31,8 @@ func Member(a *cli.App) *cobra.Command {
 	list := cli.NewCommand("list", "List members", cobra.NoArgs, func(ctx context.Context, _ []string) error {
 		return from.Read(a, func(conn grpc.ClientConnInterface) error { return cmd.listMembers(ctx, conn) })
 	})
+	list.Long = "List the members, with their states and their numbers of placements."
+	cli.AllowCSV(list, cli.CSVHelp)
 	from.AddTo(list)
 	a.AddClientFlags(list)
 	return cli.NewGroup("member", "Manage members, the processes that host activations", list,
@@ -42,7 +47,28 @@ func (cmd *memberCmd) listMembers(ctx context.Context, conn grpc.ClientConnInter
 	if err != nil {
 		return err
 	}
+	if cmd.Printer.Format == output.CSV {
+		return cmd.Printer.CSV(func(r *output.Records) { memberRecords(r, resp.Members) })
+	}
 	return output.List(&cmd.Printer, resp, resp.Members, func(r *output.Rows) { memberTable(r, resp.Members...) })
+}
+
+func memberRecords(r *output.Records, members []*apiv1.Member) {
+	r.Row("member", "address", "state", "cordoned", "settled", "pending", "kinds", "unhealthy_kinds", "labels",
+		"weight", "capacity", "incarnation", "caller", "lease_left_seconds")
+	for _, m := range members {
+		var labels []placement.Label
+		for _, name := range slices.Sorted(maps.Keys(m.Labels)) {
+			labels = append(labels, placement.Label{Name: name, Value: m.Labels[name]})
+		}
+		lease := ""
+		if m.LeaseLeft != nil {
+			lease = fmt.Sprintf("%.1f", m.LeaseLeft.AsDuration().Seconds())
+		}
+		r.Row(m.Name, m.Address, strings.ToLower(m.State.String()), m.Cordoned, m.Settled, m.Pending,
+			strings.Join(m.Kinds, " "), strings.Join(m.UnhealthyKinds, " "), labelsText(labels),
+			m.Weight, m.Capacity, m.Incarnation, m.Caller, lease)
+	}
 }
 
 func memberTable(r *output.Rows, members ...*apiv1.Member) {

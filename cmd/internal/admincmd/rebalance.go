@@ -51,6 +51,7 @@ where it is.`
   berth rebalance --within 5 -o jsonl`
 	f := c.Flags()
 	f.StringVar(&r.options.Kind, "kind", "", "only this kind")
+	cli.SetSyntax(f, cli.Filter, "kind")
 	f.Uint32Var(&r.options.Within, "within", 10, "tolerated deviation from a member's share, in percent; one identity is tolerated")
 	f.IntVar(&r.options.Most, "max-moves", 10_000, "maximum number of placements to move")
 	f.Uint32Var(&r.rate, "rate", 100, "maximum moves started per second (0: limited only by --at-once)")

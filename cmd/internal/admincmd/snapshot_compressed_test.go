@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"archive/tar"
 	"bytes"
 	"compress/gzip"
 	"errors"
@@ -105,6 +106,19 @@ func TestBackupDir_CompressedBackups(t *testing.T) {
 		}
 		if _, err := os.Stat(path + suffix); err != nil {
 			t.Errorf("Prune has deleted the compressed backup: %v", err)
+		}
+	}
+}
+
+func TestReadSnapshot_NamesTarArchive(t *testing.T) {
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	if err := errors.Join(w.WriteHeader(&tar.Header{Name: "a.berth"}), w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for _, content := range [][]byte{archive.Bytes(), compressors[".gz"](archive.Bytes())} {
+		if _, _, err := readPiped(content); err == nil || !strings.Contains(err.Error(), "is a tar archive") {
+			t.Errorf("got %v, want an error that names the archive", err)
 		}
 	}
 }

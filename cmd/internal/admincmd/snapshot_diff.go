@@ -22,8 +22,12 @@ func snapshotDiffCommand(a *cli.App) *cobra.Command {
 		return d.run(args[0], args[1])
 	})
 	c.Long = `Show which identities were placed, removed and moved between two snapshots, by kind and by member.
-Also show changes to lock holders, kind settings, members, servers, blocks, kept identities and moves
-in progress. With -o jsonl, each change is one line. No cluster is needed.`
+Also show changes to lock holders, members, servers, blocks, alarms, kept identities and moves in
+progress, and to the settings of members, kinds and the rebalancer. With -o jsonl, each change is
+one line. No cluster is needed.
+
+A member's address and caller are shown, but --exit-code ignores them, because a restart alone can
+change them.`
 	c.Example = `  berth snapshot diff before.berth after.berth
   berth snapshot diff before.berth after.berth -o jsonl | jq 'select(.type=="MOVED")'`
 	c.Flags().BoolVar(&d.exitCode, "exit-code", false, "exit with status 1 if the snapshots differ")
@@ -66,7 +70,7 @@ func (d *diffCmd) run(from, to string) error {
 // printChanges prints one line for each change that summarize counts.
 func (d *diffCmd) printChanges(from, to *snapshot.View) error {
 	line := func(c *apiv1.SnapshotChange) error {
-		d.differ = true
+		d.differ = d.differ || countsAsDifference(c.Fact)
 		return d.Printer.Print(c, nil)
 	}
 	for c := range snapshot.Diff(from, to) {
@@ -167,7 +171,8 @@ func (d *diffCmd) summarize(from, to *snapshot.View) *apiv1.SnapshotDiff {
 	s := &apiv1.SnapshotDiff{Kinds: kinds.list(), Members: members.list(), Settings: settingsChanged(from, to), Facts: factsChanged(from, to)}
 	s.MembersJoined, s.MembersGone = membersChanged(from, to)
 	summarizeLocks(s, from, to)
-	d.differ = len(s.Kinds)+len(s.MembersJoined)+len(s.MembersGone)+len(s.Settings)+len(s.Facts)+len(s.Locks) > 0
+	changes := len(s.Kinds) + len(s.MembersJoined) + len(s.MembersGone) + len(s.Settings) + len(s.Locks)
+	d.differ = changes > 0 || slices.ContainsFunc(s.Facts, countsAsDifference)
 	return s
 }
 
@@ -229,9 +234,9 @@ func difference(a, b map[string]bool) []string {
 }
 
 func diffTable(r *output.Rows, s *apiv1.SnapshotDiff) {
-	r.Row("", "INDEX", "DIGEST", "SETTLED", "PENDING")
+	r.Row("", "INDEX", "DIGEST", "SETTLED", "PENDING", "TIME")
 	for _, side := range []*apiv1.SnapshotInfo{s.From, s.To} {
-		r.Row(side.File, side.Index, side.Digest, humanize.Comma(int64(side.Settled)), humanize.Comma(int64(side.Pending)))
+		r.Row(side.File, side.Index, side.Digest, humanize.Comma(int64(side.Settled)), humanize.Comma(int64(side.Pending)), stateTimeText(side))
 	}
 	for _, t := range []struct {
 		title string

@@ -57,7 +57,8 @@ func facts(v *snapshot.View) map[fact]string {
 
 // factsChanged returns the facts that differ, sorted. It omits members that exist in only one
 // snapshot, which membersChanged reports.
-func factsChanged(from, to *snapshot.View) (list []*apiv1.SnapshotDiff_FactChange) {
+func factsChanged(from, to *snapshot.View) []*apiv1.SnapshotDiff_FactChange {
+	list := slices.Concat(memberSettingsChanged(from, to), rebalancerChanged(from, to))
 	before, after := facts(from), facts(to)
 	both := maps.Clone(before)
 	maps.Copy(both, after)
@@ -72,7 +73,8 @@ func factsChanged(from, to *snapshot.View) (list []*apiv1.SnapshotDiff_FactChang
 	return list
 }
 
-// factsListedMax is the number of changed facts that the table shows.
+// factsListedMax is the number of changed facts of one type that the table shows. With one limit for
+// all types, thousands of alarms would hide a changed setting.
 const factsListedMax = 20
 
 func factsTable(r *output.Rows, list []*apiv1.SnapshotDiff_FactChange) {
@@ -81,10 +83,16 @@ func factsTable(r *output.Rows, list []*apiv1.SnapshotDiff_FactChange) {
 	}
 	r.Line("")
 	r.Row("WHAT", "NAME", "FROM", "TO")
-	for _, f := range list[:min(len(list), factsListedMax)] {
+	listed, more := map[string]int{}, 0
+	for _, f := range list {
+		if listed[f.What] == factsListedMax {
+			more++
+			continue
+		}
+		listed[f.What]++
 		r.Row(f.What, f.Name, f.From, f.To)
 	}
-	if more := len(list) - factsListedMax; more > 0 {
+	if more > 0 {
 		r.Line("and %s more; -o jsonl lists all", humanize.Comma(int64(more)))
 	}
 }

@@ -5,8 +5,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
@@ -48,6 +50,9 @@ func describe(v *snapshot.View) *apiv1.SnapshotInfo {
 		Settings: customSettings(v), Blocks: uint64(v.BlockCount()), Moves: uint64(v.MoveCount()), FeatureLevel: v.Cluster.FeatureLevel,
 		Kept: uint32(v.KeptCount()), Alarms: uint64(v.AlarmCount()),
 	}
+	if v.Time != 0 {
+		info.Time = timestamppb.New(time.UnixMilli(int64(v.Time)))
+	}
 	kinds := map[string]*apiv1.SnapshotInfo_KindCount{}
 	for k := range v.Kinds() {
 		kinds[k] = &apiv1.SnapshotInfo_KindCount{Kind: k}
@@ -68,10 +73,7 @@ func describe(v *snapshot.View) *apiv1.SnapshotInfo {
 	}
 	slices.SortFunc(info.Kinds, func(a, b *apiv1.SnapshotInfo_KindCount) int { return strings.Compare(a.Kind, b.Kind) })
 	for m, load := range v.Members() {
-		info.Members = append(info.Members, &apiv1.Member{
-			Name: string(m.ID), Incarnation: uint64(m.Incarnation), Address: m.Address, Kinds: m.Kinds, Weight: m.Weight, Capacity: m.Capacity,
-			State: apiv1.Member_State(m.State), Settled: load.Settled, Pending: load.Pending, Caller: m.Caller,
-		})
+		info.Members = append(info.Members, describeMember(m, load))
 	}
 	slices.SortFunc(info.Members, func(a, b *apiv1.Member) int { return strings.Compare(a.Name, b.Name) })
 	for s := range v.Servers() {
@@ -80,6 +82,29 @@ func describe(v *snapshot.View) *apiv1.SnapshotInfo {
 		}
 	}
 	return info
+}
+
+func describeMember(m *placement.Member, load snapshot.Load) *apiv1.Member {
+	out := &apiv1.Member{
+		Name: string(m.ID), Incarnation: uint64(m.Incarnation), Address: m.Address, Kinds: m.Kinds, Weight: m.Weight, Capacity: m.Capacity,
+		State: apiv1.Member_State(m.State), Settled: load.Settled, Pending: load.Pending, Caller: m.Caller,
+		Cordoned: m.Cordoned, DrainRate: m.DrainRate, Labels: map[string]string{},
+	}
+	for _, l := range m.Labels {
+		out.Labels[l.Name] = l.Value
+	}
+	for _, k := range m.Unhealthy {
+		out.UnhealthyKinds = append(out.UnhealthyKinds, k.Kind)
+	}
+	return out
+}
+
+// stateTimeText returns the time of a state's last change, or "" if it has none.
+func stateTimeText(s *apiv1.SnapshotInfo) string {
+	if s.Time == nil {
+		return ""
+	}
+	return s.Time.AsTime().Format(time.RFC3339)
 }
 
 func snapshotTable(r *output.Rows, s *apiv1.SnapshotInfo) {
@@ -103,6 +128,7 @@ func snapshotTable(r *output.Rows, s *apiv1.SnapshotInfo) {
 	r.Row("members", strings.Join(members, ", "))
 	r.Row("locks", fmt.Sprintf("%s in %s sessions", humanize.Comma(int64(s.Locks)), humanize.Comma(int64(s.Sessions))))
 	r.Row("servers", strings.Join(s.Servers, ", "))
+	r.Row("time", stateTimeText(s))
 	if s.Blocks+s.Moves > 0 {
 		r.Row("blocks", fmt.Sprintf("%s, and %s moves in progress", humanize.Comma(int64(s.Blocks)), humanize.Comma(int64(s.Moves))))
 	}

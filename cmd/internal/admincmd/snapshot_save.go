@@ -17,6 +17,7 @@ import (
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
@@ -96,8 +97,15 @@ func (cmd *saveCmd) toFile(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
+	if program := compressorOf[filepath.Ext(path)]; program != "" {
+		cmd.Note(fmt.Sprintf("the file is not compressed, despite its name; for that, run: berth snapshot save - | %s > %s",
+			program, safetext.Shell(path)))
+	}
 	return cmd.Printer.Print(info, func(r *output.Rows) { snapshotTable(r, info) })
 }
+
+// compressorOf has the program that each file extension suggests.
+var compressorOf = map[string]string{".gz": "gzip", ".tgz": "gzip", ".zst": "zstd", ".xz": "xz", ".bz2": "bzip2"}
 
 // toBackupDir adds a backup to a directory, and then deletes the oldest ones.
 func (cmd *saveCmd) toBackupDir(ctx context.Context, dir backupdir.Dir) error {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -55,7 +54,7 @@ func (a *App) NewRoot(subcommands ...*cobra.Command) *cobra.Command {
 		PersistentPreRunE: a.prepareFlags,
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
-	root.PersistentFlags().VarP(&a.Printer.Format, "output", "o", "output format: "+strings.Join(output.Formats(), "|"))
+	root.PersistentFlags().VarP(&a.Printer.Format, "output", "o", "output format: table|json|jsonl, or csv for "+csvCommands)
 	SetEnum(root.PersistentFlags(), "output", output.Formats()...)
 	root.AddCommand(subcommands...)
 	root.InitDefaultHelpCmd()
@@ -81,12 +80,17 @@ func (a *App) Logf(format string, args ...any) {
 }
 
 // Note prints a note on standard error. Like an error, it is JSON if the output is.
-func (a *App) Note(text string) {
-	if a.Printer.Format != output.Table {
-		if b, err := output.Marshal(map[string]string{"note": text}, false); err == nil {
+func (a *App) Note(text string) { a.printRemark("note", text) }
+
+// Warn is like [App.Note], for a result that the user probably did not intend.
+func (a *App) Warn(text string) { a.printRemark("warning", text) }
+
+func (a *App) printRemark(label, text string) {
+	if a.Printer.Format.IsJSON() {
+		if b, err := output.Marshal(map[string]string{label: text}, false); err == nil {
 			a.Logf("%s", safetext.JSON(string(b)))
 			return
 		}
 	}
-	a.Logf("note: %s", text)
+	a.Logf("%s: %s", label, text)
 }

@@ -27,7 +27,7 @@ var serviceLink = regexp.MustCompile(
 
 // readOnlyCommands lists the commands that create and change nothing, by the last word of their
 // name.
-var readOnlyCommands = setOf("lookup", "list", "get", "watch", "status", "sessions", "inspect", "diff", "plan")
+var readOnlyCommands = setOf("lookup", "list", "count", "get", "watch", "status", "sessions", "inspect", "diff", "plan")
 
 // ambientFlags control how a command connects, reads, waits and prints, not what it creates.
 var ambientFlags = setOf("context", "server", "cluster", "timeout", "tls-cert", "tls-key", "tls-ca",
@@ -57,6 +57,10 @@ func (a *App) prepareFlags(c *cobra.Command, _ []string) error {
 	if err := checkHTTPS(c); err != nil {
 		return err
 	}
+	if err := a.checkFormat(c); err != nil {
+		return err
+	}
+	a.warnOfFilters(c.Flags(), applied)
 	for _, f := range applied {
 		if !ambientFlags[f.Name] && !readOnlyCommands[c.Name()] {
 			name := variableName(f)

@@ -140,7 +140,7 @@ func (a *App) printError(reason apiv1.Reason, message string, metadata map[strin
 // printRetryableError prints an error, as the API's Error message if the output is JSON. A positive
 // after is the delay after which a retry may succeed.
 func (a *App) printRetryableError(reason apiv1.Reason, message string, metadata map[string]string, after time.Duration, hint string) {
-	if a.Printer.Format != output.Table {
+	if a.Printer.Format.IsJSON() {
 		e := &apiv1.Error{Reason: string(reason), Message: message, Metadata: metadata}
 		if after > 0 {
 			e.RetryAfter = durationpb.New(after)

@@ -25,6 +25,8 @@ const (
 	Host    Syntax = "berth_host"
 	// Words is a list whose items cannot contain spaces, so a space separates items too.
 	Words Syntax = "berth_words"
+	// Filter is one value that narrows a result. If it is empty or repeated, the command warns.
+	Filter Syntax = "berth_filter"
 
 	enum Syntax = "berth_enum_values" // see SetEnum
 )
@@ -57,6 +59,7 @@ type lenientValue struct {
 	pflag.Value
 	flag  *pflag.Flag
 	https bool // An address had the prefix https://.
+	times int  // how often the flag was set
 }
 
 func (v *lenientValue) has(syntax Syntax) bool {
@@ -90,6 +93,7 @@ func (v *lenientValue) Set(s string) error {
 	if err != nil {
 		return err
 	}
+	v.times++
 	return v.Value.Set(s)
 }
 

@@ -44,6 +44,7 @@ for, and its failures under the current leader.`
 	c.Example = `  berth alarm list --overdue
   berth alarm list --kind cart --all -o jsonl`
 	c.Flags().StringVar(&l.req.Kind, "kind", "", "show only this kind")
+	cli.SetSyntax(c.Flags(), cli.Filter, "kind")
 	c.Flags().BoolVar(&l.req.Overdue, "overdue", false, "show only alarms whose time has passed")
 	c.Flags().Uint32Var(&l.limit, "limit", 50, "maximum number of alarms to show")
 	c.Flags().BoolVar(&l.showAll, "all", false, "show all alarms")
@@ -77,8 +78,8 @@ func (l *alarmListCmd) run(ctx context.Context, conn grpc.ClientConnInterface) e
 	if len(all.Alarms) == 0 {
 		listFilter{kind: l.req.Kind}.explainEmpty(ctx, l.App, conn)
 	}
-	if all.NextPageToken != "" && l.Printer.Format != output.JSON {
-		l.Logf("more: --page %s, or --all", safetext.Shell(all.NextPageToken))
+	if all.NextPageToken != "" {
+		noteMore(l.App, "more: --page %s, or --all", safetext.Shell(all.NextPageToken))
 	}
 	return nil
 }

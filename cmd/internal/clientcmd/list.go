@@ -2,11 +2,9 @@ package clientcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -19,7 +17,6 @@ import (
 	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
 )
 
 const pageMax = 1000
@@ -28,18 +25,10 @@ const pageMax = 1000
 func List(a *cli.App) *cobra.Command {
 	var from source.Flags
 	l := &listCmd{App: a}
-	var phase, sortBy string
-	var kept bool
+	var sortBy string
 	c := cli.NewCommand("list [KIND]", "List placements", checkListArgs, func(ctx context.Context, args []string) error {
-		if len(args) > 0 {
-			l.req.Kind = args[0]
-		}
-		if phase != "" {
-			p, ok := apiv1.Placement_Phase_value[strings.ToUpper(phase)]
-			if !ok || apiv1.Placement_Phase(p) <= apiv1.Placement_ABSENT {
-				return cli.Usagef("invalid --phase %q: must be pending, settled or tombstone", phase)
-			}
-			l.req.Phase = apiv1.Placement_Phase(p)
+		if err := l.parse(args); err != nil {
+			return err
 		}
 		if l.limit == 0 {
 			return cli.Usagef("invalid --limit 0: must be at least 1; use --all for no limit")
@@ -51,13 +40,13 @@ func List(a *cli.App) *cobra.Command {
 			return cli.Usagef("invalid --sort %q: must be identity, member or epoch", sortBy)
 		case l.req.PageToken != "":
 			return cli.Usagef("--sort cannot be combined with --page: it reads all pages")
-		case kept:
+		case l.kept:
 			return cli.Usagef("--sort cannot be combined with --kept, which is always sorted by identity")
 		}
 		return from.Read(a, func(conn grpc.ClientConnInterface) error {
 			l.stale = from.IsStale()
 			l.conn, l.api = conn, apiv1.NewPlacementsClient(conn)
-			if kept {
+			if l.kept {
 				return l.runKept(ctx)
 			}
 			if order != nil {
@@ -81,49 +70,27 @@ no owner, with what each is waiting for. Each page may then come from a later st
   berth list --kept
   berth list --member host-2 --snapshot before.berth
   berth list --kind cart --prefix eu/
-  berth list --all -o jsonl | jq -r .placement.member | sort | uniq -c`
-	c.Flags().StringVar(&l.req.Kind, "kind", "", "only this kind")
-	c.Flags().StringVar(&l.req.Member, "member", "", "only placements that this member owns")
-	c.Flags().StringVar(&phase, "phase", "", "only this phase: pending, settled, tombstone")
-	cli.SetEnum(c.Flags(), "phase", "pending", "settled", "tombstone")
-	c.Flags().StringVar(&l.req.Prefix, "prefix", "", "only keys with this prefix")
-	c.Flags().BoolVar(&l.req.Unsettled, "unsettled", false, "only placements that are not settled")
-	c.Flags().BoolVar(&kept, "kept", false, "only kept identities, including those without an owner")
+  berth list --all -o csv > placements.csv`
+	cli.AllowCSV(c, cli.IdentityCSVHelp)
+	l.addFlags(c)
 	c.Flags().Uint32Var(&l.limit, "limit", 50, "maximum number of placements to show")
 	c.Flags().BoolVar(&l.showAll, "all", false, "show all placements")
 	c.Flags().StringVar(&l.req.PageToken, "page", "", "page token from a previous list with the same filters")
 	c.Flags().StringVar(&sortBy, "sort", "", "sort all matching placements by identity, member or epoch")
 	cli.SetEnum(c.Flags(), "sort", slices.Sorted(maps.Keys(listOrders))...)
-	c.Flags().BoolVar(&l.noHeaders, "no-headers", false, "omit the table's header")
+	c.Flags().BoolVar(&l.noHeaders, "no-headers", false, "omit the header of a table or of CSV")
 	from.AddTo(c)
 	a.AddClientFlags(c)
 	return c
 }
 
-// checkListArgs runs before the environment is read, so KIND overrides BERTH_KIND.
-func checkListArgs(c *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	kind, prefix, isIdentity := strings.Cut(args[0], "/")
-	switch {
-	case len(args) > 1:
-		return fmt.Errorf("expected at most one kind, got %d arguments", len(args))
-	case c.Flags().Changed("kind"):
-		return errors.New("--kind cannot be combined with the argument KIND")
-	case isIdentity:
-		return fmt.Errorf("%q is not a kind; try berth list %s --prefix %s", args[0], safetext.Shell(kind), safetext.Shell(prefix))
-	}
-	return placement.ValidateKind(kind)
-}
-
 // listCmd implements berth list.
 type listCmd struct {
 	*cli.App
+	selection
 	conn      grpc.ClientConnInterface
 	stale     bool
 	api       apiv1.PlacementsClient
-	req       apiv1.ListRequest
 	limit     uint32
 	showAll   bool
 	noHeaders bool
@@ -143,6 +110,9 @@ func (l *listCmd) run(ctx context.Context) error {
 			l.req.CountMore = left <= pageMax
 		}
 		resp, err := l.page(ctx)
+		if hasReason(err, apiv1.ReasonIndexCompacted) && !l.Printer.Format.IsJSON() {
+			l.Note("if a slow reader, such as a pager, has held up the list, add --sort identity, which reads everything first")
+		}
 		if err != nil {
 			return err
 		}
@@ -167,8 +137,8 @@ func (l *listCmd) run(ctx context.Context) error {
 	if err := l.finish(ctx, left == l.limit); err != nil {
 		return err
 	}
-	if l.all.NextPageToken != "" && l.Printer.Format != output.JSON {
-		l.Logf("%s more: --page %s, or --all", l.remainingText(), safetext.Shell(l.all.NextPageToken))
+	if l.all.NextPageToken != "" {
+		noteMore(l.App, "%s more: --page %s, or --all", l.remainingText(), safetext.Shell(l.all.NextPageToken))
 	}
 	return nil
 }
@@ -216,6 +186,8 @@ func (l *listCmd) printPage(resp *apiv1.ListResponse) error {
 	case output.JSON:
 		l.all.Placements, l.all.Read = append(l.all.Placements, resp.Placements...), resp.Read
 		return nil
+	case output.CSV:
+		return l.Printer.CSV(func(r *output.Records) { l.pageRecords(r, resp.Placements) })
 	case output.JSONL:
 		lines := make([]*apiv1.LookupResponse, len(resp.Placements))
 		for i, p := range resp.Placements {
@@ -224,13 +196,12 @@ func (l *listCmd) printPage(resp *apiv1.ListResponse) error {
 		return output.List(&l.Printer, resp, lines, nil)
 	}
 	return l.Printer.Table(func(r *output.Rows) {
-		if !l.header && !l.noHeaders {
+		if l.needsHeader() {
 			columns := []any{"IDENTITY", "PHASE", "MEMBER", "ADDRESS", "EPOCH", "WHY"}
 			if l.req.Unsettled {
 				columns = append(columns, "AGE")
 			}
 			r.Row(columns...)
-			l.header = true
 		}
 		for _, p := range resp.Placements {
 			phase := phaseText(p.Phase)

@@ -3,7 +3,6 @@ package clientcmd
 import (
 	"context"
 
-	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -11,10 +10,8 @@ import (
 
 // runKept implements berth list --kept.
 func (l *listCmd) runKept(ctx context.Context) error {
-	if l.req.Phase != apiv1.Placement_UNSPECIFIED {
-		return cli.Usagef("--phase cannot be combined with --kept: use --unsettled")
-	}
-	req := &apiv1.ListKeptRequest{Kind: l.req.Kind, Prefix: l.req.Prefix, Member: l.req.Member, Unsettled: l.req.Unsettled, PageToken: l.req.PageToken}
+	req := keptRequest(&l.req)
+	streamed, empty := l.Printer.Format == output.CSV, true
 	var all apiv1.ListKeptResponse
 	err := paginate(l.limit, l.showAll, func(size uint32) (int, bool, error) {
 		ctx, cancel := context.WithTimeout(ctx, l.Timeout)
@@ -24,21 +21,27 @@ func (l *listCmd) runKept(ctx context.Context) error {
 		if err != nil {
 			return 0, false, err
 		}
-		all.Kept, all.Read, all.NextPageToken = append(all.Kept, resp.Kept...), resp.Read, resp.NextPageToken
+		all.Read, all.NextPageToken = resp.Read, resp.NextPageToken
 		req.PageToken = resp.NextPageToken
-		return len(resp.Kept), resp.NextPageToken != "", nil
+		empty = empty && len(resp.Kept) == 0
+		if streamed {
+			err = l.Printer.CSV(func(r *output.Records) { l.keptRecords(r, resp.Kept) })
+		} else {
+			all.Kept = append(all.Kept, resp.Kept...)
+		}
+		return len(resp.Kept), resp.NextPageToken != "", err
 	})
+	if err == nil && !streamed {
+		err = output.List(&l.Printer, &all, all.Kept, func(r *output.Rows) { l.keptTable(r, all.Kept) })
+	}
 	if err != nil {
 		return err
 	}
-	if err := output.List(&l.Printer, &all, all.Kept, func(r *output.Rows) { l.keptTable(r, all.Kept) }); err != nil {
-		return err
-	}
-	if len(all.Kept) == 0 {
+	if empty {
 		l.explainEmpty(ctx)
 	}
-	if all.NextPageToken != "" && l.Printer.Format != output.JSON {
-		l.Logf("more: --page %s, or --all", safetext.Shell(all.NextPageToken))
+	if all.NextPageToken != "" {
+		noteMore(l.App, "more: --page %s, or --all", safetext.Shell(all.NextPageToken))
 	}
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/schollz/progressbar/v3"
 
-	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -58,8 +57,8 @@ func (l *listCmd) runSorted(ctx context.Context, order func(a, b *apiv1.Placemen
 	if err := l.finish(ctx, len(sorted.Placements) == 0); err != nil {
 		return err
 	}
-	if l.all.More > 0 && l.Printer.Format != output.JSON {
-		l.Logf("%s more: raise --limit, or use --all", humanize.Comma(int64(l.all.More)))
+	if l.all.More > 0 {
+		noteMore(l.App, "%s more: raise --limit, or use --all", humanize.Comma(int64(l.all.More)))
 	}
 	return nil
 }

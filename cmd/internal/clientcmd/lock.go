@@ -299,8 +299,8 @@ func (cmd *lockCmd) listLocks(ctx context.Context, conn grpc.ClientConnInterface
 			r.Row(l.Name, first.Token, first.Holder, lockMode(l, first), l.Held, l.Waiting, timeLeftText(first), claimState(first))
 		}
 	})
-	if err == nil && all.NextPageToken != "" && cmd.Printer.Format != output.JSON {
-		cmd.Logf("showing %s; for more, use --page %s, or --all", humanize.Comma(int64(len(all.Locks))), safetext.Shell(all.NextPageToken))
+	if err == nil && all.NextPageToken != "" {
+		noteMore(cmd.App, "showing %s; for more, use --page %s, or --all", humanize.Comma(int64(len(all.Locks))), safetext.Shell(all.NextPageToken))
 	}
 	return err
 }

@@ -67,8 +67,8 @@ func (cmd *lockCmd) listSessions(ctx context.Context, conn grpc.ClientConnInterf
 			row(s.Caller, s.Id, s.Holder, s.Ttl.AsDuration(), lease, s.Claims)
 		}
 	})
-	if err == nil && all.NextPageToken != "" && cmd.Printer.Format != output.JSON {
-		cmd.Logf("showing %s; for more, use --page %s, or --all", humanize.Comma(int64(len(all.Sessions))), all.NextPageToken)
+	if err == nil && all.NextPageToken != "" {
+		noteMore(cmd.App, "showing %s; for more, use --page %s, or --all", humanize.Comma(int64(len(all.Sessions))), all.NextPageToken)
 	}
 	return err
 }

@@ -63,6 +63,7 @@ removed, on which member, and why. The output also says where the history begins
   berth lookup cart/42 --history
   berth lookup cart/42 --snapshot before.berth
   berth lookup cart/42 -o json | jq -r .placement.member`
+	cli.AllowCSV(c, cli.IdentityCSVHelp)
 	ids.AddFlags(c)
 	read.addTo(c)
 	a.AddClientFlags(c)
@@ -71,6 +72,9 @@ removed, on which member, and why. The output also says where the history begins
 
 // withOneIdentity runs a query that takes exactly one identity. flag names the query in errors.
 func (l *lookupCmd) withOneIdentity(from cli.IdentitySource, args []string, flag string, query func(placement.Identity) error) error {
+	if l.Printer.Format == output.CSV {
+		return cli.Usagef("%s cannot be combined with -o csv", flag)
+	}
 	if from.Stdin || len(args) != 1 {
 		return cli.Usagef("%s requires exactly one identity argument", flag)
 	}
@@ -142,6 +146,9 @@ func (l *lookupCmd) lookupOne(ctx context.Context, id placement.Identity) error 
 	if err != nil {
 		return err
 	}
+	if l.Printer.Format == output.CSV {
+		return l.printRecords(resp.Placement)
+	}
 	return l.Printer.Print(resp, func(r *output.Rows) {
 		lookupHeader(r)
 		lookupRow(r, resp.Placement, resp.Read)
@@ -179,24 +186,34 @@ func (l *lookupCmd) printBatch(resp *apiv1.BatchLookupResponse) error {
 		return output.List(&l.Printer, resp, lines, nil)
 	}
 	l.failures.Print(l.App, resultErrors(resp.Results))
+	var found []*apiv1.Placement
+	for _, r := range resp.Results {
+		if r.Error == nil {
+			found = append(found, r.Placement)
+		}
+	}
+	if l.Printer.Format == output.CSV {
+		return l.printRecords(found...)
+	}
 	return l.Printer.Table(func(rows *output.Rows) {
 		if !l.header {
 			lookupHeader(rows)
 			l.header = true
 		}
-		for _, r := range resp.Results {
-			if r.Error == nil {
-				lookupRow(rows, r.Placement, resp.Read)
-			}
+		for _, p := range found {
+			lookupRow(rows, p, resp.Read)
 		}
 	})
 }
 
 func (l *lookupCmd) printDocument() error {
-	if l.Printer.Format != output.JSON {
-		return nil
+	switch l.Printer.Format {
+	case output.JSON:
+		return l.Printer.Print(&l.all, nil)
+	case output.CSV:
+		return l.printRecords() // the header, if the input was empty
 	}
-	return l.Printer.Print(&l.all, nil)
+	return nil
 }
 
 func lookupHeader(r *output.Rows) {

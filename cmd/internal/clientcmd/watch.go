@@ -58,6 +58,7 @@ crashed repeatedly and will not be placed for a while; the event gives the count
 	c.Flags().StringVar(&w.config.Kind, "kind", "", "only this kind and its identities")
 	c.Flags().StringVar(&w.config.Prefix, "prefix", "", "only identities whose keys have this prefix")
 	c.Flags().StringVar(&member, "member", "", "only this member and its placements")
+	cli.SetSyntax(c.Flags(), cli.Filter, "kind", "prefix", "member")
 	c.Flags().StringSliceVar(&types, "type", nil, "only events of these types: placed, settled, removed, member-expired, lock-granted …")
 	cli.SetEnum(c.Flags(), "type", eventNames()...)
 	c.Flags().Uint64Var(&since, "since", 0, "start after this log index; alias --from (default: now)")

@@ -23,7 +23,7 @@ func New(a *cli.App) *cobra.Command {
 	root := a.NewRoot(slices.Concat(
 		inGroup("identities",
 			clientcmd.Place(a), clientcmd.Lookup(a), clientcmd.Move(a), clientcmd.Remove(a),
-			clientcmd.List(a), clientcmd.Watch(a), clientcmd.Lock(a), clientcmd.Alarm(a),
+			clientcmd.List(a), clientcmd.Count(a), clientcmd.Watch(a), clientcmd.Lock(a), clientcmd.Alarm(a),
 			admincmd.Block(a), admincmd.Unblock(a)),
 		inGroup("cluster",
 			admincmd.Status(a), admincmd.Member(a), admincmd.Kind(a), admincmd.Plan(a),

@@ -73,6 +73,7 @@ func argumentTable(from *cluster) table {
 		"remove":      from.identityPrefixes,
 		"unblock":     from.identityPrefixes,
 
+		"count":    firstOnly(from.kinds),
 		"kind set": firstOnly(from.kinds),
 		"list":     firstOnly(from.kinds),
 

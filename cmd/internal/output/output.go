@@ -1,4 +1,4 @@
-// Package output prints a command's result as a table or as JSON.
+// Package output prints a command's result as a table, as JSON or as CSV.
 //
 // Standard output carries only the result. A table has no borders and an upper-case header, so that
 // grep and awk can read it. The json format is one indented document, the API's own message. The
@@ -29,10 +29,14 @@ const (
 	Table Format = "table"
 	JSON  Format = "json"
 	JSONL Format = "jsonl"
+	CSV   Format = "csv"
 )
 
+// IsJSON reports whether the format is JSON or JSONL. Errors and notes are then JSON too.
+func (f *Format) IsJSON() bool { return *f == JSON || *f == JSONL }
+
 // Formats returns the names of all formats.
-func Formats() []string { return []string{string(Table), string(JSON), string(JSONL)} }
+func Formats() []string { return []string{string(Table), string(JSON), string(JSONL), string(CSV)} }
 
 // String returns the format's name.
 func (f *Format) String() string { return string(*f) }
@@ -40,7 +44,7 @@ func (f *Format) String() string { return string(*f) }
 // Set parses the name of a format.
 func (f *Format) Set(s string) error {
 	switch Format(s) {
-	case Table, JSON, JSONL:
+	case Table, JSON, JSONL, CSV:
 		*f = Format(s)
 		return nil
 	}

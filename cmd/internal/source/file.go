@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -71,8 +72,13 @@ func DecodeFile(a *cli.App, r io.Reader, path string, size int64) (*File, error)
 	}
 	defer func() { _ = content.Close() }()
 	sum, n := sha256.New(), byteCounter(0)
-	v, err := snapshot.Decode(io.TeeReader(content, io.MultiWriter(sum, &n)))
+	var start fileStart
+	v, err := snapshot.Decode(io.TeeReader(content, io.MultiWriter(sum, &n, &start)))
 	if err != nil {
+		if start.isTar(content) {
+			err = fmt.Errorf("%s is a tar archive, not a snapshot", path)
+			return nil, &cli.ExitError{Status: cli.ExitCheckFailed, Err: err, Hint: "unpack it with tar -xf, and pass the snapshot in it"}
+		}
 		return nil, badSnapshot(path, err)
 	}
 	return &File{Path: path, Size: uint64(n), SHA256: hex.EncodeToString(sum.Sum(nil)), View: v}, nil
@@ -101,6 +107,24 @@ func pipeHint(command, path string) string {
 		file = safetext.Shell(path)
 	}
 	return fmt.Sprintf("pass - as the file, and use a pipe, as in: %s %s | berth snapshot verify -", command, file)
+}
+
+// tarHeaderBytes is the size of a tar header, and tarMagicAt is where it has the text "ustar".
+const tarHeaderBytes, tarMagicAt = 512, 257
+
+// fileStart retains the first bytes that are written to it.
+type fileStart []byte
+
+// Write implements io.Writer.
+func (s *fileStart) Write(b []byte) (int, error) {
+	*s = append(*s, b[:min(len(b), tarHeaderBytes-len(*s))]...)
+	return len(b), nil
+}
+
+// isTar reports whether the file is a tar archive. rest is its unread part.
+func (s *fileStart) isTar(rest io.Reader) bool {
+	_, err := io.CopyN(s, rest, int64(tarHeaderBytes-len(*s)))
+	return err == nil && bytes.HasPrefix((*s)[tarMagicAt:], []byte("ustar"))
 }
 
 // byteCounter counts the bytes that are written to it.

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/berth/berth/cmd/internal/cli"
-	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -31,7 +30,7 @@ func (c *staleConn) run(a *cli.App, query func(grpc.ClientConnInterface) error, 
 	err := query(c)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	jsonError := err != nil && a.Printer.Format != output.Table // it must stay the only document, and has the index
+	jsonError := err != nil && a.Printer.Format.IsJSON() // it must stay the only document, and has the index
 	if c.oldest != nil && !jsonError {
 		NoteStale(a, origin(c.oldest), c.oldest.Index)
 	}
