@@ -16,7 +16,6 @@ import (
 	"github.com/berth/berth/internal/callgroup"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
-	"github.com/berth/berth/lookupclient/internal/placewindow"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
@@ -37,8 +36,7 @@ type Client struct {
 	locality *locality      // supplies the hint for the prefer-local strategy
 	metrics  *clientMetrics // nil without Config.MeterProvider
 
-	windows *placewindow.Set // limit the resolutions of overloaded kinds
-	triage  *staleLookups    // finds those that need not wait for a window
+	triage *staleLookups // finds the resolutions that need not wait in an overload
 
 	hasLogger bool // Config.Logger was set
 }
@@ -66,7 +64,7 @@ func Open(c Config) (*Client, error) {
 	client := &Client{conn: conn, api: apiv1.NewPlacementsClient(conn), leases: &leaseclock.Poller{}, hasLogger: hasLogger}
 	client.locality, client.metrics = &locality{configured: c.Near}, metrics
 	client.owners = routing.NewOwners(ownerChecker{client})
-	client.windows, client.triage = &placewindow.Set{}, newStaleLookups(client, func() bool { return true })
+	client.triage = newStaleLookups(client, func() bool { return true })
 	if c.Cache > 0 {
 		client.cache = newLookupCache(client, c.Cache, c.Hooks.Invalidate)
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/lookupclient/internal/placewindow"
+	"github.com/berth/berth/lookupclient/internal/overload"
 	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
@@ -153,7 +153,7 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, x *resoluti
 	}
 	created := false
 	fetch := func(ctx context.Context) (p Placement, err error) {
-		p, created, err = c.resolveInTurn(ctx, id, x)
+		p, created, err = c.resolveWithPermit(ctx, id, x)
 		if created {
 			x.own = p.Epoch
 		}
@@ -181,17 +181,17 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, x *resoluti
 	return p, err
 }
 
-// lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled. turn may be nil.
-func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own placement.Epoch, turn *placewindow.Turn) (p Placement, created bool, err error) {
+// lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled. permit may be nil.
+func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own placement.Epoch, permit *overload.Permit) (p Placement, created bool, err error) {
 	workpool.NotePlacing(ctx, id)
 	ctx = withoutMetadata(ctx)
 	for {
 		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, LookupFirst: true, CreatedEpoch: uint64(own)}, &apiv1.PlaceResponse{}
 		req.Near = nearMessage(c.locality.near(ctx, id.Kind))
-		rpc := &call{method: apiv1.Placements_Place_FullMethodName, args: req, reply: resp, turn: turn}
+		rpc := &call{method: apiv1.Placements_Place_FullMethodName, args: req, reply: resp, permit: permit}
 		if err = c.conn.invoke(ctx, rpc); err == nil {
 			c.conn.placeStreak.record(resp.Created)
-			c.conn.retryBudget.countSuccess(id.Kind)
+			c.conn.overload.CountSuccess(id.Kind)
 			return c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created, nil
 		}
 		// The caller needs an owner now, whatever became of an earlier placement or attempt.

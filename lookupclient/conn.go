@@ -12,6 +12,7 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
+	"github.com/berth/berth/lookupclient/internal/overload"
 	"github.com/berth/berth/lookupclient/internal/pipeline"
 )
 
@@ -30,7 +31,7 @@ type Conn struct {
 	hedgeBudget hedgeBudget
 	batchWindow *semaphore.Weighted // identities in BatchPlace calls
 	placeStreak placeStreak
-	retryBudget retryBudget
+	overload    overload.Limiter
 
 	closed atomic.Bool     // Close was called
 	ctx    context.Context // canceled by Close

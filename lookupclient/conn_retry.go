@@ -16,7 +16,7 @@ import (
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
-	"github.com/berth/berth/lookupclient/internal/placewindow"
+	"github.com/berth/berth/lookupclient/internal/overload"
 )
 
 // Initial and maximum backoff between attempts. An overloaded cluster gets a longer backoff,
@@ -61,10 +61,10 @@ type call struct {
 	method      string
 	args, reply any
 	opts        []grpc.CallOption
-	scratch     *apiv1.Placement  // if not nil, a pipeline may use it for the reply
-	turn        *placewindow.Turn // if not nil, a retry after OVERLOADED waits for it
-	first       firstAttempt      // zero for retries and hedges
-	last        bool              // the attempt will not be retried
+	scratch     *apiv1.Placement // if not nil, a pipeline may use it for the reply
+	permit      *overload.Permit // if not nil, a retry after OVERLOADED waits for it
+	first       firstAttempt     // zero for retries and hedges
+	last        bool             // the attempt will not be retried
 }
 
 // Invoke makes a unary call, with retries. If a write has no request ID, Invoke sends a copy with a
@@ -144,7 +144,7 @@ func (c *Conn) callWithRetries(ctx context.Context, deadline time.Time, rpc *cal
 	method, args := rpc.method, rpc.args
 	req, hasID := args.(apiv1.Retried)
 	x := &retrier{
-		conn: c, method: method, req: req, backoff: newBackoffPolicy(), turn: rpc.turn,
+		conn: c, method: method, req: req, backoff: newBackoffPolicy(), permit: c.permitOf(rpc),
 		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || rpcinfo.Of(method).Write,
 	}
 	err = x.run(ctx, rpc.first.call != nil, func() (metadata.MD, error) {
@@ -166,7 +166,7 @@ type retrier struct {
 	idempotent bool          // it may be retried after an unknown outcome
 	isWrite    bool
 	backoff    backoffPolicy
-	turn       *placewindow.Turn // may be nil
+	permit     *overload.Permit // may be nil
 
 	attempts int
 	last     *Error // the error to return if there is no further attempt
@@ -219,35 +219,20 @@ func (x *retrier) run(ctx context.Context, inFlight bool, attempt func() (metada
 	}
 }
 
-// awaitRetry is like backOff, but a rejected resolution also waits for its turn.
+// awaitRetry waits until the next attempt after error e is due. It returns false if ctx is done first.
 func (x *retrier) awaitRetry(ctx context.Context, e *Error) bool {
-	if x.turn == nil || !e.wasShed() {
-		return x.backOff(ctx, e)
+	closed := x.conn.ctx.Done() // run reports that
+	if x.permit != nil && e.wasShed() {
+		x.permit.AwaitRetry(ctx, closed, func() time.Duration { return x.backoff.next(e) })
+		return ctx.Err() == nil
 	}
-	x.turn.Rejected(ctx)
-	if x.backOff(ctx, e) {
-		x.turn.Wait(ctx, x.conn.ctx.Done()) // run reports if the client is closed
+	select {
+	case <-time.After(x.backoff.next(e)):
+	case <-closed:
+	case <-ctx.Done():
+		return false
 	}
-	return ctx.Err() == nil
-}
-
-// backOff waits until the next attempt after error e is due. It returns false if ctx is done first.
-func (x *retrier) backOff(ctx context.Context, e *Error) bool {
-	place, isPlace := x.req.(*apiv1.PlaceRequest)
-	wantsQuickError := x.conn.config.Attempts != 0
-	needsBudget := e.wasShed() && isPlace && place.LookupFirst && !wantsQuickError
-	for {
-		select {
-		case <-time.After(x.backoff.next(e)):
-		case <-x.conn.ctx.Done():
-			return true // run reports that the client is closed
-		case <-ctx.Done():
-			return false
-		}
-		if !needsBudget || x.conn.retryBudget.tryRetry(place.Kind) {
-			return true
-		}
-	}
+	return true
 }
 
 // advanceKnownIndex updates a request that has waited in the client, unless an attempt may have been

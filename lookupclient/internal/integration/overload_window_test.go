@@ -10,7 +10,7 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/lookupclient/internal/placewindow"
+	"github.com/berth/berth/lookupclient/internal/overload"
 	"github.com/berth/berth/placement"
 )
 
@@ -20,18 +20,18 @@ const (
 	overloadRate                         = 4 * overloadCapacity
 )
 
-// overload is a client without CPU time that resolves more new identities than their member can activate.
-type overload struct {
+// overloadedKind is a client without CPU time that resolves more new identities than their member can activate.
+type overloadedKind struct {
 	client             *lookupclient.Client
 	callers            sync.WaitGroup
 	retries, successes atomic.Int64
 }
 
-func newOverload(w *world) *overload {
+func newOverload(w *world) *overloadedKind {
 	kind := slowKind(overloadActivation)
 	kind.MaxActivating = int(overloadCapacity * overloadActivation / time.Second)
 	w.memberWith("a", kind)
-	o := &overload{}
+	o := &overloadedKind{}
 	o.client = w.clientWith("client", func(config *lookupclient.Config) {
 		config.Hooks.Retry = func(apiv1.Reason) { o.retries.Add(1) }
 	})
@@ -39,8 +39,8 @@ func newOverload(w *world) *overload {
 }
 
 // offer starts resolutions for some seconds, and does not wait for them.
-func (o *overload) offer(t *testing.T, seconds int, timeout time.Duration) {
-	starved := placewindow.WithProbe(t.Context(), func(time.Time) bool { return true })
+func (o *overloadedKind) offer(t *testing.T, seconds int, timeout time.Duration) {
+	starved := overload.WithStarvationCheck(t.Context(), func(time.Time) bool { return true })
 	for _, id := range carts(seconds * overloadRate) {
 		time.Sleep(time.Second / overloadRate)
 		o.callers.Go(func() {
@@ -75,25 +75,25 @@ func TestOverload_LastingKeepsCapacity(t *testing.T) {
 
 func TestOverload_BehindBacklog(t *testing.T) {
 	newID := placement.Identity{Kind: "cart", Key: "new"}
-	for name, check := range map[string]func(*testing.T, *overload){
-		"a settled identity does not wait": func(t *testing.T, o *overload) {
+	for name, check := range map[string]func(*testing.T, *overloadedKind){
+		"a settled identity does not wait": func(t *testing.T, o *overloadedKind) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 			defer cancel()
 			must(o.client.Resolve(ctx, cart(1)))(t)
 		},
-		"an invalid identity does not wait": func(t *testing.T, o *overload) {
+		"an invalid identity does not wait": func(t *testing.T, o *overloadedKind) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 			defer cancel()
 			if _, err := o.client.Resolve(ctx, placement.Identity{Kind: "cart"}); !errors.Is(err, lookupclient.ErrInvalid) {
 				t.Errorf("got %v, want ErrInvalid", err)
 			}
 		},
-		"a shorter timeout goes first": func(t *testing.T, o *overload) {
+		"a shorter timeout goes first": func(t *testing.T, o *overloadedKind) {
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 			defer cancel()
 			must(o.client.Resolve(ctx, newID))(t)
 		},
-		"a timeout reports the overload": func(t *testing.T, o *overload) {
+		"a timeout reports the overload": func(t *testing.T, o *overloadedKind) {
 			ctx, cancel := context.WithTimeout(t.Context(), overloadActivation)
 			defer cancel()
 			_, err := o.client.Resolve(ctx, newID)
@@ -101,7 +101,7 @@ func TestOverload_BehindBacklog(t *testing.T) {
 				t.Errorf("got %v, want ErrOverloaded and DeadlineExceeded", err)
 			}
 		},
-		"Close ends the wait": func(t *testing.T, o *overload) {
+		"Close ends the wait": func(t *testing.T, o *overloadedKind) {
 			time.AfterFunc(time.Second, func() { _ = o.client.Close() })
 			begin := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

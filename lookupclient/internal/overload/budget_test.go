@@ -1,4 +1,4 @@
-package lookupclient
+package overload
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package placewindow
+package overload
 
 import "time"
 
@@ -18,12 +18,12 @@ const (
 	queueCut = time.Second
 )
 
-// window is the state of one kind. The caller of its methods holds set.mu, except for grow.
+// window is the state of one kind. The caller of its methods holds limiter.mu, except for grow.
 type window struct {
-	set  *Set
-	kind string
+	limiter *Limiter
+	kind    string
 
-	turns    int // that have not ended
+	permits  int // that have not ended
 	inFlight int
 
 	isLimited bool // if so, a call of grow is scheduled
@@ -37,26 +37,26 @@ type window struct {
 
 func (w *window) hasRoom() bool { return !w.isLimited || w.inFlight < w.limit }
 
-func (w *window) enter(t *Turn) {
-	t.enteredAt = time.Now()
+func (w *window) enter(p *Permit) {
+	p.enteredAt = time.Now()
 	w.inFlight++
 }
 
-// leave removes a turn from those that wait or are in flight.
-func (w *window) leave(t *Turn) {
-	w.waiting.remove(t)
-	if !t.enteredAt.IsZero() {
-		t.enteredAt = time.Time{}
+// leave removes a permit from those that wait or are in flight.
+func (w *window) leave(p *Permit) {
+	w.waiting.remove(p)
+	if !p.enteredAt.IsZero() {
+		p.enteredAt = time.Time{}
 		w.inFlight--
 	}
 }
 
-// fill admits waiting turns while there is room.
+// fill admits waiting permits while there is room.
 func (w *window) fill() {
 	for w.hasRoom() && !w.waiting.isEmpty() {
-		t := w.waiting.pop(2 * w.placeTime)
-		w.enter(t)
-		close(t.entered)
+		p := w.waiting.pop(2 * w.placeTime)
+		w.enter(p)
+		close(p.entered)
 	}
 }
 
@@ -70,9 +70,9 @@ func (w *window) observePlacement(took time.Duration) {
 	}
 }
 
-func (w *window) beginLimit(probe Probe) {
+func (w *window) beginLimit(check StarvationCheck) {
 	w.isLimited, w.limit, w.starvedAt = true, w.inFlight, time.Now()
-	w.scheduleGrowth(probe)
+	w.scheduleGrowth(check)
 }
 
 // shrink handles a rejection.
@@ -85,31 +85,31 @@ func (w *window) shrink() {
 	w.limit = min(w.limit, int(share*float64(w.inFlight)))
 }
 
-func (w *window) scheduleGrowth(probe Probe) {
+func (w *window) scheduleGrowth(check StarvationCheck) {
 	due := time.Now().Add(growthInterval)
-	time.AfterFunc(growthInterval, func() { w.grow(probe, due) })
+	time.AfterFunc(growthInterval, func() { w.grow(check, due) })
 }
 
 // grow raises or ends the limit.
-func (w *window) grow(probe Probe, due time.Time) {
-	isStarved := probe(due)
+func (w *window) grow(check StarvationCheck, due time.Time) {
+	isStarved := check(due)
 
-	w.set.mu.Lock()
-	defer w.set.mu.Unlock()
+	w.limiter.mu.Lock()
+	defer w.limiter.mu.Unlock()
 	if isStarved {
 		w.starvedAt = time.Now()
 	}
 	w.isLimited = time.Since(w.starvedAt) < calmTime && time.Since(w.neededAt) < limitLifetime
 	if w.isLimited {
 		w.limit += max(w.limit/growthDivisor, growthMin)
-		w.scheduleGrowth(probe)
+		w.scheduleGrowth(check)
 	}
 	w.fill()
 	w.deleteIfUnused()
 }
 
 func (w *window) deleteIfUnused() {
-	if w.turns == 0 && !w.isLimited {
-		delete(w.set.windows, w.kind)
+	if w.permits == 0 && !w.isLimited {
+		delete(w.limiter.windows, w.kind)
 	}
 }
