@@ -12,51 +12,8 @@ import (
 	routing "github.com/berth/berth/lookupclient/internal/route"
 )
 
-// This file admits requests to an activation. It runs on the callers' goroutines.
-
-// requestGate holds the requests of one activation. The activation's mutex guards it.
-type requestGate struct {
-	// calls take turns: for a Serial kind, only the oldest one runs. subscribers take none.
-	calls, subscribers requestList
-	count              int32 // of calls
-	// abandoned indicates that the member has stopped waiting for the requests.
-	abandoned bool
-	// unused indicates that only calls of Activation.Do keep the activation from being passivated.
-	unused   bool
-	wakes    uint32        // counts the calls of Activation.WakeBy
-	stopping chan struct{} // nil until Activation.Stopping is called
-	stuck    *stuckQueue   // nil unless requests wait for a handler that has timed out
-}
-
-func (g *requestGate) empty() bool { return g.calls.first == nil && g.subscribers.first == nil }
-
-// inUse reports whether there is a request that does not come from Activation.Do.
-func (g *requestGate) inUse() bool {
-	for r := range g.calls.all {
-		if r.mode != modeInternal {
-			return true
-		}
-	}
-	return g.subscribers.first != nil
-}
-
-func (g *requestGate) add(r *request) {
-	if r.mode == modeSubscriber {
-		g.subscribers.add(r)
-		return
-	}
-	g.count++
-	g.calls.add(r)
-}
-
-func (g *requestGate) remove(r *request) {
-	if r.mode == modeSubscriber {
-		g.subscribers.remove(r)
-		return
-	}
-	g.count--
-	g.calls.remove(r)
-}
+// This file admits requests to an activation, and ends them when it stops. It runs on the callers'
+// goroutines. activation_turn.go decides their order.
 
 // admit returns nil once r may run. The caller must then call finish.
 func (a *Activation) admit(r *request) error {
@@ -117,17 +74,6 @@ func (a *Activation) awaitTurn(r *request, turn <-chan struct{}) error {
 	}
 }
 
-// turnAhead returns the ID of the turn behind which r is queued. It returns zero if that turn has
-// made no call, or r no longer waits.
-func (a *Activation) turnAhead(r *request) uint64 {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if r.turn == nil || r.next == nil {
-		return 0
-	}
-	return a.gate.acting().turnID.Load()
-}
-
 // isCleanup reports whether r comes from a subscriber that is still running after its stream has
 // ended. Whether such a request runs must not depend on the load.
 func (r *request) isCleanup() bool {
@@ -136,73 +82,6 @@ func (r *request) isCleanup() bool {
 	}
 	subscriber, ok := r.Parent.Value(subscriberKey{r.activation}).(*request)
 	return ok && !subscriber.IsClosed() && subscriber.Err() != nil
-}
-
-// enqueue adds r to the activation's requests. If r has to wait, it returns the channel to wait on.
-func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
-	var outer *request
-	takesTurn := a.kind.Serial && r.mode != modeSubscriber
-	if takesTurn {
-		outer, _ = r.Parent.Value(requestKey{a}).(*request)
-	}
-	// Contexts are read without the mutex, because they may belong to the application.
-	cleanup := takesTurn && r.isCleanup()
-	callback := a.closed.Load() != nil && slices.Contains(routing.Chain(r.Parent), a.Epoch)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	switch cause := a.stopCause(); {
-	case cause != nil && (!callback || a.gate.calls.first == nil || a.scope.Cause() != nil):
-		return nil, goneError(a.host().name, a.Identity, cause)
-	case cause != nil:
-		// The stop waits for a handler that waits for r, so r must not wait for the next owner.
-		if a.kind.Serial || r.mode == modeSubscriber || isCrash(cause) {
-			return nil, fmt.Errorf("%w: %v: a call chain returned to it while it stops", ErrBusy, a.Identity)
-		}
-	case !takesTurn:
-	case a.gate.calls.first == nil:
-		r.turnBegan = time.Now()
-	case a.gate.calls.first == outer || a.gate.acting() == outer:
-		return nil, fmt.Errorf("%w: %v: a handler of a serial kind called its own identity", ErrDeadlock, a.Identity)
-	case int(a.gate.count) > a.kind.MaxQueued && !cleanup:
-		return nil, fmt.Errorf("%w: %v: %d requests are waiting", ErrBusy, a.Identity, a.kind.MaxQueued)
-	default:
-		r.turn = make(chan struct{})
-	}
-	a.gate.add(r)
-	return r.turn, nil
-}
-
-// finish removes r from the activation's requests. The last request of a stopping activation lets
-// the stop continue.
-func (a *Activation) finish(r *request) {
-	if r.mode != modeInternal {
-		a.kind.recent.touch(a) // first, so that the activation never looks idle with an old time
-	}
-	a.mu.Lock()
-	if r.next == nil { // closeGate rejected it
-		a.mu.Unlock()
-		return
-	}
-	a.gate.remove(r)
-	r.wake() // a goroutine of the handler may still be in yieldTurn
-	if next := a.gate.calls.first; next != nil {
-		next.wake()
-	}
-	last, abandoned := a.gate.empty() && a.closed.Load() != nil, a.gate.abandoned
-	if last {
-		a.gate.freeStuckQueue()
-	}
-	unused := a.gate.unused && a.gate.empty()
-	a.gate.unused = a.gate.unused && !unused
-	a.mu.Unlock()
-	switch t := a.kind.table; {
-	case last && !abandoned:
-		t.host.post(func() { t.advanceStop(a) })
-	case last && a.kind.Deactivate != nil:
-		go a.deactivate(a.scope.Context())
-	case unused: // the loop's next tick could find the next call running
-		t.host.post(func() { t.passivate(a.kind) })
-	}
 }
 
 // closeGate makes the activation reject new and waiting requests, and cancels its subscribers. If
@@ -237,13 +116,7 @@ func (a *Activation) closeGateLocked(cause error) {
 	if a.gate.stopping != nil {
 		close(a.gate.stopping)
 	}
-	for _, r := range slices.Collect(a.gate.calls.all) {
-		// A handler that has yielded its turn has started, so it must not be rejected and retried.
-		if r.turn != nil && !r.hasYielded {
-			a.gate.remove(r)
-			r.wake()
-		}
-	}
+	a.gate.rejectQueued()
 	for r := range a.gate.subscribers.all {
 		r.Cancel(cause)
 	}
@@ -301,10 +174,7 @@ type request struct {
 	turnID     atomic.Uint64 // zero until the handler makes a call
 	timeout    *handlerTimer // set before the handler starts; nil without Kind.HandlerTimeout
 
-	prev, next *request // nil outside a list
-	yieldState
-	turn      chan struct{} // non-nil while the request waits; closed when it may run or is rejected
-	turnBegan time.Time     // of its latest turn
+	turnState
 }
 
 func newRequest(ctx context.Context, a *Activation, mode requestMode) *request {
@@ -358,52 +228,4 @@ func (r *request) Value(key any) any {
 		return append(slices.Clip(r.waitingTurns()), r.turnID.Load())
 	}
 	return r.Context.Value(key)
-}
-
-// wake ends the wait of a request, if it is waiting.
-func (r *request) wake() {
-	if r.turn != nil {
-		r.turnBegan = time.Now()
-		r.isReady = false
-		close(r.turn)
-		r.turn = nil
-	}
-}
-
-// requestList is a circular list of requests.
-type requestList struct {
-	first *request // the oldest, or nil
-}
-
-func (l *requestList) add(r *request) {
-	if l.first == nil {
-		l.first, r.prev, r.next = r, r, r
-		return
-	}
-	r.prev, r.next = l.first.prev, l.first
-	r.prev.next, r.next.prev = r, r
-}
-
-func (l *requestList) remove(r *request) {
-	r.prev.next, r.next.prev = r.next, r.prev
-	if r.next == r {
-		l.first = nil
-	} else if l.first == r {
-		l.first = r.next
-	}
-	r.prev, r.next = nil, nil
-}
-
-// moveBehind makes r follow ahead, which is another request of the list.
-func (l *requestList) moveBehind(r, ahead *request) {
-	l.remove(r)
-	r.prev, r.next = ahead, ahead.next
-	r.prev.next, r.next.prev = r, r
-}
-
-// all yields the requests, oldest first.
-func (l requestList) all(yield func(*request) bool) {
-	for r := l.first; r != nil && yield(r) && r.next != l.first; {
-		r = r.next
-	}
 }

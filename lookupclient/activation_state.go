@@ -308,6 +308,34 @@ func (t *activationTable) checkStopWaits() {
 	}
 }
 
+// stopExtensionsMax is how often one handler can extend a stop. Without a limit, handlers that call
+// Batch in a loop would never time out.
+const stopExtensionsMax = 4
+
+// extendStop restarts Kind.StopTimeout for a handler that returns from Batch during a stop. Up to
+// Kind.MaxQueued such handlers run one by one, and their changes are already stored.
+func (a *Activation) extendStop(r *request) {
+	if a.closed.Load() == nil {
+		return
+	}
+	a.mu.Lock()
+	extends := r.hasYielded && r.stopExtensions < stopExtensionsMax
+	if extends {
+		r.stopExtensions++
+	}
+	a.mu.Unlock()
+	if extends {
+		a.host().post(func() { a.kind.table.restartStopWait(a) })
+	}
+}
+
+// restartStopWait gives the running handler a whole Kind.StopTimeout, unless it may no longer act.
+func (t *activationTable) restartStopWait(a *Activation) {
+	if w := t.stopWaits[a]; w != nil && a.scope.Cause() == nil {
+		w.deadline = time.Now().Add(a.kind.StopTimeout)
+	}
+}
+
 // recordAbandoned marks an activation as crashed because a callback has not returned.
 func (t *activationTable) recordAbandoned(a *Activation, callback string, timeout time.Duration) {
 	text := callback + " did not return within the stop timeout of " + timeout.String()
