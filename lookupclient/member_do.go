@@ -67,6 +67,7 @@ func (m *Member) Do(ctx context.Context, id placement.Identity, epoch placement.
 		return err
 	}
 	m.busy.Observe(id)
+	m.loop.requestCounts.Observe(a.Identity) // id may refer to the memory of a request
 	return a.serve(ctx, modeCall, handler)
 }
 

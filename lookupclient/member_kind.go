@@ -99,6 +99,10 @@ type Kind struct {
 	// [PlaceOptions.Keep]) are exempt from this maximum and from IdleTimeout.
 	MaxResident int
 
+	// SecretKeys keeps the kind's keys out of the rebalancer's status if the kind is rebalanced by
+	// requests. Set it if they are session cookies. Every reader of the cluster can still list them.
+	SecretKeys bool
+
 	// StopTimeout is how long a stop waits for running handlers, and then again for Deactivate.
 	// After it, their contexts are canceled with [ErrStopTimeout] and [Activation.Check] fails. If
 	// they still have not returned when the lease of that moment has expired, the member releases

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
@@ -52,6 +53,8 @@ type memberLoop struct {
 
 	leave  *leaveOp // set from memberLingering on
 	linger *linger  // set in memberLingering
+
+	requestCounts busiest.Requests // Member.Do also uses it, from any goroutine
 }
 
 func newMemberLoop(m *Member) *memberLoop {
@@ -151,7 +154,8 @@ func (l *memberLoop) tick() {
 	switch {
 	case !l.keepalives.Outstanding() && now >= requestedAt+l.ttl/4:
 		nonce, _ := l.keepalives.Ask(lease.Instant(now)) // record the time before sending
-		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce, Load: l.load.take()}}})
+		keepalive := &apiv1.Keepalive{Nonce: nonce, Load: l.load.take(), Requests: l.requestReports(now)}
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: keepalive}})
 	case l.keepalives.Outstanding() && now >= requestedAt+l.keepaliveTimeout():
 		// The path to this server has failed, or it is unable to confirm its leadership.
 		l.onStreamDown(errors.New("keepalive timed out"))
@@ -251,6 +255,7 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 	switch x := msg.Message.(type) {
 	case *apiv1.ToMember_Alive:
 		l.m.client.conn.cluster.Endpoints.Update(x.Alive.Servers)
+		l.requestCounts.Select(x.Alive.CountRequests, l.m.config.Now())
 		if requestedAt, ok := l.keepalives.Answered(x.Alive.Nonce); ok {
 			l.renewLease(time.Duration(requestedAt), x.Alive.Ttl.AsDuration())
 		}

@@ -189,6 +189,7 @@ func (r *run) memberConfig() lookupclient.MemberConfig {
 	config.OnLeaseLost = r.service.KillForLostLease
 	config.Kinds = map[string]lookupclient.Kind{}
 	for _, name := range r.table.Kinds {
+		kind.SecretKeys = r.table.HasCookieKeys(name)
 		config.Kinds[name] = kind
 	}
 	return config

@@ -162,6 +162,14 @@ func New(c Config) (*Table, error) {
 	return t, errors.Join(errs...)
 }
 
+// HasCookieKeys reports whether any route takes the keys of a kind from a cookie.
+func (t *Table) HasCookieKeys(kind string) bool {
+	return slices.ContainsFunc(t.routes, func(r *route) bool {
+		_, isCookie := r.source.(cookieSource)
+		return isCookie && r.kind == kind
+	})
+}
+
 func (t *Table) addRoute(text string) error {
 	r, err := parseRoute(text)
 	if err != nil {
