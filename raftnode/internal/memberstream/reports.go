@@ -97,6 +97,7 @@ func (m *memberStream) handleReleased(r *apiv1.Released) error {
 	}
 	return m.enqueueReport(memberReport{held: list}, func(i int, id placement.Identity, e placement.Epoch) fsm.Body {
 		c := &fsm.Release{Identity: id, Incarnation: m.session.Incarnation, Epoch: e}
+		m.Driver.Displaced.Releasing(m.Group.View(), c, m.leaving)
 		if i >= len(r.Held) {
 			f := r.Crashed[i-len(r.Held)]
 			c.Failure = placement.Failure{Code: placement.FailureCrash, Text: placement.FitText(f.GetReason(), placement.ReasonBytesMax)}

@@ -125,6 +125,9 @@ type memberStream struct {
 	deferred chan deferredOutcome // responses that wait for a removal to complete
 
 	declaring atomic.Bool // a DeclareStopped is being handled
+	// leaving indicates that the member has sent Drain or Cordon. Its releases follow at once, before
+	// the state shows that. Only the goroutine that receives uses it.
+	leaving bool
 
 	mu     sync.Mutex // guards stream.Send and closed
 	closed bool       // the final message was sent
@@ -359,8 +362,10 @@ func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 	case *apiv1.FromMember_DeclareStopped:
 		m.handleDeclareStopped(placement.Incarnation(x.DeclareStopped.GetIncarnation()))
 	case *apiv1.FromMember_Drain:
+		m.leaving = true
 		return m.spawn(func() { m.drainOrLeave(&fsm.Drain{Incarnation: m.session.Incarnation, Rate: x.Drain.GetRate()}, true) })
 	case *apiv1.FromMember_Cordon:
+		m.leaving = true
 		return m.spawn(m.handleCordon)
 	case *apiv1.FromMember_Leave:
 		return m.spawn(func() { m.drainOrLeave(&fsm.Leave{Incarnation: m.session.Incarnation}, false) })

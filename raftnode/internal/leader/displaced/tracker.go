@@ -8,7 +8,6 @@ package displaced
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,9 +26,8 @@ const scanRecords = 1 << 16
 type Tracker struct {
 	active atomic.Bool // false only if no identity is displaced; it spares other clusters the mutex
 
-	mu      sync.Mutex
-	ids     recentSet
-	leaving map[placement.Incarnation]bool // see AnnounceLeave
+	mu  sync.Mutex
+	ids recentSet
 	// The end of a member is one change, however much it owned. Finding its identities takes a scan of
 	// the whole index, during which they are already being placed. Until then an older view stands in.
 	waiting, scanning ends
@@ -68,21 +66,20 @@ func (t *Tracker) Has(id placement.Identity) bool {
 	return t.ids.has(id) || t.waiting.owned(id) || t.scanning.owned(id)
 }
 
-// AnnounceLeave records that a member has begun to shut down. It stops its activations at once, so
-// their releases can be committed before its drain or its cordon is.
-func (t *Tracker) AnnounceLeave(inc placement.Incarnation) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.leaving == nil {
-		t.leaving = map[placement.Incarnation]bool{}
+// Releasing records the identity of a release if its owner takes no placements in v, or has announced
+// that it is leaving. Call it before the release is proposed: a caller that is already waiting would
+// place the identity before [Tracker.Observe] sees the change.
+func (t *Tracker) Releasing(v *snapshot.View, r *fsm.Release, leaving bool) {
+	if !isBalanced(v, r.Identity.Kind) {
+		return
 	}
-	t.leaving[inc] = true
-}
-
-func (t *Tracker) isLeaving(m *placement.Member) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return !m.TakesPlacements() || t.leaving[m.Incarnation]
+	e, owner := v.Lookup(r.Identity)
+	if owner == nil || e.Owner != r.Incarnation || e.Epoch != r.Epoch {
+		return // the state machine will reject it
+	}
+	if leaving || !owner.TakesPlacements() {
+		t.add(r.Identity)
+	}
 }
 
 // Observe follows the changes of one log entry. before is a recent view that precedes them.
@@ -92,21 +89,18 @@ func (t *Tracker) Observe(before *snapshot.View, changes []fsm.Change) {
 		case fsm.MemberEnded:
 			t.memberEnded(before, c.Member)
 		case fsm.PlacementChanged:
-			t.placementChanged(before, c)
+			// A placement that is only pending may still fail.
+			if t.Active() && c.Entry.Phase == placement.Settled && c.Before.Phase != placement.Settled {
+				t.remove(c.Identity)
+			}
 		}
 	}
 }
 
-func (t *Tracker) placementChanged(v *snapshot.View, c *fsm.Change) {
-	removed := c.Before.Phase == placement.Settled && c.Entry.Owner == 0
-	switch {
-	case removed && isBalanced(v, c.Identity.Kind) && t.isLeaving(c.Former):
-		t.add(c.Identity)
-	case c.Entry.Phase == placement.Settled && t.Active(): // a pending placement may still fail
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.ids.remove(c.Identity)
-	}
+func (t *Tracker) remove(id placement.Identity) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.ids.remove(id)
 }
 
 func (t *Tracker) add(id placement.Identity) {
@@ -117,18 +111,14 @@ func (t *Tracker) add(id placement.Identity) {
 }
 
 func (t *Tracker) memberEnded(before *snapshot.View, m *placement.Member) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	maps.DeleteFunc(t.leaving, func(inc placement.Incarnation, _ bool) bool {
-		other := before.Incarnation(inc)
-		return other == nil || !other.TakesPlacements() // the state has caught up
-	})
 	lost := func(kind string) bool {
 		return before.MemberKindLoad(m.Incarnation, kind) > 0 && isBalanced(before, kind)
 	}
 	if !slices.ContainsFunc(m.Kinds, lost) {
 		return
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if t.waiting.before == nil { // members that end together share the oldest view, and one scan
 		t.waiting.before = before
 	}

@@ -23,6 +23,7 @@ type fixture struct {
 	t       *testing.T
 	machine *fsm.Machine
 	owner   placement.Incarnation
+	leaving bool // the owner has announced that
 	now     lease.Instant
 }
 
@@ -69,7 +70,10 @@ func (f *fixture) settle(id placement.Identity) {
 func (f *fixture) release() {
 	for _, id := range []placement.Identity{cart, room} {
 		e, _ := f.machine.Publish().Lookup(id)
-		f.do(&fsm.Release{Identity: id, Incarnation: e.Owner, Epoch: e.Epoch})
+		release := &fsm.Release{Identity: id, Incarnation: e.Owner, Epoch: e.Epoch}
+		f.Releasing(f.machine.Publish(), release, f.leaving)
+		f.do(&fsm.Evict{Identity: id, Drain: true}) // the leader's own drain may come between
+		f.do(release)
 	}
 }
 
@@ -90,7 +94,7 @@ func TestTracker_Causes(t *testing.T) {
 		"died":     func(f *fixture) { f.do(&fsm.Expire{Incarnation: f.owner}) },
 		"left":     func(f *fixture) { f.do(&fsm.Leave{Incarnation: f.owner}) },
 		"drained":  func(f *fixture) { f.do(&fsm.Drain{Incarnation: f.owner}); f.release() },
-		"leaving":  func(f *fixture) { f.AnnounceLeave(f.owner); f.release() },
+		"leaving":  func(f *fixture) { f.leaving = true; f.release() },
 		"cordoned": func(f *fixture) { f.do(&fsm.Cordon{Incarnation: f.owner}); f.release() },
 	} {
 		t.Run(name, func(t *testing.T) {
