@@ -96,9 +96,11 @@ func (h *requestHistory) rate() rateEstimate {
 		e.trough, e.peak = min(e.trough, rate), max(e.peak, rate)
 	}
 	// Independent requests would vary by the square root of their number, but real ones come in groups.
+	// Each residual covers a TTL, or a batch of requests every second would look like heavy noise.
 	var squares float64
-	for _, s := range h.samples {
-		residual := s.count - mean*s.seconds
+	for samples := range slices.Chunk(h.samples, requestSamplesMax/requestWindowTTLs) {
+		rate, length := meanRate(samples)
+		residual := (rate - mean) * length
 		squares += residual * residual
 	}
 	margin := standardErrors * math.Sqrt(max(squares, mean*seconds)) / seconds
