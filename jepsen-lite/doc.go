@@ -26,6 +26,8 @@
 //	mutants     deliberate bugs that the fault tests must detect
 //	sim         whole clusters in virtual time
 //
+// berth fault app tests the user's own service instead. It starts at internal/faultapp.
+//
 // Smaller fault tests live next to the code that they cover. They run under go test in virtual
 // time, on the simulated network and disks of package raftnodetest:
 //

@@ -25,7 +25,8 @@ import (
 var (
 	freeTextFlags = strings.Fields(`add addr admin-listen advertise allowed-hosts by cluster context create grant grpc-addr
 		health holder hooks host http-addr http-server join join-cluster label listen mutant name otlp-endpoint page pass
-		peer-listen poll prefix raft-addr reason release route serial server slot upstream weight`)
+		peer-listen poll prefix raft-addr reason release route serial server slot upstream weight
+		count database header prepare read write`)
 	freeTextCommands = []string{
 		"certs", "certs revoke", "context remove", "context set", "context use", "lock acquire", "lock break", "lock get",
 		"lock release", "lock renew", "member unblock", "server remove", "server transfer",

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/appcheck"
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
@@ -136,7 +137,12 @@ func Run(h *history.History, o Options) *Results {
 			r.Unknown++
 		}
 	}
-	for _, c := range checkers {
+	list := checkers
+	if appcheck.Applies(h) {
+		list = appCheckers(o.Only)
+		r.countApp(h)
+	}
+	for _, c := range list {
 		named := slices.Contains(o.Only, c.name)
 		if len(o.Only) > 0 && !named && c.name != runChecker {
 			continue

@@ -42,6 +42,9 @@
 // All four, progress and recovery assume a responsive machine: if it was too slow at the time of a
 // finding, their verdict is unknown.
 //
+// A run of berth fault app tests the user's service, and has only run, faults and updates. There,
+// updates checks the service's responses.
+//
 // The checkers are themselves tested on generated valid histories, and on corruptions of one. They
 // have these blind spots:
 //

@@ -30,6 +30,6 @@
 // may be missing. [Read] tolerates a torn last line and rejects any other defect with its line
 // number. [Merge] combines the histories of several processes.
 //
-// The format only gains fields. Each addition increments [Format], and all older formats stay
+// The format only gains fields. Each addition gets a new version, and all older formats stay
 // readable.
 package history

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// Format is the version of the file format that this package writes. It also reads all earlier
-// versions.
+// Format is the version of the file format for tests of a cluster. This package also reads all
+// earlier versions, and [AppFormat].
 const Format = 11
 
 // Event is one line of a history. Exactly one field besides At is set.
@@ -34,6 +34,10 @@ type Event struct {
 	Lag      *Lag      `json:"lag,omitempty"`      // since format 10
 	Leaks    *Leaks    `json:"leaks,omitempty"`    // what the run left behind
 	End      *End      `json:"end,omitempty"`      // the last event of a completed run
+
+	Request    *Request    `json:"request,omitempty"`    // since format 12
+	Step       *Step       `json:"step,omitempty"`       // since format 12
+	Experiment *Experiment `json:"experiment,omitempty"` // since format 12
 }
 
 // body is the payload of an event.
@@ -67,6 +71,9 @@ func (e *Event) body() (b body, n int) {
 	take(e.Lag != nil, e.Lag)
 	take(e.Leaks != nil, e.Leaks)
 	take(e.End != nil, e.End)
+	take(e.Request != nil, e.Request)
+	take(e.Step != nil, e.Step)
+	take(e.Experiment != nil, e.Experiment)
 	return b, n
 }
 

@@ -63,6 +63,10 @@ type History struct {
 	Recoveries []Timed[Recovery]
 	Lags       []Timed[Lag]
 	Leaks      []Timed[Leaks]
+	// Only berth fault app records Requests, Steps and Experiments.
+	Requests    []Timed[Request]
+	Steps       []Timed[Step]
+	Experiments []Timed[Experiment]
 	// End is the last event of a completed run. It is nil if the run was interrupted.
 	End *Timed[End]
 	// Last is the time of the last event.
@@ -187,6 +191,12 @@ func (l *loader) add(line int, e *Event) error {
 		l.Lags = append(l.Lags, timed(e, e.Lag))
 	case e.Leaks != nil:
 		l.Leaks = append(l.Leaks, timed(e, e.Leaks))
+	case e.Request != nil:
+		l.Requests = append(l.Requests, timed(e, e.Request))
+	case e.Step != nil:
+		l.Steps = append(l.Steps, timed(e, e.Step))
+	case e.Experiment != nil:
+		l.Experiments = append(l.Experiments, timed(e, e.Experiment))
 	case e.End != nil:
 		t := timed(e, e.End)
 		l.End = &t
@@ -236,4 +246,7 @@ func (h *History) sort() {
 	sortByTime(h.Recoveries)
 	sortByTime(h.Lags)
 	sortByTime(h.Leaks)
+	sortByTime(h.Requests)
+	sortByTime(h.Steps)
+	sortByTime(h.Experiments)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/appcheck"
 )
 
 // Limits on the size of a page.
@@ -30,13 +31,13 @@ const (
 	SpansMax = 400
 )
 
-//go:embed page.html style.css page.js
+//go:embed page.html app.html style.css page.js
 var files embed.FS
 
 var page = template.Must(template.New("page.html").Funcs(template.FuncMap{
 	"style":  func() template.CSS { return template.CSS(mustRead("style.css")) },
 	"script": func() template.JS { return template.JS(mustRead("page.js")) },
-}).ParseFS(files, "page.html"))
+}).ParseFS(files, "page.html", "app.html"))
 
 func mustRead(name string) string {
 	b, err := files.ReadFile(name)
@@ -55,5 +56,8 @@ type Options struct {
 
 // Write writes the HTML report for a history and its results to w.
 func Write(w io.Writer, h *history.History, r *check.Results, o Options) error {
+	if appcheck.Applies(h) {
+		return page.ExecuteTemplate(w, "app.html", newAppPage(h, r))
+	}
 	return page.Execute(w, newPage(h, r, o))
 }

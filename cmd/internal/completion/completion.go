@@ -84,6 +84,7 @@ func argumentTable(from *cluster) table {
 		"member uncordon": firstOnly(from.members),
 		"member undrain":  firstOnly(from.members),
 
+		"fault app": files,
 		"fault run": scenarios,
 
 		"agent":            files,

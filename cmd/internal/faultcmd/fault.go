@@ -60,7 +60,7 @@ also 1 if a run missed a time limit while the machine was too slow to judge it.`
   berth fault run partitions --tier 3
   berth fault run failovers --site zone,regions --cluster-size 3,5
   berth fault run --all --for 8h`
-	return cli.NewGroup("fault", "Inject faults into a test cluster and check what its clients observed", append(processCommands(a), list, c)...)
+	return cli.NewGroup("fault", "Inject faults into a test cluster and check what its clients observed", append(processCommands(a), list, c, appCommand(a))...)
 }
 
 // unknownScenario returns the usage error for a name that no scenario has.

@@ -14,7 +14,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/workload"
 )
 
-// processCommands returns the hidden commands with which berth fault run starts the processes of a
+// processCommands returns the hidden commands with which berth fault starts the processes of a
 // run other than its servers.
 func processCommands(a *cli.App) []*cobra.Command {
 	var m workload.MemberConfig
@@ -34,6 +34,9 @@ func processCommands(a *cli.App) []*cobra.Command {
 	})
 	service := cli.NewCommand("service CONFIG", "Run the service behind an agent of a fault test", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
 		return cli.DuringShutdown(runner.RunService(ctx, args[0]))
+	})
+	sweep := cli.NewCommand("sweep MARK", "Kill the processes of berth fault app when it has exited", cobra.ExactArgs(1), func(_ context.Context, args []string) error {
+		return runner.SweepApp(a.In, args[0])
 	})
 	var unguarded string // clients accept --resource but do not use it
 	for _, x := range []struct {
@@ -76,7 +79,7 @@ func processCommands(a *cli.App) []*cobra.Command {
 	f.StringSliceVar(&k.Members, "members", nil, "members to move identities to")
 	f.DurationVar(&k.Every, "every", time.Second, "mean time between two operations of a client")
 	f.Uint64Var(&k.Seed, "seed", 0, "seed for the workload")
-	all := []*cobra.Command{member, locker, clientProc, disk, service}
+	all := []*cobra.Command{member, locker, clientProc, disk, service, sweep}
 	for _, c := range all {
 		c.Hidden = true
 	}

@@ -1,0 +1,192 @@
+package faultapp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
+)
+
+// quietTime is how long a key must have no statement before its owner counts as idle.
+const quietTime = 100 * time.Millisecond
+
+var errKeyLeft = errors.New("an instance did not keep a new key; if it loses its lease on a busy machine, raise --lease")
+
+// write changes a key, and retries until a write is acknowledged.
+func (a *attempt) write(k *key, via *instance) { a.fail(a.retry(a.workload.write, k, via)) }
+
+// read reads each key through each instance.
+func (a *attempt) read(keys ...*key) {
+	for _, k := range keys {
+		for _, via := range a.cluster.instances {
+			a.fail(a.retry(a.workload.read, k, via))
+		}
+	}
+}
+
+// startRead reads a key in the background, unless that would change it.
+func (a *attempt) startRead(k *key, via *instance) {
+	if a.workload.hasRead() {
+		a.background(func() { a.send(a.workload.read, k, via) })
+	}
+}
+
+// startTwoWrites writes twice in the background. After only one write, a counter would have the same
+// value as in the held statement, which could then do no visible harm.
+func (a *attempt) startTwoWrites(k *key, via *instance) (acknowledged func() bool) {
+	var count atomic.Int32
+	a.background(func() {
+		for count.Load() < 2 && a.retry(a.workload.write, k, via) == nil {
+			count.Add(1)
+		}
+	})
+	return func() bool { return count.Load() == 2 }
+}
+
+// ownedKeys returns the next instance in turn, and n new keys that it owns and has written.
+func (a *attempt) ownedKeys(n int) (owner *instance, keys []*key) {
+	owner = a.cluster.instances[a.turns%len(a.cluster.instances)]
+	a.turns++
+	a.awaitInstances()
+	// A move would choose the owner too, but a service that saves only on SIGTERM must pass deploy.
+	a.fail(a.cluster.cordonOthers(a.ctx, owner, true))
+	for range n {
+		k := a.newKey()
+		a.write(k, owner)
+		if a.ownerOf(k) != owner {
+			a.fail(errKeyLeft)
+		}
+		a.note(k, "%s owns the key", owner.name)
+		keys = append(keys, k)
+	}
+	// The cordons must end even if the attempt has failed.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(a.ctx), reactionTime)
+	defer cancel()
+	a.fail(a.cluster.cordonOthers(ctx, owner, false))
+	a.awaitQuiet(keys[n-1])
+	return owner, keys
+}
+
+func (a *attempt) ownedKey() (*instance, *key) {
+	owner, keys := a.ownedKeys(1)
+	return owner, keys[0]
+}
+
+// ownerOf returns nil if the key has no settled placement.
+func (a *attempt) ownerOf(k *key) *instance {
+	list, err := a.cluster.placements(a.ctx, k)
+	a.fail(err)
+	for _, in := range a.cluster.instances {
+		if len(list) > 0 && in.hasAddress(list[0].Address) {
+			return in
+		}
+	}
+	return nil
+}
+
+// requestMove tries once to move a key. The caller checks where it is afterwards.
+func (a *attempt) requestMove(k *key, to *instance) {
+	list, err := a.cluster.placements(a.ctx, k)
+	a.fail(err)
+	ctx, cancel := context.WithTimeout(a.ctx, reactionTime)
+	defer cancel()
+	for _, p := range list {
+		id := placement.Identity{Kind: p.Kind, Key: p.Key}
+		_, _ = a.cluster.client.Move(ctx, lookupclient.MoveRequest{Identity: id, To: to.member, Epoch: placement.Epoch(p.Epoch)})
+	}
+}
+
+func (a *attempt) move(k *key, to *instance) {
+	a.await("a move to "+to.name, a.stepTimeout(), func() bool {
+		if a.ownerOf(k) == nil {
+			a.fail(a.retry(a.workload.read, k, to)) // places the key
+		}
+		a.requestMove(k, to)
+		return a.ownerOf(k) == to
+	})
+	a.note(k, "the key moves to %s", to.name)
+}
+
+// awaitInstances ends all faults, restarts the instances that have exited, and waits for all of them.
+func (a *attempt) awaitInstances() {
+	a.heal()
+	for _, in := range a.cluster.instances {
+		if a.failed() {
+			return
+		}
+		if err := a.cluster.ensureReady(a.ctx, in); err != nil {
+			a.fail(fmt.Errorf("%w: %w; see %s", errUnavailable, err, in.log))
+		}
+	}
+}
+
+// readStored reads what the database has, by moving each key first. Its owner's memory would hide a
+// damaged row, and the owner's next write would repair that row.
+func (a *attempt) readStored(keys ...*key) {
+	a.awaitInstances()
+	for _, k := range keys {
+		if owner := a.ownerOf(k); owner != nil {
+			a.move(k, owner.next)
+		}
+	}
+	a.read(keys...)
+}
+
+// awaitQuiet waits for the statements that a service sends in the background.
+func (a *attempt) awaitQuiet(k *key) {
+	a.poll(lockTime, func() bool {
+		before := k.watch.Count(anyInstance)
+		a.sleep(quietTime)
+		return k.watch.Count(anyInstance) == before
+	})
+}
+
+// heldWrite is a write with a statement in a trap.
+type heldWrite struct {
+	*holdproxy.Trap
+	key       *key
+	responded func() bool
+	foreign   int       // the other instances' statements with the key before the takeover
+	response  *response // set once responded returns true
+}
+
+// tryHold starts a write, and waits until its nth statement is held. It sends the write directly to
+// the owner, because a forwarding instance would respond 502 and hide a late acknowledgement.
+func (a *attempt) tryHold(k *key, owner *instance, nth int, wait time.Duration) (w *heldWrite, ok bool) {
+	w = &heldWrite{Trap: k.watch.Trap(owner.itself, nth), key: k}
+	number := k.writes.Load() + 1
+	w.responded = a.background(func() { w.response = a.send(a.workload.write, k, owner) })
+	if !a.poll(wait, w.Caught) {
+		w.Release()
+		return w, false
+	}
+	a.note(k, "statement %d of write %d is held between %s and the database", nth, number, owner.name)
+	return w, true
+}
+
+// hold starts a write, and holds its last statement if the proxy can see any.
+func (a *attempt) hold(k *key, owner *instance) *heldWrite {
+	if a.writeStatements == 0 {
+		w, _ := a.tryHold(k, owner, 1, 0)
+		return w
+	}
+	w, ok := a.tryHold(k, owner, a.writeStatements, reactionTime)
+	if !ok {
+		a.fail(errors.New("a write did not send the statement that was to be held"))
+	}
+	return w
+}
+
+// deliver sends a held statement to the database, and waits for the response and for the sender's next
+// statements. The statement may have to wait for a lock, so no response is no failure.
+func (a *attempt) deliver(w *heldWrite, wait time.Duration) {
+	a.note(w.key, "the held statement reaches the database")
+	w.Release()
+	a.poll(wait, func() bool { return w.Answered() || w.DatabaseLeft() })
+	a.awaitQuiet(w.key)
+}

@@ -1,0 +1,145 @@
+package holdproxy
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// chunksMax limits the reads that queue behind a held statement: 2 MiB. Then the sender blocks.
+	chunksMax = 64
+	// lingerTime is how long a connection outlives its client to get the response to a held statement.
+	lingerTime = 5 * time.Second
+)
+
+// tlsHandshake starts a handshake record in every version of TLS.
+var tlsHandshake = []byte{0x16, 0x03}
+
+// Database is a proxy with one address for each sender. The zero value is ready to use.
+type Database struct {
+	used, encrypted atomic.Bool
+
+	mu      sync.Mutex
+	watches []*Watch
+}
+
+// Used reports whether any sender has sent data.
+func (d *Database) Used() bool { return d.used.Load() }
+
+// Encrypted reports whether any sender seems to use TLS.
+func (d *Database) Encrypted() bool { return d.encrypted.Load() }
+
+// Watch starts to follow the statements that contain one of the words.
+func (d *Database) Watch(words ...string) *Watch {
+	w := &Watch{words: words, counts: map[string]int{}, latest: map[string]*statement{}}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.watches = append(d.watches, w)
+	return w
+}
+
+// Listen forwards a sender's connections to target until ctx is done, and returns its address.
+func (d *Database) Listen(ctx context.Context, sender, target string) (string, error) {
+	return listen(ctx, target, func(client, server net.Conn) {
+		c := &connection{client: client, server: server, serverClosed: make(chan struct{})}
+		queue := make(chan *statement, chunksMax)
+		go func() {
+			defer close(queue)
+			readChunks(client, func(data []byte) {
+				select {
+				case queue <- d.inspect(sender, c, data):
+				case <-c.serverClosed:
+				}
+			})
+			c.clientClosed.Store(true)
+		}()
+		go c.forwardResponses()
+		c.forwardStatements(ctx, queue)
+	})
+}
+
+// inspect shows a chunk to the watches, whose traps may catch it.
+func (d *Database) inspect(sender string, c *connection, data []byte) *statement {
+	d.used.Store(true)
+	if bytes.HasPrefix(data, tlsHandshake) {
+		d.encrypted.Store(true)
+	}
+	s := &statement{data: bytes.Clone(data), conn: c, received: time.Now(), answered: make(chan struct{})}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, w := range d.watches {
+		w.observe(sender, s)
+	}
+	return s
+}
+
+// statement is the result of one read from a client. Drivers send a statement with one write.
+type statement struct {
+	data     []byte
+	conn     *connection
+	received time.Time
+	traps    []*Trap       // several if a driver batches the writes of several keys
+	answered chan struct{} // closed when the database has sent anything after it
+}
+
+// connection joins a client with the database.
+type connection struct {
+	client, server net.Conn
+	clientClosed   atomic.Bool
+	serverClosed   chan struct{}
+
+	mu         sync.Mutex
+	unanswered []chan struct{}
+}
+
+func (c *connection) forwardStatements(ctx context.Context, queue <-chan *statement) {
+	var held *statement
+	for s := range queue {
+		for _, t := range s.traps {
+			held = s
+			if !t.awaitRelease(ctx) {
+				return
+			}
+		}
+		c.mu.Lock()
+		c.unanswered = append(c.unanswered, s.answered)
+		c.mu.Unlock()
+		if _, err := c.server.Write(s.data); err != nil {
+			return
+		}
+	}
+	if held != nil { // a database may skip the statement of a closed connection
+		select {
+		case <-held.answered:
+		case <-c.serverClosed:
+		case <-time.After(lingerTime):
+		}
+	}
+}
+
+func (c *connection) forwardResponses() {
+	readChunks(c.server, func(data []byte) {
+		c.mu.Lock()
+		for _, answered := range c.unanswered {
+			close(answered)
+		}
+		c.unanswered = nil
+		c.mu.Unlock()
+		_, _ = c.client.Write(data) // the client may have died
+	})
+	close(c.serverClosed)
+	_ = c.client.Close()
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

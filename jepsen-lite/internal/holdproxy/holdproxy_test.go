@@ -1,0 +1,69 @@
+package holdproxy
+
+import (
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/proctest"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func anySender(string) bool { return true }
+
+// holdSecond sends two statements of a key through a proxy, and returns when the second is held.
+func holdSecond(t *testing.T) (client, server net.Conn, trap *Trap) {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer listener.Close()
+	var d Database
+	trap = d.Watch("key", "value").Trap(anySender, 2)
+	client = must(net.Dial("tcp", must(d.Listen(t.Context(), "app", listener.Addr().String()))))
+	server = must(listener.Accept())
+	t.Cleanup(func() { _, _ = client.Close(), server.Close() })
+	_ = server.SetDeadline(time.Now().Add(proctest.Timeout))
+	for _, text := range []string{"get key", "get other"} {
+		must(io.WriteString(client, text))
+		wantRead(t, server, text)
+	}
+	must(io.WriteString(client, "set value"))
+	proctest.Await(t, "the statement is not held", trap.Caught)
+	return client, server, trap
+}
+
+func wantRead(t *testing.T, c net.Conn, want string) {
+	t.Helper()
+	got := make([]byte, len(want))
+	if _, err := io.ReadFull(c, got); string(got) != want {
+		t.Fatalf("read %q, %v; want %q", got, err, want)
+	}
+}
+
+func TestTrap_DeliversInOrderAfterTheSenderHasLeft(t *testing.T) {
+	client, server, trap := holdSecond(t)
+	must(io.WriteString(client, "; commit"))
+	_ = client.Close()
+	proctest.Await(t, "the sender has not left", trap.SenderLeft)
+	trap.Release()
+	wantRead(t, server, "set value; commit")
+	if trap.Answered() {
+		t.Error("Answered = true before the response")
+	}
+	must(io.WriteString(server, "ok"))
+	proctest.Await(t, "the response is not noticed", trap.Answered)
+}
+
+func TestTrap_Discard(t *testing.T) {
+	_, server, trap := holdSecond(t)
+	trap.Discard()
+	trap.Release()
+	if got, err := io.ReadAll(server); len(got) > 0 || err != nil {
+		t.Errorf("the database read %q, %v; want only the end of the connection", got, err)
+	}
+}
