@@ -1,0 +1,67 @@
+// A counter for each key, in Redis, behind berth agent without hooks. test/database/faultapp runs it.
+//
+//   node server.js PORT REDIS_URL [BUG]
+//
+//   stale-cache       it keeps its copy when the epoch changes
+//   save-at-shutdown  it stores the counters only on SIGTERM
+//   no-queue          two requests for one key can interleave
+//   no-fence          it stores a count without any check
+//   no-order          it checks the epoch, but ioredis resends a command whose first copy can arrive late
+
+import { createServer } from "node:http";
+import { Redis } from "ioredis";
+
+const [port, url, bug] = process.argv.slice(2);
+if (!url) throw new Error("usage: node server.js PORT REDIS_URL [BUG]");
+const redis = new Redis(url).on("error", (error) => console.error(error.message));
+
+const FENCE = `
+  if ARGV[1] < (redis.call('HGET', KEYS[1], 'epoch') or '') then return redis.error_reply('STALE') end
+  redis.call('HSET', KEYS[1], 'epoch', ARGV[1])
+  local count = tonumber(redis.call('HGET', KEYS[1], 'count') or 0)`;
+const SET = "redis.call('HSET', KEYS[1], 'count', ARGV[2])";
+
+/** @type {Map<string, {epoch: string, count: number}>} */
+const counters = new Map();
+/** @type {Map<string, Promise<unknown>>} */
+const queues = new Map();
+
+/** @type {(key: string, epoch: string, count: number) => Promise<unknown>} */
+function save(key, epoch, count) {
+  if (bug === "no-fence") return redis.hset(key, "count", count);
+  const write = bug === "no-order" ? SET : `if tonumber(ARGV[2]) > count then ${SET} end`;
+  return redis.eval(`${FENCE} ${write}`, 1, key, epoch, count);
+}
+
+/** @type {(key: string, epoch: string, increment: boolean) => Promise<number>} */
+async function serve(key, epoch, increment) {
+  let counter = counters.get(key);
+  if (!counter || (counter.epoch !== epoch && bug !== "stale-cache")) {
+    counter = { epoch, count: Number(await redis.eval(`${FENCE} return count`, 1, key, epoch)) };
+    counters.set(key, counter);
+  }
+  if (!increment) return counter.count;
+  const count = counter.count + 1;
+  if (bug !== "save-at-shutdown") await save(key, epoch, count);
+  counter.count = count;
+  return count;
+}
+
+createServer((request, response) => {
+  const key = request.headers["berth-identity"];
+  if (typeof key !== "string") return void response.writeHead(404).end();
+  const epoch = String(request.headers["berth-epoch"]).padStart(20, "0");
+  const turn = (queues.get(key) ?? Promise.resolve())
+    .then(() => serve(key, epoch, request.method === "POST"))
+    .then((count) => response.end(`${count}\n`))
+    .catch((error) => {
+      counters.delete(key);
+      response.writeHead(500).end(error.message);
+    });
+  if (bug !== "no-queue") queues.set(key, turn);
+}).listen(Number(port), "127.0.0.1");
+
+process.on("SIGTERM", async () => {
+  if (bug === "save-at-shutdown") await Promise.allSettled([...counters].map(([key, c]) => save(key, c.epoch, c.count)));
+  process.exit(0);
+});
