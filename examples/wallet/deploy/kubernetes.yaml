@@ -3,6 +3,7 @@ kind: Deployment
 metadata: {name: wallet}
 spec:
   replicas: 3
+  strategy: {rollingUpdate: {maxUnavailable: 0}} # a new pod is ready before an old one stops
   selector: {matchLabels: {app: wallet}}
   template:
     metadata: {labels: {app: wallet}}
