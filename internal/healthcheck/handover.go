@@ -64,7 +64,7 @@ func (h *handover) resume(ctx context.Context) {
 	h.running.Go(func() {
 		for ctx.Err() == nil {
 			h.discardOldCanaries()
-			if !h.survey.mayReleaseAny() {
+			if !h.survey.rejectsAnyKind() {
 				ctxtime.Sleep(ctx, roundIntervalMin)
 				continue
 			}
@@ -105,8 +105,6 @@ func (h *handover) discardOldCanaries() {
 	}
 }
 
-func (h *handover) mayRelease(kind Kind) bool { return h.survey.latest.Load().mayRelease(kind.Name) }
-
 // moveKinds makes one pass over the member's kinds.
 func (h *handover) moveKinds(ctx context.Context) {
 	kinds, err := h.member.SharedKinds(ctx)
@@ -120,7 +118,7 @@ func (h *handover) moveKinds(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 			return
-		case !h.mayRelease(kind):
+		case !h.survey.mayRelease(kind.Name):
 		case kind.Confirms && (isFirst || hasBegun || h.replaced.Load()):
 			h.moveKind(ctx, kind)
 		case h.replaced.Load():

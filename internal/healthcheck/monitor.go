@@ -4,8 +4,7 @@
 //	event                                           effect
 //	three checks fail in a row                      the member is sick, and probes its peers
 //	a kind has no healthy peer                      the member keeps and admits its identities, as if it had no check
-//	a kind has a healthy peer                       its new activations fail
-//	that has lasted for six seconds                 one identity is released
+//	it has had one for six seconds                  its new activations fail, and one identity is released
 //	another member starts it                        the rest are released, and the member is not ready
 //	no kind has a healthy peer any longer           the handover starts over, and the member is ready
 //	the others fail to start those                  the handover waits, and the member is ready
@@ -76,7 +75,7 @@ func (m *Monitor) IsHealthy() bool { return m.isHealthy.Load() }
 
 // Ready returns an error if the member is sick, and other members are taking its identities.
 func (m *Monitor) Ready() error {
-	if s := m.sickness.Load(); s != nil && s.handover.replaced.Load() && s.survey.hasAnyHealthyPeer() {
+	if s := m.sickness.Load(); s != nil && s.handover.replaced.Load() && s.survey.rejectsAnyKind() {
 		return s.cause
 	}
 	return nil
@@ -84,7 +83,9 @@ func (m *Monitor) Ready() error {
 
 func (m *Monitor) admit(p Placement) error {
 	s := m.sickness.Load()
-	if s == nil || !s.survey.latest.Load().hasHealthyPeer(p.Identity.Kind) {
+	// A healthy peer is not enough. At the start and the end of a shared fault, most members are sick, and
+	// the leader could use up its attempts on those.
+	if s == nil || !s.survey.latest.Load().rejects(p.Identity.Kind) {
 		return nil
 	}
 	s.survey.hurry()
@@ -164,7 +165,7 @@ func (m *Monitor) onPass() {
 		return
 	}
 	s.handover.pause()
-	othersDoTheWork := s.handover.hasSuccessor() && s.survey.hasAnyHealthyPeer()
+	othersDoTheWork := s.handover.hasSuccessor() && s.survey.rejectsAnyKind()
 	if othersDoTheWork && m.passes < stableAfter {
 		return
 	}

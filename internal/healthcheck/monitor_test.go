@@ -152,9 +152,9 @@ func TestSickMemberHandsOverAndReturns(t *testing.T) {
 		b := w.start("b")
 		a.down.Store(true)
 		time.Sleep(3200 * time.Millisecond)
-		w.place("room", 20)
 		w.want(a, 113, ready)
 		time.Sleep(7 * time.Second)
+		w.place("room", 20)
 		w.place("only-a", 1)
 		w.want(a, 4, notReady)
 		w.want(b, 130, ready)
@@ -303,6 +303,7 @@ func TestFlappingCheck(t *testing.T) {
 					}
 					return nil
 				})
+				time.Sleep(5 * time.Second) // until it hands over, a sick member gets identities
 				for range 20 {
 					time.Sleep(3 * time.Second)
 					w.place("cart", 4)
@@ -415,5 +416,23 @@ func TestKindThatSettlesOnPlacementIsNoCanary(t *testing.T) {
 		w.place("room", 20) // one that a rejects becomes the canary
 		time.Sleep(10 * time.Second)
 		w.want(a, 0, notReady)
+	})
+}
+
+// The leader tries only three members for an identity, so it may miss the few that have yet to notice a
+// shared fault, or are the first to notice its end.
+func TestSharedFaultInALargeFleetFailsNoPlacement(t *testing.T) {
+	run(t, func(w *world) {
+		var all []*process
+		for i := range 10 {
+			all = append(all, w.start(placement.MemberID(fmt.Sprint("p", i))))
+		}
+		for _, check := range []func(context.Context) error{failing, failing, passing} {
+			for _, p := range all {
+				p.setCheck(check)
+				w.place("cart", 10)
+				time.Sleep(400 * time.Millisecond)
+			}
+		}
 	})
 }

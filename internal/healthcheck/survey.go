@@ -49,8 +49,9 @@ type round struct {
 
 func (r *round) hasHealthyPeer(kind string) bool { return !r.healthySince[kind].IsZero() }
 
-// mayRelease reports whether a peer has stayed healthy for so long that it does not share the fault.
-func (r *round) mayRelease(kind string) bool {
+// rejects reports whether the member leaves a kind to a peer, which has stayed healthy for so long that
+// it does not share the fault.
+func (r *round) rejects(kind string) bool {
 	return r.hasHealthyPeer(kind) && r.began.Sub(r.healthySince[kind]) >= sharedLag
 }
 
@@ -60,16 +61,24 @@ func newSurvey(member Member, probe Probe, failingSince time.Time) *survey {
 	return s
 }
 
-func (s *survey) hasAnyHealthyPeer() bool { return len(s.latest.Load().healthySince) > 0 }
-
-func (s *survey) mayReleaseAny() bool {
+func (s *survey) rejectsAnyKind() bool {
 	latest := s.latest.Load()
 	for kind := range latest.healthySince {
-		if latest.mayRelease(kind) {
+		if latest.rejects(kind) {
 			return true
 		}
 	}
 	return false
+}
+
+// mayRelease reports whether the member may hand over a kind. After a shared fault, the other sick members
+// can find the healthy peer a round later. Until they reject too, they would take what this one releases.
+func (s *survey) mayRelease(kind string) bool {
+	latest := s.latest.Load()
+	since := latest.healthySince[kind]
+	wasShared := since.After(s.failingSince)
+	othersReject := latest.began.Sub(since) >= sharedLag+2*checkInterval
+	return latest.rejects(kind) && (!wasShared || othersReject)
 }
 
 // hurry brings the next round forward.

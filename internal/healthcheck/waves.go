@@ -27,7 +27,7 @@ func (h *handover) releaseInWaves(ctx context.Context, kind Kind) (stranded *Pla
 	var stopped, stopping []Activation
 	rest := kind.Activations
 	for limit := waveMin; len(rest) > 0 && ctx.Err() == nil; limit = min(2*limit, waveMax) {
-		if !h.mayRelease(kind) {
+		if !h.survey.mayRelease(kind.Name) {
 			break
 		}
 		size := min(limit, len(rest))

@@ -58,8 +58,8 @@ type Service struct {
 	// A check that panics or takes 3s has failed. It must not queue behind requests, so give it its own
 	// connection to the database.
 	//
-	// After three failures in a row, the process rejects the new activations that a healthy process can
-	// take. If that one stays healthy, this process releases its identities, and fails /readyz. It keeps
+	// After three failures in a row, the process is sick. If another process stays healthy through 6s of
+	// such failures, this one rejects new activations, releases its identities, and fails /readyz. It keeps
 	// forwarding requests, and takes identities again when the check passes. If the check fails on all
 	// processes, they work as they would without it. Default: no check.
 	HealthCheck func(ctx context.Context) error
