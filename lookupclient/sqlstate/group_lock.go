@@ -66,6 +66,9 @@ func (q *changeQueue) awaitLock(c *rowChange, last verdict) (verdict, error) {
 	if timeout < lockTimeoutMin {
 		return last, nil
 	}
+	if !q.single.db.HasSpareConnection() { // the wait would hold up all rows that are not locked
+		return last, nil
+	}
 	release, ok := q.waiters.Lane.TryHold()
 	if !ok {
 		return last, nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/lookupclient/sqlstate"
 )
 
 // Other sessions take turns with a lock, so only a statement that waits in its queue ever gets it.
@@ -69,4 +70,51 @@ func TestGroupCommit_WaitsOnOneConnection(t *testing.T) {
 	}
 	check(t, tx.Commit())
 	check(t, errors.Join(<-results...))
+}
+
+// A locked row must not wait on the connection that all other rows need.
+func TestGroupCommit_LeavesLastConnection(t *testing.T) {
+	t.Parallel()
+	t.Run("OpenPgx", func(t *testing.T) {
+		testLeavesLastConnection(t, func(m *machine) *state {
+			m.source += "&pool_max_conns=2"
+			return openPgxGroups(t, m)
+		})
+	})
+	t.Run("Open", func(t *testing.T) {
+		testLeavesLastConnection(t, func(m *machine) *state {
+			db := m.db(t)
+			db.SetMaxOpenConns(2)
+			s, err := sqlstate.OpenWith[[]string](t.Context(), db, sqlstate.Options{GroupCommit: true})
+			check(t, err)
+			return s
+		})
+	})
+}
+
+func testLeavesLastConnection(t *testing.T, openWithTwoConnections func(*machine) *state) {
+	site := newSite(t, groupStores[0])
+	s := openWithTwoConnections(site.machine(t))
+	claimAll(t, s, 2, 7, noItems)
+	tx, err := site.admin.BeginTx(t.Context(), nil)
+	check(t, err)
+	var holder string
+	check(t, tx.QueryRow("UPDATE berth_state SET value = NULL RETURNING pg_backend_pid()").Scan(&holder))
+	countWaiting := func() int {
+		return len(site.rows(t, "SELECT pid FROM pg_stat_activity WHERE "+holder+" = ANY (pg_blocking_pids(pid))"))
+	}
+
+	results := make(chan error, 2)
+	write := func(key int) { results <- s.Write(t.Context(), cart(key), 7, []string{"a"}) }
+	go write(0)
+	proctest.Await(t, "the write that bypasses the groups", func() bool { return countWaiting() > 0 })
+	go write(1)
+	for range 10 {
+		time.Sleep(100 * time.Millisecond)
+		if got := countWaiting(); got > 1 {
+			t.Fatalf("got %d statements that wait, want one", got)
+		}
+	}
+	check(t, tx.Commit())
+	check(t, errors.Join(<-results, <-results))
 }
