@@ -288,6 +288,9 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	if err := r.setOnDemandKind(ctx); err != nil {
 		return err
 	}
+	if err := r.setUpBalancing(ctx); err != nil {
+		return err
+	}
 	if err := r.setUpCounters(ctx); err != nil {
 		return err
 	}

@@ -65,6 +65,7 @@ type Scenario struct {
 	// See witnessed_plan.go.
 	witnessed    bool
 	noReadLeases bool // the servers run with --read-leases=off
+	balanced     bool // see setUpBalancing
 
 	agents []string // the names of its agents, if any
 	hooks  bool     // their service has hooks
@@ -304,6 +305,8 @@ func Scenarios() []Scenario {
 		streamsScenario(),
 		{Name: "changes", About: "servers are added, removed and gracefully restarted, and leadership is transferred", Servers: 3, Faults: membershipChanges},
 		{Name: "rolling-update", About: "members (some drained or cordoned first), servers, lock holders and clients restart gracefully, one at a time; the cluster must stay available", Servers: 3, Faults: rollingUpdates},
+		{Name: "balanced", About: "crashes and rolling updates, with the strategy balanced and rebalancing by requests", Servers: 3,
+			Faults: concatFaults(crashes, rollingUpdates), Sampled: true, balanced: true},
 		{Name: "blocks", About: "members and identities are blocked and unblocked, and the leader is killed", Servers: 3, Faults: blocks},
 		{Name: "overload", About: "far more placements than the members can absorb; the excess must be shed, with no lost lease and no election", Servers: 3,
 			Faults: []nemesis.Fault{fault(nemesis.Overload, nemesis.None, 4*time.Second, 5*time.Second)}},

@@ -50,6 +50,8 @@ type Plan struct {
 	Counters, Unclaimed bool
 	// Timers adds identities that set alarms to the workload.
 	Timers bool
+	// balanced lists the kinds that have the strategy balanced, and are rebalanced by requests.
+	balanced []string
 	// Incident is what a fault of kind Incident stages.
 	Incident incident.Incident
 	Faults   []Fault
@@ -205,6 +207,7 @@ func PlanOf(seed uint64) Plan {
 	r := rand.New(rand.NewPCG(seed, 1))
 	p := Plan{Seed: seed, Servers: 3, Members: 2 + r.IntN(2), Clients: 3, Lockers: 2, Length: LengthDefault, Counters: hasCounters(seed), Rates: map[string]int64{}}
 	p.Timers = !p.Counters // so that no seed pays for both
+	p.balanced = p.balancedKinds()
 	if r.IntN(4) == 0 {
 		p.Servers = 5
 	}

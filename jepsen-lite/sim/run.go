@@ -187,6 +187,9 @@ func (w *world) run() {
 	if w.Counters {
 		w.setUpCounters()
 	}
+	if w.balanced != nil {
+		w.setUpBalancing()
+	}
 	begin := time.Now()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

@@ -1,0 +1,20 @@
+// Package balancing gives the kinds of a fault test the settings of feature level 6.
+package balancing
+
+import (
+	"context"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
+)
+
+// SetUp gives the kinds the strategy balanced, and has them rebalanced by requests. It is idempotent.
+func SetUp(ctx context.Context, c *lookupclient.Client, kinds ...string) error {
+	update := lookupclient.KindUpdate{Strategy: "balanced", Rebalance: new(true), RebalanceBy: placement.RebalanceByRequests}
+	for _, kind := range kinds {
+		if _, err := c.SetKind(ctx, kind, update); err != nil {
+			return err
+		}
+	}
+	return nil
+}
