@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -63,9 +64,7 @@ func TestRebalancer_ByRequests(t *testing.T) {
 }
 
 func TestRebalancer_ByLoadComesToRest(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	longtest.Skip(t) // package rebalance has a short form
 	run(t, setup{settings: lookupclient.KindUpdate{Rebalance: new(true)}}, func(f *fleet) {
 		load, _ := f.addSkewed()
 		f.configure = func(c *lookupclient.MemberConfig) {

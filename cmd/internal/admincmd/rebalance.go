@@ -39,8 +39,9 @@ share. To have the leader do this continuously, see berth rebalancer.
 
 Only live members that are eligible for a kind are considered. Nothing moves if every member is
 within --within percent of its share of each kind and of its total, and none is empty while another
-has two. Kinds with the prefer-local strategy are rebalanced only if --kind names them. The kind's
-strategy decides which identities move, and where.
+has two. Kinds with the prefer-local strategy, or that the leader rebalances by requests, are
+rebalanced only if --kind names them. The kind's strategy decides which identities move,
+and where.
 
 The plan is computed once, from the current state, and does not change while it is executed. After
 an interrupt, the command waits up to 10s for the moves in flight. Run it again to continue: it

@@ -67,7 +67,23 @@ func (s *snapshotService) export(ctx context.Context, req *apiv1.SaveRequest) (i
 	if n := v.AlarmCount(); n > 0 && level < fsm.AlarmLevel {
 		s.Backend.Logger().Warn("a snapshot for an older berth omits all alarms; upgrade the berth that takes backups", "alarms", n)
 	}
-	return s.exports.encode(v.AtLevel(level)), nil
+	older := v.AtLevel(level)
+	if level < fsm.BalanceLevel && losesBalancing(v, older) {
+		s.Backend.Logger().Warn("a snapshot for an older berth omits the strategy balanced and rebalancing by requests; " +
+			"upgrade the berth that takes backups")
+	}
+	return s.exports.encode(older), nil
+}
+
+// losesBalancing reports whether any kind in v has a setting of [fsm.BalanceLevel] that older lacks.
+func losesBalancing(v, older *snapshot.View) bool {
+	for kind := range v.Kinds() {
+		a, b := v.KindSettings(kind), older.KindSettings(kind)
+		if a.Strategy != b.Strategy || a.RebalanceBy != b.RebalanceBy {
+			return true
+		}
+	}
+	return false
 }
 
 // encode streams v to the returned reader, and releases the slot when the reader has finished or
