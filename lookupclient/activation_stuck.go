@@ -47,7 +47,7 @@ func (a *Activation) delayIfStuck(r *request, rejection error, waited time.Durat
 	select {
 	case <-queue.freed:
 	case <-r.Done():
-	case <-time.After(reachTimeout - waited): // a caller without a deadline would have stopped retrying
+	case <-time.After(routing.HoldTime(r.Parent, waited)):
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

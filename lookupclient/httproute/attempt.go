@@ -15,6 +15,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
@@ -55,8 +56,9 @@ type attempt struct {
 	pinned    bool // it has pinned the slot
 }
 
-// newAttempt prepares a copy of req for p. Its routing header replaces any in req.
-func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops int, client string) *attempt {
+// newAttempt prepares a copy of req for p. Its routing header replaces any in req. deadline is when the
+// request stops waiting for an owner, and may be zero.
+func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops int, client string, deadline time.Time) *attempt {
 	a := &attempt{owners: route.OwnersOf(r.Client), transport: r.Transport, url: *req.URL}
 	a.target = route.Target{
 		Identity: p.Identity, Epoch: p.Epoch, LastKnown: p.LastKnown,
@@ -70,7 +72,7 @@ func (r *Router) newAttempt(req *http.Request, p lookupclient.Placement, hops in
 	a.url.Scheme, a.url.Host = cmp.Or(r.Scheme, req.URL.Scheme, "http"), p.Address
 	ctx := req.Context()
 	a.slot = route.SlotOf(ctx)
-	a.header[0], a.id = a.buffer.Encode(ctx, p.Identity, p.Epoch, hops, client)
+	a.header[0], a.id = a.buffer.Encode(ctx, p.Identity, p.Epoch, hops, client, deadline)
 
 	t, plain := a.transport.(*http.Transport)
 	_, ofAgent := a.transport.(*httpproxy.Transport)

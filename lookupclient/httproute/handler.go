@@ -175,14 +175,27 @@ func (h *memberHandler) serveRouted(w http.ResponseWriter, req *http.Request, id
 func (h *memberHandler) serveIfOwner(w http.ResponseWriter, req *http.Request, id placement.Identity) error {
 	//lint:ignore SA1019 it only finds the epoch, without a call to the cluster; the request runs in Do.
 	a, err := h.router.Member.Activation(req.Context(), id, 0)
-	if errors.Is(err, lookupclient.ErrHandlerTimeout) {
+	if errors.Is(err, lookupclient.ErrHandlerTimeout) && !h.needsForwarderToWait(req) {
 		// It must wait for the stuck handler. Once it has been forwarded, it could not be shed.
 		return h.serve(w, req, route.Route{Identity: id})
 	}
 	if err != nil {
 		return err
 	}
-	return h.serve(w, req, route.Route{Identity: id, Epoch: a.Epoch})
+	return h.serve(w, req, route.Route{Identity: id, Epoch: a.Epoch, Wait: h.router.OwnerTimeout})
+}
+
+// needsForwarderToWait reports whether req has a timeout that only a forwarder observes. That one gives up
+// at OwnerTimeout, and reads the body before the server's ReadTimeout.
+func (h *memberHandler) needsForwarderToWait(req *http.Request) bool {
+	if h.router.OwnerTimeout > 0 {
+		return true
+	}
+	if body, ok := req.Body.(*prefetchedBody); ok && body.err != nil {
+		return false
+	}
+	server, ok := req.Context().Value(http.ServerContextKey).(*http.Server)
+	return ok && server.ReadTimeout > 0 && req.ContentLength != 0
 }
 
 // serve runs the handler in the activation. It returns an error only if the handler did not start.

@@ -138,11 +138,12 @@ func (r *Router) do(id placement.Identity, req *http.Request, body *bodySource, 
 		defer timeout.Close()
 		ctx = timeout
 	}
+	deadline, _ := ctx.Deadline()
 	var resp *http.Response
 	var final error // kept from Reach, which would retry if it happened to wrap ErrGone
 	// Attempts use the request's context: that of Reach ends before the response has been read.
 	err = r.Client.ReachFrom(ctx, r.Member, id, func(_ context.Context, p lookupclient.Placement) (retry error) {
-		a := r.newAttempt(req, p, hops, client)
+		a := r.newAttempt(req, p, hops, client, deadline)
 		if err := body.attach(&a.req); err != nil {
 			final = route.NotHandled(err)
 		} else if resp, retry, final = a.send(); resp != nil {

@@ -2,6 +2,7 @@ package httproute_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -68,7 +69,8 @@ func TestHandlerTimeout_TellsAClientFromStuckCode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				client, member := serveInMemory(t, lookupclient.Kind{HandlerTimeout: timeout, StopTimeout: stopTimeout}, tt.serve)
+				router := &httproute.Router{}
+				client := serveInMemory(t, router, &http.Server{}, lookupclient.Kind{HandlerTimeout: timeout, StopTimeout: stopTimeout}, tt.serve)
 				req, _ := http.NewRequest(http.MethodGet, "http://m/", nil)
 				if tt.upload > 0 {
 					req, _ = http.NewRequest(http.MethodPut, "http://m/", io.MultiReader(strings.NewReader("a"), lateBody(tt.upload)))
@@ -79,7 +81,7 @@ func TestHandlerTimeout_TellsAClientFromStuckCode(t *testing.T) {
 				if err != nil {
 					got.body = err.Error()
 				}
-				if crashed := member.State().Held == 0; got.body != tt.want || crashed != tt.wantCrash {
+				if crashed := router.Member.State().Held == 0; got.body != tt.want || crashed != tt.wantCrash {
 					t.Errorf("got %.80q and crashed = %t, want %q and %t", got.body, crashed, tt.want, tt.wantCrash)
 				}
 			})
@@ -87,19 +89,73 @@ func TestHandlerTimeout_TellsAClientFromStuckCode(t *testing.T) {
 	}
 }
 
-// serveInMemory starts a member with one active cart, which serves all requests of the client.
-func serveInMemory(t *testing.T, kind lookupclient.Kind, serve http.Handler) (*http.Client, *lookupclient.Member) {
+func TestHandlerTimeout_WaitingRequestsKeepTheirTimeouts(t *testing.T) {
+	const limit = 2 * time.Second
+	// whileStuck calls check after a handler has timed out, and long before it returns.
+	whileStuck := func(name string, router *httproute.Router, server *http.Server, check func(*testing.T, *http.Client)) {
+		echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			n, _ := io.Copy(io.Discard, r.Body)
+			fmt.Fprint(w, n)
+		})
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				client := serveInMemory(t, router, server, lookupclient.Kind{HandlerTimeout: time.Second}, echo)
+				go func() {
+					_ = router.Member.Do(t.Context(), cart("1"), 0, func(context.Context, *lookupclient.Activation) error {
+						time.Sleep(4 * limit)
+						return nil
+					})
+				}()
+				time.Sleep(limit)
+				check(t, client)
+				time.Sleep(4 * limit)
+			})
+		})
+	}
+
+	whileStuck("OwnerTimeout", &httproute.Router{OwnerTimeout: limit}, &http.Server{}, func(t *testing.T, client *http.Client) {
+		began := time.Now()
+		got, err := read(client.Get("http://m/"))
+		if took := time.Since(began); took != limit || !strings.Contains(got.body, "not handled") {
+			t.Errorf("got %q, %v after %v, want a rejection after %v", got.body, err, took, limit)
+		}
+	})
+	router := &httproute.Router{}
+	whileStuck("deadline", router, &http.Server{}, func(t *testing.T, _ *http.Client) {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		if _, err := post(ctx, router, "1", nil); !errors.Is(err, httproute.ErrNotHandled) {
+			t.Errorf("got %v, want ErrNotHandled", err)
+		}
+		ctx, cancel = context.WithTimeout(t.Context(), limit) // as gRPC passes it on
+		defer cancel()
+		err := router.Member.Do(ctx, cart("1"), 0, nil)
+		if !errors.Is(err, lookupclient.ErrGone) || ctx.Err() != nil {
+			t.Errorf("got %v and %v, want ErrGone before the deadline", err, ctx.Err())
+		}
+	})
+	whileStuck("ReadTimeout", &httproute.Router{}, &http.Server{ReadTimeout: limit}, func(t *testing.T, client *http.Client) {
+		got, err := read(client.Post("http://m/", "text/plain", strings.NewReader(strings.Repeat("x", 100_000))))
+		if got.body != "100000" {
+			t.Errorf("got %q, %v, want the length of the whole body", got.body, err)
+		}
+	})
+}
+
+// serveInMemory starts a member with one active cart, which serves all requests of the client. It
+// completes the router and the server.
+func serveInMemory(t *testing.T, router *httproute.Router, server *http.Server, kind lookupclient.Kind, serve http.Handler) *http.Client {
 	cluster := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
-	member := cluster.Join(lookupclient.MemberConfig{Name: "m", Kinds: map[string]lookupclient.Kind{"cart": kind}})
+	member := cluster.Join(lookupclient.MemberConfig{Name: "m", Address: "m:80", Kinds: map[string]lookupclient.Kind{"cart": kind}})
 	if _, err := cluster.Client().Resolve(t.Context(), cart("1")); err != nil {
 		t.Fatal(err)
 	}
 	listener := bufconn.Listen(1 << 16)
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return listener.DialContext(ctx) }}
-	router := &httproute.Router{Client: cluster.Client(), Member: member, Transport: transport}
+	router.Client, router.Member, router.Transport = cluster.Client(), member, transport
 	identify := func(*http.Request) placement.Identity { return cart("1") }
-	server := &http.Server{Handler: router.Handler(identify, httproute.Wrap(serve))}
+	server.Handler = router.Handler(identify, httproute.Wrap(serve))
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(func() { _ = server.Close() })
-	return &http.Client{Transport: transport}, member
+	return &http.Client{Transport: transport}
 }

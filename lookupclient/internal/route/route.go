@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 	"unsafe"
 
 	"github.com/berth/berth/placement"
@@ -27,7 +28,7 @@ const HopsMax = 16
 const attemptBytesMax = 64
 
 // Route is the routing header of a request. Its text is
-// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;attempt=ID;mark". It is one header
+// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;wait=MS;attempt=ID;mark". It is one header
 // because each one adds measurably to a call over loopback.
 type Route struct {
 	Identity placement.Identity
@@ -38,6 +39,8 @@ type Route struct {
 	Turns    string // the turns that they hold; see TurnsKey
 	Client   string // the address of the user whose request is forwarded; empty for a call
 	Mark     bool   // the sender wants the response marked as the owner's
+	// Wait is how long the sender still waits for an owner, or zero if it has not said.
+	Wait time.Duration
 }
 
 const markParameter = ";mark"
@@ -46,8 +49,11 @@ const markParameter = ";mark"
 type Buffer [128]byte
 
 // Encode returns the header for a new attempt, and the attempt's ID. It asks for a mark. The results
-// share memory with buf, so Encode may be called only once for each Buffer.
-func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch placement.Epoch, hops int, client string) (header, attempt string) {
+// share memory with buf, so Encode may be called only once for each Buffer. deadline is when the sender
+// stops waiting for an owner, and may be zero.
+func (buf *Buffer) Encode(
+	ctx context.Context, id placement.Identity, epoch placement.Epoch, hops int, client string, deadline time.Time,
+) (header, attempt string) {
 	b := buf[:0]
 	b = append(append(append(b, id.Kind...), '/'), EscapeKey(id.Key)...)
 	b = strconv.AppendUint(append(b, ";epoch="...), uint64(epoch), 10)
@@ -57,6 +63,7 @@ func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch plac
 	b = appendList(b, ";chain=", Chain(ctx))
 	b = appendList(b, ";turns=", Turns(ctx))
 	b = appendClient(b, client)
+	b = appendWait(b, deadline)
 	b = append(b, ";attempt="...)
 	start := len(b)
 	b = append(strconv.AppendUint(b, rand.Uint64(), 32), markParameter...)
@@ -87,6 +94,8 @@ func Parse(values []string) (r Route, err error) {
 			r.Turns = value
 		case name == "client":
 			r.Client = parseClient(value)
+		case name == "wait":
+			r.Wait = parseWait(value)
 		case name == "mark":
 			r.Mark = true
 		case name == "attempt" && len(value) <= attemptBytesMax:

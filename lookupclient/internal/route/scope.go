@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/berth/berth/lookupclient/internal/lazyctx"
 	"github.com/berth/berth/placement"
@@ -53,10 +54,13 @@ type Scope struct {
 	hops  int
 	chain string
 	turns string
+	wait  time.Duration
 }
 
 // Enter returns the scope of the request.
-func (r Route) Enter(ctx context.Context) Scope { return Scope{ctx, r.Hops + 1, r.Chain, r.Turns} }
+func (r Route) Enter(ctx context.Context) Scope {
+	return Scope{ctx, r.Hops + 1, r.Chain, r.Turns, r.Wait}
+}
 
 // Value implements [context.Context].
 func (s *Scope) Value(key any) any {
