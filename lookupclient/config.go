@@ -90,7 +90,8 @@ type Config struct {
 	// Logger receives warnings about attempts that the cluster could not serve, including retried
 	// ones, about members that have no connection to the leader, and about changed TLS files that
 	// cannot be loaded. Each reason is logged at most once every ten seconds, with the number of
-	// suppressed warnings. By default nothing is logged.
+	// suppressed warnings. By default those warnings are discarded, but panics and problems with
+	// stored state, such as dropped data, go to [slog.Default].
 	Logger *slog.Logger
 	// Dial replaces the TCP dialer. It is meant for tests.
 	Dial func(ctx context.Context, address string) (net.Conn, error)

@@ -9,7 +9,8 @@
 // For production, also set PeerListen, AdminListen and ShutdownDelay. docs/service.md is the guide.
 // Package servicetest runs a Service in a test.
 //
-// This package only combines lookupclient and httproute. Use those for anything that it lacks.
+// This package builds on lookupclient and httproute. Use those for anything that it lacks, but note
+// that only a Service has HealthCheck and MaxInFlight.
 package service
 
 import (

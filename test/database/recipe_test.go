@@ -16,7 +16,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// These two functions are in docs/stored-state.md#your-own-tables.
+// These two functions are in docs/fencing.md#your-own-tables.
 
 func claimCart(ctx context.Context, id placement.Identity, epoch placement.Epoch) (items []string, err error) {
 	if _, err := pool.Exec(ctx, "UPDATE carts SET epoch = $2 WHERE name = $1 AND epoch < $2", id.Key, int64(epoch)); err != nil {
@@ -63,7 +63,7 @@ func recipeState(p *pgxpool.Pool) *state {
 	}
 }
 
-// The rest of this file is in docs/stored-state.md, from "Change a value's type" on.
+// The rest of this file is in docs/database.md.
 
 func openShows(ctx context.Context, db *sql.DB) (*lookupclient.State[Show], error) {
 	shows, err := sqlstate.OpenWith[Show](ctx, db, sqlstate.Options{Schema: 2})

@@ -17,7 +17,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// TestReleases checks several releases and applications in one database, and docs/stored-state.md.
+// TestReleases checks several releases and applications in one database, and docs/database.md.
 func TestReleases(t *testing.T) {
 	runCases(t, stores, map[string]func(*testing.T, *site){
 		"rollback":         testRollback,
@@ -111,10 +111,10 @@ func testTables(t *testing.T, site *site) {
 	}
 }
 
-// manualBlock returns the code block of docs/stored-state.md that begins with a text.
+// manualBlock returns the code block of docs/database.md that begins with a text.
 func manualBlock(t *testing.T, beginning string) string {
 	t.Helper()
-	_, rest, found := strings.Cut(text("../../docs/stored-state.md"), "\n"+beginning)
+	_, rest, found := strings.Cut(text("../../docs/database.md"), "\n"+beginning)
 	if !found {
 		t.Fatalf("the manual has no block that begins with %q", beginning)
 	}

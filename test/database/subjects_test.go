@@ -223,9 +223,9 @@ func openRedisHelpers(t *testing.T, m *machine) *state {
 	})
 }
 
-// openLocksRecipe runs the transaction of docs/stored-state.md.
+// openLocksRecipe runs the transaction of docs/fencing.md.
 func openLocksRecipe(t *testing.T, m *machine) *state {
-	_, block, _ := strings.Cut(text("../../docs/stored-state.md"), "```sql\nBEGIN;\n")
+	_, block, _ := strings.Cut(text("../../docs/fencing.md"), "```sql\nBEGIN;\n")
 	lines, db := strings.Split(block, "\n"), m.db(t)
 	return textState(func(ctx context.Context, key string, epoch placement.Epoch, body *string) error {
 		err := db.QueryRowContext(ctx, "UPDATE report SET token = $1 WHERE id = $2 AND token <= $1 RETURNING body", epoch, key).Scan(body)

@@ -3,7 +3,7 @@ package appcheck
 // advice is the usual cause of a violation, and the section of the manual about it.
 type advice struct{ cause, manual string }
 
-const fencingSection = "docs/stored-state.md#fencing-at-the-resource"
+const fencingSection = "docs/fencing.md#fencing-at-the-resource"
 
 // adviceByExperiment has the advice for a lost write.
 var adviceByExperiment = map[string]advice{

@@ -5,8 +5,8 @@
 // changes, a view and the time, and proposes the commands that they return. The evidence starts
 // empty in each tenure.
 //
-// docs/failures.md describes what operators see: when blocks stay short, when the count of crashes
-// starts again, and when a member becomes unhealthy or healthy.
+// docs/internals/architecture.md also describes when blocks stay short, when the count of crashes
+// starts again, and when a member becomes unhealthy or healthy. docs/failures.md is for operators.
 //
 // # Slow and failing activations
 //
