@@ -23,6 +23,7 @@ type variant struct {
 	argument   string // of the program carts
 	isBaseline bool   // it is built against 0.7.0
 	hasAgent   bool   // it runs behind berth agent
+	strategy   string // of its kind, unless that is the default
 }
 
 var (
@@ -33,6 +34,7 @@ var (
 	berthBatch   = variant{name: "batch", argument: "batch"}
 	berthOnce    = variant{name: "once", argument: "once"}
 	production   = variant{name: "production", argument: "production"}
+	balanced     = variant{name: "balanced", argument: "production", strategy: "balanced"}
 	behindAgents = variant{name: "agents", argument: "one-statement", hasAgent: true}
 )
 
@@ -55,6 +57,9 @@ type instance struct {
 func (s *site) deploy(b *testing.B, v variant) *deployment {
 	d := &deployment{variant: v, site: s, lab: proctest.New(b)}
 	d.lab.Servers = s.servers
+	if v.strategy != "" {
+		d.lab.Run("kind", "set", v.name, "--strategy", v.strategy)
+	}
 	b.Cleanup(d.stop)
 	for i := range d.instances {
 		d.instances[i].Store(d.start())

@@ -77,6 +77,7 @@ func BenchmarkEvents(b *testing.B) {
 	for _, v := range []variant{rowLock, production, berthUpdate, baseline} {
 		b.Run(v.name, func(b *testing.B) { runEvents(b, s.deploy(b, v), rate, events) })
 	}
+	b.Run(balanced.name, func(b *testing.B) { runEvents(b, s.deploy(b, balanced), rate, []event{rollingDeployment}) })
 	b.Run(behindAgents.name, func(b *testing.B) {
 		rate := s.closedRate(b, behindAgents, warmKeys) * *openPercent / 100
 		fmt.Printf("open loop of the agents: %.0f/s\n", rate)
