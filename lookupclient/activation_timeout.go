@@ -131,7 +131,9 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 		t.schedule(routing.StreamGrace)
 	case t.stage == stageCanceled:
 		t.stage = stageCut
-		go t.transfer.Cut()
+		// To truncate a response that still flows is worth it only if a crash could lose data.
+		mayHaveUnsavedState := a.cell == nil || a.kind.Deactivate != nil
+		go t.transfer.Cut(mayHaveUnsavedState)
 		t.schedule(max(a.kind.StopTimeout, returnTimeMin))
 	default:
 		t.stopped = true

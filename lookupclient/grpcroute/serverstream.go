@@ -104,7 +104,7 @@ type streamScope struct {
 func (c *streamScope) DependsOnClient(time.Duration) bool { return true }
 func (c *streamScope) MayContinue() bool                  { return c.stream.mayContinue() }
 
-func (c *streamScope) Cut() {
+func (c *streamScope) Cut(bool) {
 	c.stream.ended.Store(true)
 	c.stream.stopWaiting()
 }

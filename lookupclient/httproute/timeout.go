@@ -30,9 +30,9 @@ func (x *exchange) MayContinue() bool {
 }
 
 // Cut implements [route.Transfer]. A handler that has not begun its response can still send one.
-func (x *exchange) Cut() {
+func (x *exchange) Cut(truncate bool) {
 	x.mu.Lock()
-	x.rejectsWrites = x.hasWritten && x.streamDone == nil // a stream may end at any point
+	x.rejectsWrites = truncate && x.hasWritten && x.streamDone == nil // a stream may end at any point
 	upgraded := x.upgraded
 	x.mu.Unlock()
 	if upgraded != nil {

@@ -89,6 +89,28 @@ func TestHandlerTimeout_TellsAClientFromStuckCode(t *testing.T) {
 	}
 }
 
+// A crash takes nothing from a State, so it is no reason to truncate a response.
+func TestHandlerTimeout_ExportOfAStateCompletes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		state := &lookupclient.State[int]{
+			Claim: func(context.Context, placement.Identity, placement.Epoch) (int, error) { return 0, nil },
+			Write: func(context.Context, placement.Identity, placement.Epoch, int) error { return nil },
+		}
+		export := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			for i := range 10 {
+				fmt.Fprint(w, i)
+				_ = http.NewResponseController(w).Flush()
+				time.Sleep(time.Second)
+			}
+		})
+		kind := state.Kind(lookupclient.Kind{HandlerTimeout: time.Second, StopTimeout: time.Second})
+		client := serveInMemory(t, &httproute.Router{}, &http.Server{}, kind, export)
+		if got, err := read(client.Get("http://m/")); got.body != "0123456789" || err != nil {
+			t.Errorf("got %q, %v; want the whole export", got.body, err)
+		}
+	})
+}
+
 func TestHandlerTimeout_WaitingRequestsKeepTheirTimeouts(t *testing.T) {
 	const limit = 2 * time.Second
 	// whileStuck calls check after a handler has timed out, and long before it returns.

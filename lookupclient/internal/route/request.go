@@ -19,8 +19,9 @@ type Transfer interface {
 	DependsOnClient(limit time.Duration) bool
 	// MayContinue reports whether a stop would give the request another [StreamGrace].
 	MayContinue() bool
-	// Cut makes the handler's reads and writes fail. Only this method may block.
-	Cut()
+	// Cut makes the handler's reads and writes fail. Unless truncate is set, a response that is no stream
+	// continues while its client keeps up. Only this method may block.
+	Cut(truncate bool)
 }
 
 // Canceler is implemented by the context that a member passes to a handler.
