@@ -24,6 +24,8 @@ const (
 	// reportedBytesMax limits the keys in the reports of all kinds. A key counts as its length plus
 	// keyOverhead.
 	reportedBytesMax, keyOverhead = 32 << 10, 32
+	// KeepaliveKeysMax is the resulting limit on the number of keys in the reports of all kinds.
+	KeepaliveKeysMax = reportedBytesMax / keyOverhead
 )
 
 // Requests counts a member's requests for the kinds that are rebalanced by them. It takes no sample,

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/internal/tally"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -50,6 +51,8 @@ var itemLimits = map[protoreflect.FullName]itemLimit{
 	"berth.v1.Join.alarm_kinds":                 {maxItems: placement.MemberKindsMax, noun: "kinds"},
 	"berth.v1.Resume.alarm_kinds":               {maxItems: placement.MemberKindsMax, noun: "kinds"},
 	"berth.v1.AlarmReports.reports":             {maxItems: apimsg.HeldMax, noun: "alarm reports in one message"},
+	"berth.v1.Keepalive.requests":               {maxItems: placement.MemberKindsMax, noun: "kinds", nested: true},
+	"berth.v1.KindRequests.busiest":             {maxItems: busiest.KeepaliveKeysMax, noun: "keys in one keepalive"},
 	"berth.v1.Overflow.held":                    heldLimit,
 	"berth.v1.Started.held":                     heldLimit,
 	"berth.v1.Confirm.held":                     heldLimit,
