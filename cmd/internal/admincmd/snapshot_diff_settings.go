@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,13 +22,30 @@ var memberSettings = map[string]struct {
 	"member-address": {text: func(m *placement.Member) string { return m.Address }, ofProcess: true},
 	"member-caller":  {text: func(m *placement.Member) string { return m.Caller }, ofProcess: true},
 	"member-kinds":   {text: func(m *placement.Member) string { return strings.Join(m.Kinds, ",") }},
-	"member-labels":  {text: func(m *placement.Member) string { return labelsText(m.Labels) }},
+	"member-labels":  {text: configuredLabelsText},
 	"member-drain":   {text: drainSettingsText},
+
+	"member-actor-system": {text: actorSystemText, ofProcess: true},
 }
 
 // countsAsDifference reports whether a change affects --exit-code. f may be nil.
 func countsAsDifference(f *apiv1.SnapshotDiff_FactChange) bool {
 	return !memberSettings[f.GetWhat()].ofProcess
+}
+
+// namesActorSystem reports whether l is the label that lookupclient/protoactor sets to a new value
+// each time a member joins.
+func namesActorSystem(l placement.Label) bool { return l.Name == "protoactor.id" }
+
+func actorSystemText(m *placement.Member) string {
+	if i := slices.IndexFunc(m.Labels, namesActorSystem); i >= 0 {
+		return m.Labels[i].Value
+	}
+	return ""
+}
+
+func configuredLabelsText(m *placement.Member) string {
+	return labelsText(slices.DeleteFunc(slices.Clone(m.Labels), namesActorSystem))
 }
 
 // labelsText separates the labels by spaces, because a value can contain a comma, but no space.

@@ -129,3 +129,17 @@ func TestSnapshotDiff_Restart(t *testing.T) {
 		t.Errorf("got a difference: %t, want none, with the new address and both times:\n%s", differ, text)
 	}
 }
+
+func TestSnapshotDiff_RestartOfProtoActor(t *testing.T) {
+	view := func(systemID, zone string) *snapshot.View {
+		s := sampleSettings()
+		s.Member.Labels = []placement.Label{{Name: "protoactor.id", Value: systemID}, {Name: "zone", Value: zone}}
+		return s.view(t)
+	}
+	for zone, want := range map[string]bool{"a": false, "b": true} {
+		text, differ := diffOutput(t, output.Table, view("first", "a"), view("second", zone))
+		if differ != want || !strings.Contains(text, "second") {
+			t.Errorf("zone %s: got a difference: %t, want %t, with the new ID:\n%s", zone, differ, want, text)
+		}
+	}
+}
