@@ -126,6 +126,18 @@ func TestQuery_SameAsLive(t *testing.T) {
 
 var staleNote = regexp.MustCompile(`at index [1-9]\d*; it may be old`)
 
+// A script may pass an optional filter as --prefix "$PREFIX", and parse standard error for the reason.
+func TestQuery_NoWarningBesideJSONError(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "a")
+	writeSnapshot(t, file, 10)
+	for _, format := range []string{"json", "jsonl"} {
+		got := queryFile(t, file, "list --prefix= --cluster other -o "+format)
+		if !strings.HasPrefix(got.stderr, `{"error":`) || strings.Count(got.stderr, "\n") != 1 {
+			t.Errorf("-o %s: got %q, want only the error", format, got.stderr)
+		}
+	}
+}
+
 func TestQuery_Messages(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "a")
 	writeSnapshot(t, file, 10)
@@ -144,6 +156,7 @@ func TestQuery_Messages(t *testing.T) {
 		{"count --by label:zone", 0, `for the label "zone"`},
 		{"count --kind room --kind cart", 0, `warning: --kind is repeated, and only its last value applies: "cart"`},
 		{"list --member=", 0, "warning: --member is empty"},
+		{"plan --replace-all --kind=", 0, "warning: --kind is empty"},
 		{"alarm list --kind= -o jsonl", 0, `{"warning":"--kind is empty`},
 		{"list --limit 3 -o json", 0, `{"note":"7 more`},
 		{"kind list -o csv", cli.ExitUsage, "only count, list, lookup and member list"},

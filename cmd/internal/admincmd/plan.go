@@ -51,6 +51,7 @@ All predictions assume that nothing else changes in the meantime.`
 	f.StringSliceVar(&p.weights, "weight", nil, "members that rejoin with another weight, NAME=WEIGHT")
 	f.StringArrayVar(&p.add, "add", nil, "member that joins, NAME[,kinds=A+B][,weight=N][,capacity=N][,address=HOST:PORT][,labels=A=B+C=D]; by default it hosts all kinds")
 	f.StringVar(&p.kind, "kind", "", "only show this kind")
+	cli.SetSyntax(f, cli.Filter, "kind")
 	f.BoolVar(&p.change.ReplaceAll, "replace-all", false, "assume that every identity is released and placed again")
 	f.StringVar(&p.near, "near", "", "origin of the requests: a member NAME, or LABEL=VALUE of the nearby members")
 	f.StringVar(&p.file, "snapshot", "", "read the state from this snapshot file (default: from the cluster)")

@@ -41,6 +41,8 @@ type App struct {
 	tls      lookupclient.TLSFiles
 	logger   *slog.Logger         // the client's logger; nil disables logging
 	terminal func(io.Writer) bool // replaces the terminal check in tests
+
+	heldWarnings []string // see warnBeforeRun
 }
 
 // NewRoot returns the root command, with the global flags and the given subcommands.
@@ -71,7 +73,13 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) i
 	root.SetIn(a.In)
 	root.SetOut(a.Out)
 	root.SetErr(a.Err)
-	return a.Report(ctx, root.ExecuteContext(ctx))
+	if err := root.ExecuteContext(ctx); err != nil {
+		return a.Report(ctx, err)
+	}
+	for _, text := range a.heldWarnings {
+		a.Warn(text)
+	}
+	return 0
 }
 
 // Logf prints a line on standard error, with control and direction characters neutralized.

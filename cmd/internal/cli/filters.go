@@ -16,10 +16,20 @@ func (a *App) warnOfFilters(flags *pflag.FlagSet, fromEnvironment []*pflag.Flag)
 			return
 		}
 		if v.times > 1 {
-			a.Warn(fmt.Sprintf("--%s is repeated, and only its last value applies: %.80q", f.Name, v.String()))
+			a.warnBeforeRun(fmt.Sprintf("--%s is repeated, and only its last value applies: %.80q", f.Name, v.String()))
 		}
 		if v.String() == "" {
-			a.Warn(fmt.Sprintf("--%s is empty, so it matches everything", f.Name))
+			a.warnBeforeRun(fmt.Sprintf("--%s is empty, so it matches everything", f.Name))
 		}
 	})
+}
+
+// warnBeforeRun prints a warning or, if the output is JSON, holds it until the command has succeeded.
+// Scripts parse the standard error of a failed command as one document.
+func (a *App) warnBeforeRun(text string) {
+	if a.Printer.Format.IsJSON() {
+		a.heldWarnings = append(a.heldWarnings, text)
+		return
+	}
+	a.Warn(text)
 }
