@@ -34,7 +34,11 @@ func checkUpgrade(t *testing.T, release, tree *version) {
 		}
 	})
 	step("s1 is new and follows an old leader", func() { upgrade(s1); wantAlarm(beforeFinalizing) })
-	step("s1 leads two old servers", func() { c.elect(release, s1); wantAlarm(beforeFinalizing) })
+	step("s1 leads two old servers", func() {
+		c.elect(release, s1)
+		wantAlarm(beforeFinalizing)
+		c.wantLevel6Rejected(release, tree)
+	})
 	step("s2 is new, and s3 leads two new servers", func() { upgrade(s2); c.elect(release, s3) })
 	step("all servers are new", func() { upgrade(s3); wantAlarm(beforeFinalizing) })
 
@@ -43,6 +47,7 @@ func checkUpgrade(t *testing.T, release, tree *version) {
 	step("all servers are rolled back", func() { rollBack(s2); rollBack(s3) })
 	step("all servers are new again", func() { upgrade(s1); upgrade(s2); upgrade(s3) })
 	step("the upgrade is final", func() { c.call(tree, "upgrade", "finalize"); wantAlarm("called") })
+	step("a kind has the settings of level 6", func() { c.useLevel6(release, tree) })
 	if c.featureLevel(release) < c.featureLevel(tree) {
 		step("the release refuses to start", func() {
 			s1.stop(syscall.SIGTERM)
