@@ -33,7 +33,7 @@ var adviceByExperiment = map[string]advice{
 	},
 	"freeze": {
 		"A paused owner's write succeeds after a takeover, or its rejection is ignored. " +
-			"Make the database store the newest epoch at each load and reject smaller ones, and fail the request if it does.",
+			"Store the epoch before or with each load, make the database reject smaller ones, and fail the request if it does.",
 		fencingSection,
 	},
 	"deploy": {

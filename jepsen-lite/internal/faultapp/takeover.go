@@ -51,6 +51,8 @@ type takeover struct {
 	// preempted has the orders that were missed because berth activated the key without a request, as
 	// for an alarm or an always-on identity.
 	preempted []order
+	// insideLoad has the orders in which the old write has arrived between two statements of a load.
+	insideLoad []order
 }
 
 // runEachOrder delivers each statement of a write after the new owner's writes, and the last one also
@@ -88,14 +90,15 @@ func (t *takeover) repeatPreempted() {
 	}
 }
 
-// repeatRace repeats the order in which a wrong acknowledgement does harm. When an owner resumes, its
+// repeatRace repeats the orders in which a wrong acknowledgement does harm. When an owner resumes, its
 // response races with its check of the lease, which cancels the request.
 func (t *takeover) repeatRace() {
+	orders := append([]order{{t.overtaken, afterTwoWrites}}, t.insideLoad...)
 	for t.rounds < roundsMax && !t.decided() {
 		if t.rounds >= roundsMin && t.responses > 0 {
 			return
 		}
-		t.runRound([]order{{t.overtaken, afterTwoWrites}})
+		t.runRound(orders)
 	}
 }
 
@@ -131,6 +134,9 @@ func (t *takeover) runRound(orders []order) (left []order) {
 		t.arrivals[when]++
 		if when == afterWrites {
 			t.overtaken = max(t.overtaken, orders[i].held)
+		}
+		if when == duringLoad && orders[i].after < t.knownLoadStatements {
+			t.insideLoad = append(t.insideLoad, orders[i])
 		}
 		if when == afterWrites && senderWaited {
 			awaited = append(awaited, w)
