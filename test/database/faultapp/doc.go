@@ -4,5 +4,5 @@
 // By default, a bug meets only the experiment that must find it, and TEST_SEED selects a sample of the
 // services. With TEST_LONG=1, every service meets every experiment. This measures the detection rates:
 //
-//	TEST_LONG=1 go -C test/database test -v -timeout 1h -parallel 8 -run Services ./faultapp -runs 10 -user nobody
+//	TEST_LONG=1 go -C test/database test -v -timeout 1h -parallel 10 -run Services ./faultapp -runs 10 -user nobody
 package faultapp
