@@ -24,7 +24,7 @@ var (
 var untrackedDirs = []string{".git", ".ci/cache", ".ci/failed", ".ci/faults", "berth-faults", "out"}
 
 // movedPages only link to the new place of their text. They exist because a release names them.
-var movedPages = []string{"docs/sizing.md"}
+var movedPages = []string{"docs/overload.md", "docs/sizing.md"}
 
 // TestReadme_Links checks the relative links of the manual, and the pages that source files cite.
 // It also checks that the index links to every page.

@@ -75,13 +75,13 @@ func newService(ctx context.Context, db *sql.DB, check func(context.Context) err
 	}
 	s.Member.RunDir = os.Getenv("RUN_DIR")
 	kind := lookupclient.Kind{IdleTimeout: 10 * time.Minute, HandlerTimeout: 30 * time.Second}
+	kind.AlarmTimeout = kind.HandlerTimeout / 2 // so that a long outbox is not taken for a stuck handler
 
 	b, err := openBank(ctx, s, db, wallets)
 	if err != nil {
 		return nil, err
 	}
 	kind.Alarm = b.deliver
-	kind.AlarmTimeout = kind.HandlerTimeout / 2 // so that a long outbox is not taken for a stuck handler
 	s.Host("wallet", wallets.Kind(kind))
 	s.Handle("GET /wallets/{key}/balance", "wallet", b.serveBalance)
 	s.Handle("POST /wallets/{key}/payments", "wallet", withTransfer(b.pay))

@@ -3,7 +3,7 @@
 // has three servers on the loopback interface that write to the same disk, and one client process.
 //
 // With -growth or -overload it measures berth only. With -incidents or -frozen it measures what an
-// application's callers notice of failures. docs/performance.md describes the method.
+// application's callers notice of failures. docs/internals/benchmarks.md describes the method.
 package main
 
 import (

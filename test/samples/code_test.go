@@ -21,6 +21,7 @@ import (
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/peertls"
+	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
 )
@@ -105,6 +106,19 @@ func SaveOnStop(kind *lookupclient.Kind) {
 			log.Printf("save %s: %v", a.Identity, err)
 		}
 	}
+}
+
+// LimitLoad is in docs/service.md.
+func LimitLoad(s *service.Service) {
+	s.MaxInFlight = 1000 // about what one process completes in a second
+
+	s.Member.LeaveRate = 200 // identities a second
+}
+
+// LimitIdle is in docs/members.md.
+func LimitIdle(kind *lookupclient.Kind) {
+	kind.IdleTimeout = 10 * time.Minute
+	kind.MaxResident = 100_000
 }
 
 // SetAlarm is in docs/alarms.md.

@@ -1,4 +1,4 @@
 // Package bench contains only the benchmark of `make bench-app`. It compares one HTTP application on
 // berth with the stateless services that a user would write instead, on the same PostgreSQL.
-// docs/performance.md has the method and the results.
+// docs/internals/benchmarks.md has the method, and docs/performance.md the results.
 package bench
