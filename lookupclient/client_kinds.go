@@ -66,7 +66,8 @@ type KindUpdate struct {
 	// Rebalance lets the leader move identities of the kind to even out the members.
 	Rebalance *bool
 	// RebalanceBy is what the leader evens out while Rebalance is on: "identities", which is the
-	// default, or "requests", which needs feature level 6.
+	// default, or "requests", which needs feature level 6. For that value, the client first fetches
+	// the cluster's status to check the leader's version.
 	RebalanceBy placement.RebalanceBy
 }
 

@@ -104,6 +104,12 @@ func (c *Conn) call(ctx context.Context, rpc *call) error {
 		deadline = begin.Add(c.defaultTimeout(rpc.args))
 	}
 	now := begin
+	if req, ok := rpc.args.(*apiv1.SetKindRequest); ok {
+		if err := c.checkLeaderVersion(ctx, deadline, req); err != nil {
+			return err
+		}
+		now = time.Now() // the check may have made a call
+	}
 	var retry *apiv1.Retry
 	if req, ok := rpc.args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {
 		retry = apiv1.RetryOf(req)
