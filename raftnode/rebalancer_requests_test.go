@@ -130,7 +130,7 @@ func TestRebalancer_RestingIsNotHolding(t *testing.T) {
 		if err := f.switchTo(true); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(6 * time.Minute)
+		time.Sleep(10 * time.Minute)
 		gauges := &mixedCluster{Cluster: c, t: t}
 		gauges.wantGauge("berth_rebalancer_kinds", "resting", 1)
 		gauges.wantGauge("berth_rebalancer_kinds", "holding", 0)

@@ -14,8 +14,9 @@ const (
 	helpedBelow = 0.9
 	// The first shortBackoffs rounds that do not help cost one window each, because a round that has
 	// moved a busy identity by chance is often corrected by the next. After that, a backoff lasts
-	// longBackoffWindows, and doubles.
-	shortBackoffs, longBackoffWindows = 2, 32
+	// longBackoffWindows, and doubles. With fewer short ones, fleets with a few heavy keys or a shifting
+	// load often stay uneven. With more, futile rounds would last about ten minutes by default.
+	shortBackoffs, longBackoffWindows = 5, 32
 	// The load has changed if the imbalance has grown or shrunk by changeFactor, and by changeMin.
 	changeFactor, changeMin = 1.5, 0.05
 )

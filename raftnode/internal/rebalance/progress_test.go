@@ -1,6 +1,7 @@
 package rebalance
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -27,6 +28,33 @@ func TestLoad_MildSkewGetsEven(t *testing.T) {
 	}
 }
 
+// Rounds miss by chance if a few keys are heavy, or if the load shifts before they are judged.
+func TestLoad_ShiftsCauseNoLongBackoff(t *testing.T) {
+	const carts, heavy = 200, 8
+	for seed := range uint64(longtest.Rounds(6, 1)) {
+		w := newSkewed(t, seed, 4, carts, 0).withLoad()
+		for shift := range 6 {
+			for key := range w.rates {
+				w.setRate(key, 2)
+			}
+			for range heavy {
+				w.setRate(fmt.Sprint(1+w.random.IntN(carts)), 50)
+			}
+			share := 0.0
+			for _, rate := range w.rates {
+				share += rate / 4
+			}
+			for minute := 0; minute < 10 && w.peak() > 1.15*share; minute++ {
+				w.run(time.Minute)
+				if backoff := w.balancer.kinds[0].progress.until.Sub(w.now); backoff > time.Minute {
+					t.Fatalf("seed %d, shift %d: got a backoff of %v at %.2f shares, want another round", seed, shift, backoff, w.peak()/share)
+				}
+			}
+			w.run(time.Minute)
+		}
+	}
+}
+
 // futile returns a world that is in a long backoff, because whichever member has the most carts is
 // the busy one.
 func futile(t *testing.T) *world {
@@ -39,7 +67,7 @@ func futile(t *testing.T) *world {
 		}
 		return 100, true
 	}
-	w.run(6 * time.Minute)
+	w.run(10 * time.Minute)
 	if k := w.balancer.Status().Kinds[0]; k.State != Holding || !k.Resting || !strings.Contains(k.WaitsFor, "did not even out") {
 		t.Fatalf("got %+v, want a backoff and its reason", k)
 	}
