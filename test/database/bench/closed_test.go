@@ -64,6 +64,13 @@ var ratios = [][2]variant{
 func BenchmarkApp(b *testing.B) {
 	b.Run("2ms-syncs", func(b *testing.B) { compareAll(b, newSite(b, slowSyncs)) })
 	b.Run("fast-syncs", func(b *testing.B) { compareAll(b, newSite(b, fastSyncs)) })
+	b.Run("12-processes", func(b *testing.B) { compareFleets(b, newSite(b, slowSyncs), 12) })
+}
+
+// compareFleets shows what more processes cost: more requests are forwarded, and fewer share a statement.
+func compareFleets(b *testing.B, s *site, processes int) {
+	services := []*deployment{s.deployFleet(b, rowLock, processes), s.deployFleet(b, production, processes)}
+	b.Run(warmKeys.name, func(b *testing.B) { compare(b, services, warmKeys) })
 }
 
 func compareAll(b *testing.B, s *site) {
@@ -104,8 +111,8 @@ func compare(b *testing.B, services []*deployment, l load) {
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(medians[rowLock], rowLock.name+"/s")
 	for _, pair := range ratios {
-		if rate, isMeasured := medians[pair[0]]; isMeasured {
-			b.ReportMetric(rate/medians[pair[1]], pair[0].name+"/"+pair[1].name)
+		if rate, peer := medians[pair[0]], medians[pair[1]]; rate > 0 && peer > 0 {
+			b.ReportMetric(rate/peer, pair[0].name+"/"+pair[1].name)
 		}
 	}
 }

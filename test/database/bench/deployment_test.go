@@ -38,13 +38,13 @@ var (
 	behindAgents = variant{name: "agents", argument: "one-statement", hasAgent: true}
 )
 
-// deployment is the three processes of a service.
+// deployment is the processes of a service.
 type deployment struct {
 	variant
 	site *site
 	lab  *proctest.Lab
 	// instances get the requests, as from a load balancer.
-	instances [3]atomic.Pointer[instance]
+	instances []atomic.Pointer[instance]
 	started   []*instance // including those that were replaced
 }
 
@@ -53,9 +53,12 @@ type instance struct {
 	address string
 }
 
-// deploy starts a service, which runs until the end of b, or until stop.
-func (s *site) deploy(b *testing.B, v variant) *deployment {
+// deploy starts a service with three processes, which runs until the end of b, or until stop.
+func (s *site) deploy(b *testing.B, v variant) *deployment { return s.deployFleet(b, v, 3) }
+
+func (s *site) deployFleet(b *testing.B, v variant, processes int) *deployment {
 	d := &deployment{variant: v, site: s, lab: proctest.New(b)}
+	d.instances = make([]atomic.Pointer[instance], processes)
 	d.lab.Servers = s.servers
 	if v.strategy != "" {
 		d.lab.Run("kind", "set", v.name, "--strategy", v.strategy)

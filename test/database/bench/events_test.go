@@ -51,7 +51,7 @@ func replaceAll(l *openLoop) {
 
 // crashOne kills and restarts a process. Meanwhile, another gets its requests.
 func crashOne(l *openLoop) {
-	instances := &l.service.instances
+	instances := l.service.instances
 	victim := instances[0].Swap(instances[1].Load())
 	victim.Kill()
 	victim.Restart()
