@@ -20,8 +20,8 @@ type offerPlan struct {
 	plan
 	// offered holds each member's offers that the view lacks. It is nil unless the strategy is balanced.
 	offered map[placement.Incarnation]uint32
-	// loads caches the kindLoad of each healthy candidate. It is nil until a displaced identity needs all.
-	loads []uint32
+	// fills has the healthy candidates, with their offers. It is nil until a displaced identity needs it.
+	fills *placement.FillTable
 }
 
 // NewOfferer returns an offerer for v.
@@ -74,17 +74,10 @@ func (o *Offerer) Count(kind string, owner placement.Incarnation) bool {
 		return false
 	}
 	p.offered[owner]++
-	if p.loads != nil {
-		p.addLoad(o.view.Incarnation(owner))
+	if p.fills != nil {
+		p.fills.Add(o.view.Incarnation(owner))
 	}
 	return true
-}
-
-// addLoad counts an offer in the cached loads, if owner is a healthy candidate. owner may be nil.
-func (p *offerPlan) addLoad(owner *placement.Member) {
-	if i := slices.Index(p.healthy, owner); i >= 0 {
-		p.loads[i]++
-	}
 }
 
 // kindLoad returns a member's placements and offers of the current query's kind.
@@ -95,17 +88,17 @@ func (o *Offerer) kindLoad(m *placement.Member) uint32 {
 
 // choose returns the strategy's choice for the current query.
 func (o *Offerer) choose(p *offerPlan) placement.Choice {
-	balanced, ok := p.strategy.(placement.Balanced)
-	if !ok || !o.query.Displaced {
+	if _, isBalanced := p.strategy.(placement.Balanced); !isBalanced || !o.query.Displaced {
 		return p.choose(&o.query)
 	}
-	if p.loads == nil {
-		p.loads = make([]uint32, len(p.healthy))
-		for i, m := range p.healthy {
-			p.loads[i] = o.kindLoad(m)
+	if p.fills == nil {
+		loads := o.view.MemberKindLoads(o.query.Identity.Kind)
+		for owner, offers := range p.offered { // any order
+			loads[owner] += offers
 		}
+		p.fills = placement.NewFillTable(&o.query, p.healthy, loads)
 	}
-	return balanced.Emptiest(&o.query, p.healthy, func(i int) uint32 { return p.loads[i] })
+	return p.fills.Choose(&o.query)
 }
 
 func (o *Offerer) plan(kind string) *offerPlan {

@@ -21,12 +21,12 @@ type Balanced struct{}
 func (Balanced) Name() string { return "balanced" }
 
 // Choose returns the emptiest member for a displaced identity, and otherwise the emptier of two.
-func (b Balanced) Choose(q *Query, candidates []*Member) Choice {
+func (Balanced) Choose(q *Query, candidates []*Member) Choice {
 	if c, ok := q.nextCandidate(candidates); ok {
 		return c
 	}
 	if q.Displaced {
-		return b.Emptiest(q, candidates, func(i int) uint32 { return q.kindLoad(candidates[i]) })
+		return q.chooseEmptiest(candidates)
 	}
 	key := rendezvousKey(q.Identity)
 	first, eligible := q.firstInRank(candidates, key)
@@ -34,19 +34,18 @@ func (b Balanced) Choose(q *Query, candidates []*Member) Choice {
 	return q.newChoice(q.emptier(first, second), eligible, ReasonEmptierOfTwo)
 }
 
-// Emptiest makes the first choice for a displaced identity. It takes the KindLoad of candidates[i]
-// from load, so that a caller with many candidates can supply it from an array.
-func (Balanced) Emptiest(q *Query, candidates []*Member, load func(i int) uint32) Choice {
+// chooseEmptiest makes the first choice for a displaced identity.
+func (q *Query) chooseEmptiest(candidates []*Member) Choice {
 	key := rendezvousKey(q.Identity)
 	var best score
 	var bestFill fill
 	eligible := 0
-	for i, m := range candidates {
+	for _, m := range candidates {
 		if q.Full(m) {
 			continue
 		}
 		eligible++
-		f, order := fill{load(i), m.Weight}, -1
+		f, order := q.fillOf(m), -1
 		if best.member != nil {
 			order = f.compare(bestFill)
 		}

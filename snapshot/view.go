@@ -248,8 +248,28 @@ func (v *View) MemberKindLoad(inc placement.Incarnation, kind string) uint32 {
 	if !ok || !known {
 		return 0
 	}
-	s := v.slots.at(i)
-	if !s.member.State.Alive() || s.kinds == nil {
+	return v.slots.at(i).kindLoad(number)
+}
+
+// MemberKindLoads returns each [View.MemberKindLoad] that is not zero. It needs no search for the
+// members, so it is much faster than a call for each.
+func (v *View) MemberKindLoads(kind string) map[placement.Incarnation]uint32 {
+	loads := make(map[placement.Incarnation]uint32, v.slots.count)
+	number, known := v.kinds.get(kind)
+	if !known {
+		return loads
+	}
+	for i := range v.slots.count {
+		s := v.slots.at(uint32(i))
+		if n := s.kindLoad(number); n > 0 {
+			loads[s.member.Incarnation] = n
+		}
+	}
+	return loads
+}
+
+func (s *slot) kindLoad(number KindNumber) uint32 {
+	if s.member == nil || !s.member.State.Alive() || s.kinds == nil {
 		return 0
 	}
 	n, ok := s.kinds.find(number)
