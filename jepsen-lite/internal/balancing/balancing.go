@@ -1,4 +1,6 @@
-// Package balancing gives the kinds of a fault test the settings of feature level 6.
+// Package balancing gives the kinds of a fault test the settings of feature level 6. The simulator
+// and the runner of real clusters share it. Both settings make the leader choose owners from what only it
+// knows, so these tests must show that the replicas still agree.
 package balancing
 
 import (
