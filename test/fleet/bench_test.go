@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -22,7 +23,7 @@ type placeBench struct {
 }
 
 // BenchmarkPlace compares the rate of confirmed placements of balanced with the default's, on three
-// servers. It alternates between them, and reports the median ratio. Run it with -benchtime 15x.
+// servers. It alternates between them, and reports the median ratio. Run it with -benchtime 9x.
 func BenchmarkPlace(b *testing.B) {
 	for _, members := range []int{3, 1000} {
 		b.Run(fmt.Sprint("members=", members), func(b *testing.B) {
@@ -91,6 +92,9 @@ func (p *placeBench) displacedIdentities(kind string) []placement.Identity {
 
 // rate places identities, and returns how many it placed per second.
 func (p *placeBench) rate(ids []placement.Identity) float64 {
+	// With 1,000 members in this process, a collection takes almost as long as a turn. About one falls in
+	// each round, so it could keep hitting the same strategy.
+	runtime.GC()
 	begin := time.Now()
 	p.place(ids, lookupclient.PlaceOptions{})
 	return float64(len(ids)) / time.Since(begin).Seconds()
