@@ -17,7 +17,12 @@ func checkRecords(t *testing.T, release, tree *version) {
 		c := newCluster(t)
 		c.servers = c.servers[:1]
 		flags := []string{"--member-ttl=1h", "--history-mib=1", "--snapshot-entries=1"}
-		c.serveAll(writer, flags...)
+		// A cluster that the tree bootstraps has a feature level which the release cannot open.
+		c.serveAll(release, flags...)
+		if writer == tree {
+			c.call(release, "block", "room/before-the-upgrade") // so the cluster's level is stored
+			c.restart(tree, c.servers[0], flags...)
+		}
 		must(t, os.Mkdir(c.path("run"), 0o700))
 		member := start(t, c.command(writer.client(), "recorded", c.addresses(), "crashed"))
 		member.next()
