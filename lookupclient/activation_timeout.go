@@ -22,7 +22,7 @@ type timeoutStage uint8
 const (
 	stageInTime   timeoutStage = iota
 	stageCanceled              // its context is canceled, but its transfer may finish within Kind.StopTimeout
-	stageCut                   // its reads and writes fail; if it outlasts Kind.StopTimeout, it is stuck after all
+	stageCut                   // it no longer waits for its client; after Kind.StopTimeout, only a download may still run
 )
 
 // returnTimeMin covers a router's own delay in ending a write, if Kind.StopTimeout is shorter.
@@ -121,6 +121,7 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 		return ""
 	}
 	a := t.request.activation
+	returnTime := max(a.kind.StopTimeout, returnTimeMin)
 	switch {
 	case t.stage == stageInTime && t.transfer != nil && t.transfer.DependsOnClient(a.kind.HandlerTimeout):
 		t.stage, t.cutAt = stageCanceled, time.Now().Add(a.kind.StopTimeout)
@@ -131,10 +132,10 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 		t.schedule(routing.StreamGrace)
 	case t.stage == stageCanceled:
 		t.stage = stageCut
-		// To truncate a response that still flows is worth it only if a crash could lose data.
-		mayHaveUnsavedState := a.cell == nil || a.kind.Deactivate != nil
-		go t.transfer.Cut(mayHaveUnsavedState)
-		t.schedule(max(a.kind.StopTimeout, returnTimeMin))
+		go t.transfer.Cut()
+		t.schedule(returnTime)
+	case t.stage == stageCut && t.transfer.IsFlowing(returnTime) && !a.hasQueuedRequests():
+		t.schedule(routing.StreamGrace) // a crash could lose data, and would help no other request
 	default:
 		t.stopped = true
 		a.stopAsCrash(cause)

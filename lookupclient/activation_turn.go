@@ -181,6 +181,13 @@ func (r *request) wake() {
 	}
 }
 
+// hasQueuedRequests reports whether any request waits for a turn.
+func (a *Activation) hasQueuedRequests() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.kind.Serial && a.gate.count > 1
+}
+
 // turnAhead returns the ID of the turn behind which r is queued. It returns zero if that turn has
 // made no call, or r no longer waits.
 func (a *Activation) turnAhead(r *request) uint64 {

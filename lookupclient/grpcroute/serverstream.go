@@ -103,8 +103,9 @@ type streamScope struct {
 
 func (c *streamScope) DependsOnClient(time.Duration) bool { return true }
 func (c *streamScope) MayContinue() bool                  { return c.stream.mayContinue() }
+func (c *streamScope) IsFlowing(time.Duration) bool       { return false }
 
-func (c *streamScope) Cut(bool) {
+func (c *streamScope) Cut() {
 	c.stream.ended.Store(true)
 	c.stream.stopWaiting()
 }

@@ -45,12 +45,9 @@ type exchange struct {
 	detached         bool // the handler has returned, or has taken over the connection
 
 	// For Kind.HandlerTimeout.
-	clientTime    time.Duration // in reads and writes that have returned
-	writeBegan    time.Time
-	upgraded      *upgradedConn // or nil
-	hasWritten    bool
-	rejectsWrites bool
-	isTruncated   atomic.Bool // a write was rejected, so the response must not end as if it were whole
+	clientTime time.Duration // in reads and writes that have returned
+	writeBegan time.Time
+	upgraded   *upgradedConn // or nil
 }
 
 // Queued implements [route.Observer]. Over HTTP/2, an unread body uses up the flow-control window
@@ -170,12 +167,8 @@ func (x *exchange) beginWrite() error {
 	if x.streamEnded() {
 		return route.ErrStreamEnded
 	}
-	if x.rejectsWrites {
-		x.isTruncated.Store(true)
-		return lookupclient.ErrHandlerTimeout
-	}
 	x.writing++
-	x.hasWritten, x.writeBegan = true, time.Now()
+	x.writeBegan = time.Now()
 	if x.status == 0 {
 		x.status = http.StatusOK
 	}

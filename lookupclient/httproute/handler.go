@@ -240,7 +240,7 @@ func (h *memberHandler) serve(w http.ResponseWriter, req *http.Request, to route
 		x.endQueueing()
 		return err
 	}
-	if aborted || (x.isTruncated.Load() && err == nil) {
+	if aborted {
 		panic(http.ErrAbortHandler)
 	}
 	if crash, ok := err.(*lookupclient.PanicError); ok {

@@ -30,9 +30,8 @@ func (x *exchange) MayContinue() bool {
 }
 
 // Cut implements [route.Transfer]. A handler that has not begun its response can still send one.
-func (x *exchange) Cut(truncate bool) {
+func (x *exchange) Cut() {
 	x.mu.Lock()
-	x.rejectsWrites = truncate && x.hasWritten && x.streamDone == nil // a stream may end at any point
 	upgraded := x.upgraded
 	x.mu.Unlock()
 	if upgraded != nil {
@@ -40,4 +39,12 @@ func (x *exchange) Cut(truncate bool) {
 		_ = upgraded.Close()
 	}
 	x.interrupt(lookupclient.ErrHandlerTimeout)
+}
+
+// IsFlowing implements [route.Transfer].
+func (x *exchange) IsFlowing(period time.Duration) bool {
+	hasClient := x.in.Context().Err() == nil // net/http also cancels it if a write fails
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return hasClient && time.Since(x.writeBegan) < period
 }

@@ -30,6 +30,7 @@ func (b lateBody) Read([]byte) (int, error) {
 
 func TestHandlerTimeout_TellsAClientFromStuckCode(t *testing.T) {
 	const timeout, stopTimeout, long = 2 * time.Second, 3 * time.Second, 12 * time.Second
+	const pastCrash = timeout + 2*stopTimeout + 2*time.Second
 	store := func(work time.Duration) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			_, err := io.Copy(io.Discard, r.Body)
@@ -37,13 +38,20 @@ func TestHandlerTimeout_TellsAClientFromStuckCode(t *testing.T) {
 			fmt.Fprint(w, "complete=", err == nil)
 		}
 	}
-	tick := func(contentType string) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Content-Type", contentType)
-			for http.NewResponseController(w).Flush() == nil {
-				time.Sleep(300 * time.Millisecond)
-			}
+	events := func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		for http.NewResponseController(w).Flush() == nil {
+			time.Sleep(300 * time.Millisecond)
 		}
+	}
+	ignoreErrors := func(w http.ResponseWriter, _ *http.Request) {
+		for began := time.Now(); time.Since(began) < pastCrash; time.Sleep(time.Second) {
+			_, _ = w.Write(make([]byte, 1<<20))
+		}
+	}
+	flushAndHang := func(w http.ResponseWriter, _ *http.Request) {
+		_ = http.NewResponseController(w).Flush()
+		time.Sleep(pastCrash)
 	}
 	download := func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 1<<20)) }
 	upgrade := func(w http.ResponseWriter, _ *http.Request) {
@@ -61,9 +69,10 @@ func TestHandlerTimeout_TellsAClientFromStuckCode(t *testing.T) {
 		"work after a slow upload":  {store(time.Second), timeout - time.Second/2, "complete=true", false},
 		"stalled upload":            {store(0), long, "complete=false", false},
 		"stalled download":          {download, 0, "unexpected EOF", false},
-		"endless download":          {tick("text/plain"), 0, "unexpected EOF", false},
-		"events":                    {tick("text/event-stream"), 0, "", false},
+		"events":                    {events, 0, "", false},
 		"upgrade":                   {upgrade, 0, "hello", false},
+		"stuck in failing writes":   {ignoreErrors, 0, "unexpected EOF", true},
+		"stuck after a flush":       {flushAndHang, 0, "", true},
 		"stuck after a fast upload": {store(timeout), time.Millisecond, "complete=true", true},
 		"stuck after a slow upload": {store(long), time.Second, "complete=true", true},
 	} {
@@ -89,26 +98,42 @@ func TestHandlerTimeout_TellsAClientFromStuckCode(t *testing.T) {
 	}
 }
 
-// A crash takes nothing from a State, so it is no reason to truncate a response.
-func TestHandlerTimeout_ExportOfAStateCompletes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		state := &lookupclient.State[int]{
-			Claim: func(context.Context, placement.Identity, placement.Epoch) (int, error) { return 0, nil },
-			Write: func(context.Context, placement.Identity, placement.Epoch, int) error { return nil },
-		}
-		export := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			for i := range 10 {
-				fmt.Fprint(w, i)
-				_ = http.NewResponseController(w).Flush()
-				time.Sleep(time.Second)
-			}
-		})
-		kind := state.Kind(lookupclient.Kind{HandlerTimeout: time.Second, StopTimeout: time.Second})
-		client := serveInMemory(t, &httproute.Router{}, &http.Server{}, kind, export)
-		if got, err := read(client.Get("http://m/")); got.body != "0123456789" || err != nil {
-			t.Errorf("got %q, %v; want the whole export", got.body, err)
+func TestHandlerTimeout_FlowingDownloadCompletes(t *testing.T) {
+	export := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		for i := range 10 {
+			fmt.Fprint(w, i)
+			_ = http.NewResponseController(w).Flush()
+			time.Sleep(time.Second)
 		}
 	})
+	for name, tt := range map[string]struct{ serial, otherRequest, wantCrash bool }{
+		"beside another request":   {otherRequest: true},
+		"alone in its turn":        {serial: true},
+		"ahead of another request": {serial: true, otherRequest: true, wantCrash: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				router := &httproute.Router{}
+				kind := lookupclient.Kind{Serial: tt.serial, HandlerTimeout: time.Second, StopTimeout: 2 * time.Second}
+				client := serveInMemory(t, router, &http.Server{}, kind, export)
+				resp, err := client.Get("http://m/")
+				if tt.otherRequest {
+					time.Sleep(7 * time.Second)
+					_ = router.Member.Do(t.Context(), cart("1"), 0, func(context.Context, *lookupclient.Activation) error {
+						time.Sleep(900 * time.Millisecond)
+						return nil
+					})
+				}
+				if got, err := read(resp, err); got.body != "0123456789" || err != nil {
+					t.Errorf("got %q, %v; want the whole export", got.body, err)
+				}
+				time.Sleep(time.Second)
+				if crashed := router.Member.State().Held == 0; crashed != tt.wantCrash {
+					t.Errorf("got crashed = %t, want %t", crashed, tt.wantCrash)
+				}
+			})
+		})
+	}
 }
 
 func TestHandlerTimeout_WaitingRequestsKeepTheirTimeouts(t *testing.T) {
@@ -121,7 +146,7 @@ func TestHandlerTimeout_WaitingRequestsKeepTheirTimeouts(t *testing.T) {
 		})
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				client := serveInMemory(t, router, server, lookupclient.Kind{HandlerTimeout: time.Second}, echo)
+				client := serveInMemory(t, router, server, lookupclient.Kind{Serial: true, HandlerTimeout: time.Second}, echo)
 				go func() {
 					_ = router.Member.Do(t.Context(), cart("1"), 0, func(context.Context, *lookupclient.Activation) error {
 						time.Sleep(4 * limit)

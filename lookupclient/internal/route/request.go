@@ -19,9 +19,11 @@ type Transfer interface {
 	DependsOnClient(limit time.Duration) bool
 	// MayContinue reports whether a stop would give the request another [StreamGrace].
 	MayContinue() bool
-	// Cut makes the handler's reads and writes fail. Unless truncate is set, a response that is no stream
-	// continues while its client keeps up. Only this method may block.
-	Cut(truncate bool)
+	// Cut makes the handler's reads and writes fail, except that a response that is no stream continues
+	// while its client keeps up. Only this method may block.
+	Cut()
+	// IsFlowing reports whether such a response has had a write within the period, and still has its client.
+	IsFlowing(period time.Duration) bool
 }
 
 // Canceler is implemented by the context that a member passes to a handler.
