@@ -12,6 +12,9 @@ import (
 // This file limits the requests for an activation whose handler has timed out, and has not returned. That
 // stop can take Kind.StopTimeout and a lease. Requests that got ErrGone meanwhile would retry in any
 // number, so they wait here, within Kind.MaxQueued.
+//
+// That applies only to a serial kind. Any other has served its requests beside the stuck handler, at any
+// rate, and a limit would fail requests whose retries succeed.
 
 // stuckQueue counts those requests. The activation's mutex guards it.
 type stuckQueue struct {
@@ -30,7 +33,8 @@ func (g *requestGate) freeStuckQueue() {
 // delayIfStuck returns the rejection of r once a retry can succeed, or ErrBusy if too many requests wait
 // for that. waited is how long r has waited for a turn.
 func (a *Activation) delayIfStuck(r *request, rejection error, waited time.Duration) error {
-	if r.mode != modeCall || !errors.Is(rejection, ErrGone) || !errors.Is(rejection, ErrHandlerTimeout) {
+	isStuck := errors.Is(rejection, ErrGone) && errors.Is(rejection, ErrHandlerTimeout)
+	if !isStuck || !a.kind.Serial || r.mode != modeCall {
 		return rejection
 	}
 	if slices.Contains(routing.Chain(r.Parent), a.Epoch) { // the stop waits for its caller

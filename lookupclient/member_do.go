@@ -15,7 +15,6 @@ import (
 
 // ErrBusy indicates that [Member.Do] did not start the handler, because the activation of a
 // [Kind.Serial] kind was busy with other requests, or a stopping one waits for the caller itself.
-// After [Kind.HandlerTimeout], it also limits the requests that wait for a stuck handler of any kind.
 var ErrBusy = errors.New("the activation is busy")
 
 // ErrDeadlock is the [ErrBusy] of a call that would wait for its own caller, because handlers of

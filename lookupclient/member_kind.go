@@ -79,7 +79,8 @@ type Kind struct {
 	//
 	// If the handler still does not return, the member abandons it as StopTimeout describes. It may
 	// then continue beside the next owner, so only fenced writes, such as those of a [State], are safe.
-	// Until then, up to MaxQueued requests wait before they get [ErrGone], and the rest get [ErrBusy].
+	// Until then, up to MaxQueued requests of a Serial kind wait before they get [ErrGone], and the rest
+	// get [ErrBusy].
 	//
 	// In httproute and grpcroute, a stream or a request with a slow client ends alone, as it would in a
 	// stop. Its activation crashes only if the handler outlasts its reads and writes by StopTimeout.

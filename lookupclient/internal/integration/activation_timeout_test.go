@@ -111,7 +111,7 @@ func TestHandlerTimeout_AbandonsAStuckHandler(t *testing.T) {
 	}
 }
 
-func TestHandlerTimeout_RequestsStayWithinMaxQueued(t *testing.T) {
+func TestHandlerTimeout_MaxQueuedLimitsOnlySerialKinds(t *testing.T) {
 	for _, serial := range []bool{true, false} {
 		hostCarts(t, lookupclient.Kind{Serial: serial, MaxQueued: 3, HandlerTimeout: time.Second}, func(t *testing.T, h *cartHost) {
 			h.place(1)
@@ -132,6 +132,11 @@ func TestHandlerTimeout_RequestsStayWithinMaxQueued(t *testing.T) {
 						t.Errorf("got %v, want %v", err, want)
 					}
 				}
+			}
+			if !serial {
+				expect(5, lookupclient.ErrGone) // which routers retry
+				stuck.finish()
+				return
 			}
 			expect(2, lookupclient.ErrBusy)
 			stuck.finish()
