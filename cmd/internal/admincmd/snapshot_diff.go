@@ -26,8 +26,8 @@ Also show changes to lock holders, members, servers, blocks, alarms, kept identi
 progress, and to the settings of members, kinds and the rebalancer. With -o jsonl, each change is
 one line. No cluster is needed.
 
-A member's address and caller are shown, but --exit-code ignores them, because a restart alone can
-change them.`
+--exit-code ignores the rebalancer's settings, and a member's address, caller, kinds, labels and
+drain settings. To detect those too, test whether -o jsonl prints anything.`
 	c.Example = `  berth snapshot diff before.berth after.berth
   berth snapshot diff before.berth after.berth -o jsonl | jq 'select(.type=="MOVED")'`
 	c.Flags().BoolVar(&d.exitCode, "exit-code", false, "exit with status 1 if the snapshots differ")

@@ -2,7 +2,6 @@ package admincmd
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,38 +13,20 @@ import (
 
 // memberSettings has the settings that the fact "member" lacks, by the type of their own facts.
 // Programs may read the text of that fact, so it cannot grow.
-var memberSettings = map[string]struct {
-	text func(*placement.Member) string
-	// ofProcess means that a restart alone can change the setting.
-	ofProcess bool
-}{
-	"member-address": {text: func(m *placement.Member) string { return m.Address }, ofProcess: true},
-	"member-caller":  {text: func(m *placement.Member) string { return m.Caller }, ofProcess: true},
-	"member-kinds":   {text: func(m *placement.Member) string { return strings.Join(m.Kinds, ",") }},
-	"member-labels":  {text: configuredLabelsText},
-	"member-drain":   {text: drainSettingsText},
-
-	"member-actor-system": {text: actorSystemText, ofProcess: true},
+var memberSettings = map[string]func(*placement.Member) string{
+	"member-address": func(m *placement.Member) string { return m.Address },
+	"member-caller":  func(m *placement.Member) string { return m.Caller },
+	"member-kinds":   func(m *placement.Member) string { return strings.Join(m.Kinds, ",") },
+	"member-labels":  func(m *placement.Member) string { return labelsText(m.Labels) },
+	"member-drain":   drainSettingsText,
 }
 
-// countsAsDifference reports whether a change affects --exit-code. f may be nil.
+const rebalancerFact = "rebalancer"
+
+// countsAsDifference reports whether a change affects --exit-code. f may be nil. The facts of this file
+// do not, because scripts expect status 0 after a restart with another label, or with the rebalancer paused.
 func countsAsDifference(f *apiv1.SnapshotDiff_FactChange) bool {
-	return !memberSettings[f.GetWhat()].ofProcess
-}
-
-// namesActorSystem reports whether l is the label that lookupclient/protoactor sets to a new value
-// each time a member joins.
-func namesActorSystem(l placement.Label) bool { return l.Name == "protoactor.id" }
-
-func actorSystemText(m *placement.Member) string {
-	if i := slices.IndexFunc(m.Labels, namesActorSystem); i >= 0 {
-		return m.Labels[i].Value
-	}
-	return ""
-}
-
-func configuredLabelsText(m *placement.Member) string {
-	return labelsText(slices.DeleteFunc(slices.Clone(m.Labels), namesActorSystem))
+	return memberSettings[f.GetWhat()] == nil && f.GetWhat() != rebalancerFact
 }
 
 // labelsText separates the labels by spaces, because a value can contain a comma, but no space.
@@ -75,8 +56,8 @@ func memberSettingsChanged(from, to *snapshot.View) (list []*apiv1.SnapshotDiff_
 		if after == nil {
 			continue
 		}
-		for what, setting := range memberSettings {
-			if a, b := setting.text(before), setting.text(after); a != b {
+		for what, text := range memberSettings {
+			if a, b := text(before), text(after); a != b {
 				list = append(list, &apiv1.SnapshotDiff_FactChange{What: what, Name: string(before.ID), From: a, To: b})
 			}
 		}
@@ -89,7 +70,7 @@ func rebalancerChanged(from, to *snapshot.View) (list []*apiv1.SnapshotDiff_Fact
 	after := rebalancerFacts(to.Cluster.Rebalancer)
 	for name, before := range rebalancerFacts(from.Cluster.Rebalancer) {
 		if before != after[name] {
-			list = append(list, &apiv1.SnapshotDiff_FactChange{What: "rebalancer", Name: name, From: before, To: after[name]})
+			list = append(list, &apiv1.SnapshotDiff_FactChange{What: rebalancerFact, Name: name, From: before, To: after[name]})
 		}
 	}
 	return list

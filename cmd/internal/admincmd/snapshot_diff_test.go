@@ -27,6 +27,9 @@ var ignoredByDiff = map[string]string{
 	"Member.hash":        "it follows from the name",
 }
 
+// onlyShown has the fields of a member that --exit-code ignores.
+var onlyShown = []string{"Member.Address", "Member.Caller", "Member.Kinds", "Member.Labels", "Member.DrainRate", "Member.Drained"}
+
 // otherNames has a second value for each setting that accepts only certain names.
 var otherNames = map[string]string{"Kind.Strategy": "least-loaded", "Kind.RebalanceBy": "requests"}
 
@@ -113,7 +116,7 @@ func TestSnapshotDiff_ShowsEverySetting(t *testing.T) {
 				if forward == backward {
 					t.Errorf("-o %s does not show %s; compare it, or add it to ignoredByDiff:\n%s", format, name, forward)
 				}
-				if want := !slices.Contains([]string{"Member.Address", "Member.Caller"}, name); differ != want {
+				if want := record.Name != "Rebalancer" && !slices.Contains(onlyShown, name); differ != want {
 					t.Errorf("-o %s: %s counts for --exit-code: got %t, want %t", format, name, differ, want)
 				}
 			}
@@ -124,22 +127,9 @@ func TestSnapshotDiff_ShowsEverySetting(t *testing.T) {
 func TestSnapshotDiff_Restart(t *testing.T) {
 	restarted := sampleSettings()
 	restarted.Member.Incarnation, restarted.Member.Address = 2, "h:2"
+	restarted.Member.Labels = []placement.Label{{Name: "host", Value: "another"}}
 	text, differ := diffOutput(t, output.Table, sampleSettings().view(t), restarted.view(t))
 	if differ || !strings.Contains(text, "h:2") || strings.Count(text, "1970-01-02T00:00:00Z") != 2 {
 		t.Errorf("got a difference: %t, want none, with the new address and both times:\n%s", differ, text)
-	}
-}
-
-func TestSnapshotDiff_RestartOfProtoActor(t *testing.T) {
-	view := func(systemID, zone string) *snapshot.View {
-		s := sampleSettings()
-		s.Member.Labels = []placement.Label{{Name: "protoactor.id", Value: systemID}, {Name: "zone", Value: zone}}
-		return s.view(t)
-	}
-	for zone, want := range map[string]bool{"a": false, "b": true} {
-		text, differ := diffOutput(t, output.Table, view("first", "a"), view("second", zone))
-		if differ != want || !strings.Contains(text, "second") {
-			t.Errorf("zone %s: got a difference: %t, want %t, with the new ID:\n%s", zone, differ, want, text)
-		}
 	}
 }
