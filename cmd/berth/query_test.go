@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -174,6 +175,26 @@ func TestQuery_Messages(t *testing.T) {
 	}
 	if got := queryFile(t, file, "list --kind cart --member m1 --prefix x"); strings.Contains(got.stderr, "there is no") {
 		t.Errorf("a known kind and member: %+v, want no note about them", got)
+	}
+}
+
+func TestQuery_MergedOutputStaysJSON(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "a")
+	writeSnapshot(t, file, 80)
+	for _, line := range []string{"list", "list --sort epoch", "list --all --prefix="} {
+		merged, err := os.Create(filepath.Join(t.TempDir(), "out"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		args := append(strings.Fields(line), "-o", "json", "--snapshot", file)
+		status := run(t.Context(), &cli.App{Out: merged, Err: merged}, args)
+		_ = merged.Close()
+		text, _ := os.ReadFile(merged.Name())
+		// A query of a file always ends with a note that its state may be old.
+		result := regexp.MustCompile(`(?m)^\{"note":.* index .*\n`).ReplaceAll(text, nil)
+		if status != 0 || !json.Valid(result) {
+			t.Errorf("%s: got status %d and an output that ends with %q, want one document", line, status, text[max(0, len(text)-300):])
+		}
 	}
 }
 

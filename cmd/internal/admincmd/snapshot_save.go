@@ -97,7 +97,7 @@ func (cmd *saveCmd) toFile(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	if program := compressorOf[filepath.Ext(path)]; program != "" {
+	if program := compressorOf[filepath.Ext(path)]; program != "" && !cmd.MergesErrIntoJSON() {
 		cmd.Note(fmt.Sprintf("the file is not compressed, despite its name; for that, run: berth snapshot save - | %s > %s",
 			program, safetext.Shell(path)))
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -92,6 +93,22 @@ func (a *App) Note(text string) { a.printRemark("note", text) }
 
 // Warn is like [App.Note], for a result that the user probably did not intend.
 func (a *App) Warn(text string) { a.printRemark("warning", text) }
+
+// MergesErrIntoJSON reports whether standard error goes to the same file as a JSON result, as with 2>&1.
+// Mere advice must then be omitted, because a program may parse both as one document.
+func (a *App) MergesErrIntoJSON() bool {
+	return a.Printer.Format.IsJSON() && os.SameFile(fileInfoOf(a.Out), fileInfoOf(a.Err))
+}
+
+// fileInfoOf returns nil unless w is an open file.
+func fileInfoOf(w io.Writer) os.FileInfo {
+	file, ok := w.(*os.File)
+	if !ok {
+		return nil
+	}
+	info, _ := file.Stat()
+	return info
+}
 
 func (a *App) printRemark(label, text string) {
 	if a.Printer.Format.IsJSON() {

@@ -27,9 +27,10 @@ func (a *App) warnOfFilters(flags *pflag.FlagSet, fromEnvironment []*pflag.Flag)
 // warnBeforeRun prints a warning or, if the output is JSON, holds it until the command has succeeded.
 // Scripts parse the standard error of a failed command as one document.
 func (a *App) warnBeforeRun(text string) {
-	if a.Printer.Format.IsJSON() {
+	switch {
+	case !a.Printer.Format.IsJSON():
+		a.Warn(text)
+	case !a.MergesErrIntoJSON():
 		a.heldWarnings = append(a.heldWarnings, text)
-		return
 	}
-	a.Warn(text)
 }

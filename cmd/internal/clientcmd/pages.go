@@ -31,11 +31,12 @@ func paginate(limit uint32, showAll bool, next func(size uint32) (n int, more bo
 
 // noteMore tells the user that a list has stopped at its limit.
 func noteMore(a *cli.App, format string, args ...any) {
-	if a.Printer.Format == output.JSON {
+	switch {
+	case a.Printer.Format != output.JSON:
+		a.Logf(format, args...)
+	case !a.MergesErrIntoJSON():
 		a.Note(fmt.Sprintf(format, args...))
-		return
 	}
-	a.Logf(format, args...)
 }
 
 // hasReason reports whether a call has failed for the given reason.
