@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// TestShorterReadLease measures the table "A shorter read lease" in docs/performance.md, in
+// TestShorterReadLease measures the table "A shorter read lease" in docs/internals/benchmarks.md, in
 // virtual time.
 func TestShorterReadLease(t *testing.T) {
 	longtest.Skip(t)
