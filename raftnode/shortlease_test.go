@@ -68,6 +68,9 @@ func TestShortLease_OutlastsFailover(t *testing.T) {
 	for name, fault := range shortLeaseFaults {
 		for _, servers := range []int{3, 5} {
 			t.Run(fmt.Sprint(name, "/", servers), func(t *testing.T) {
+				if testing.Short() && servers > 3 {
+					t.Skip("slow")
+				}
 				random := rand.New(rand.NewPCG(testseed.Get(t), 0))
 				withConfiguredSite(t, servers, configure, func(s *site) { s.repeatFault(fault, random) })
 			})

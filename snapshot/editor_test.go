@@ -573,6 +573,9 @@ func TestEditor_SetKind(t *testing.T) {
 }
 
 func TestEditor_Limits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	e := NewEditor(Empty())
 	for i := range KindsMax {
 		if err := e.AddKind(fmt.Sprintf("k%d", i)); err != nil {

@@ -72,6 +72,9 @@ func TestClient_LeavesFailedServer(t *testing.T) {
 	} {
 		for path, balanced := range map[string]bool{"one address": false, "load balancer": true} {
 			t.Run(name+"/"+path, func(t *testing.T) {
+				if testing.Short() && !(fault.leader && balanced) {
+					t.Skip("slow")
+				}
 				bubble(t, 3, func(t *testing.T, w *world) {
 					time.Sleep(3 * time.Second) // all servers register
 					f := &faultyWorld{world: w, victim: w.c.Leader(nil), balanced: balanced}

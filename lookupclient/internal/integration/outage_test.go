@@ -59,7 +59,7 @@ type outageCase struct {
 }
 
 func TestOutage_Serves(t *testing.T) {
-	for _, c := range []outageCase{
+	for i, c := range []outageCase{
 		{"killed", 1, false, longLease},
 		{"killed", 0, true, longLease},
 		{"frozen", 1, false, longLease},
@@ -68,6 +68,9 @@ func TestOutage_Serves(t *testing.T) {
 		{"killed", 1, true, 5 * time.Second},
 	} {
 		t.Run(fmt.Sprint(c.fault, "/", c.left, "/", c.lease), func(t *testing.T) {
+			if testing.Short() && i > 0 {
+				t.Skip("slow")
+			}
 			bubbleWith(t, 3, func(config *raftnode.Config) { config.MemberTTL = c.lease }, c.run)
 		})
 	}

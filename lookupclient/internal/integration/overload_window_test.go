@@ -55,6 +55,9 @@ func (o *overloadedKind) offer(t *testing.T, seconds int, timeout time.Duration)
 
 // A lasting overload neither multiplies the calls nor admits them too late to succeed.
 func TestOverload_LastingKeepsCapacity(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const seconds = 20
 	for _, timeout := range []time.Duration{5 * time.Second, 10 * time.Second} {
 		t.Run(timeout.String(), func(t *testing.T) {
@@ -113,6 +116,9 @@ func TestOverload_BehindBacklog(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name != "Close ends the wait" {
+				t.Skip("slow")
+			}
 			bubbleWith(t, 1, withLongLease, func(t *testing.T, w *world) {
 				o := newOverload(w)
 				o.offer(t, 10, time.Minute)
