@@ -39,29 +39,42 @@ func publicDir(t *testing.T) string {
 
 // The command's pid may be reused while berth waits for the rest of the job.
 func TestLockRun_PIDReuse(t *testing.T) {
-	j := newLockJob(t, `exec berth lock run outer --grace 1m -- sh -c 'echo $$ >command; ./work stubborn & wait'`).start()
-	pid := j.pid("command")
-	j.signal(syscall.SIGTERM)
-	j.await("the command is reaped", func() bool { return syscall.Kill(pid, 0) != nil })
-	j.await("another process has its pid", func() bool {
-		if err := os.WriteFile("/proc/sys/kernel/ns_last_pid", fmt.Append(nil, pid-1), 0); err != nil {
+	// Any new process or thread on the machine can get that pid first, and keep it. So each attempt
+	// needs a new job.
+	const attemptsMax = 20
+	for range attemptsMax {
+		j := newLockJob(t, `exec berth lock run outer --grace 1m -- sh -c 'echo $$ >command; ./work stubborn & wait'`).start()
+		pid := j.pid("command")
+		j.signal(syscall.SIGTERM)
+		j.await("the command is reaped", func() bool { return syscall.Kill(pid, 0) != nil })
+		isReused := startWithPID(t, pid)
+		j.signal(syscall.SIGUSR1)
+		if err := os.Remove(j.path("worker")); err != nil {
 			t.Fatal(err)
 		}
-		other := exec.Command("sleep", "1000")
-		if err := other.Start(); err != nil {
-			t.Fatal(err)
+		j.await("berth has exited", j.hasExited)
+		if !isReused {
+			continue
 		}
-		t.Cleanup(func() { _, _ = other.Process.Kill(), other.Wait() })
-		return other.Process.Pid == pid
-	})
-	j.signal(syscall.SIGUSR1)
-	if err := os.Remove(j.path("worker")); err != nil {
+		if !proctest.Runs(pid) {
+			t.Error("berth has killed a process that it did not start")
+		}
+		return
+	}
+	t.Fatalf("could not reuse the command's pid in %d attempts", attemptsMax)
+}
+
+// startWithPID starts a process that lasts until the test ends, and reports whether it has got the pid.
+func startWithPID(t *testing.T, pid int) bool {
+	if err := os.WriteFile("/proc/sys/kernel/ns_last_pid", fmt.Append(nil, pid-1), 0); err != nil {
 		t.Fatal(err)
 	}
-	j.await("berth has exited", j.hasExited)
-	if !proctest.Runs(pid) {
-		t.Error("berth has killed a process that it did not start")
+	other := exec.Command("sleep", "1000")
+	if err := other.Start(); err != nil {
+		t.Fatal(err)
 	}
+	t.Cleanup(func() { _, _ = other.Process.Kill(), other.Wait() })
+	return other.Process.Pid == pid
 }
 
 // berth cannot signal another user's process, as under sudo, so it keeps the lock while that runs.
