@@ -56,9 +56,24 @@ func checkData(t *testing.T, release, tree *version) {
 		for _, line := range settingQueries(release) {
 			addValues(t, f, line, r.call(v, strings.Fields(line)...))
 		}
-		return f
+		return withoutKeptOwners(f)
 	}
 	expect(t, "state restored from the file", restored(release), restored(tree), 15)
+}
+
+// keptPlacement matches a fact about the placement of a kept identity. Its group names the identity.
+var keptPlacement = regexp.MustCompile(`^(list --kept \S+ [^\s:]+).*: \.kept\[\]\.placement\..*`)
+
+// withoutKeptOwners reduces such facts to the identity. A restored cluster expires the file's members
+// after one lease, which may be before a query. A longer lease would delay its start instead.
+func withoutKeptOwners(f facts) facts {
+	reduced := facts{}
+	for fact := range f {
+		if !strings.Contains(fact, ".kept[].waitsFor") {
+			reduced.add("%s", keptPlacement.ReplaceAllString(fact, "$1: is kept"))
+		}
+	}
+	return reduced
 }
 
 // writeData leaves savedFile and the data directories of servers that were killed. The file, each

@@ -188,9 +188,10 @@ func runScript(c *cluster, release, v *version, f facts, path string, flags []st
 			if slices.Contains(statuses, fmt.Sprint(status)) {
 				break
 			}
-			// On a busy machine, a command may give up before it has connected, and the demo's own
-			// cluster may miss its deadlines.
-			if retry := status == exitUnavailable || words[1] == "demo"; !retry || attempt == 3 {
+			// On a busy machine, a command may give up before it has connected, and the cluster of the
+			// demo or of a fault test may miss its deadlines.
+			mayBeTooSlow := words[1] == "demo" || strings.Contains(stdout.String(), "too slow to judge")
+			if retry := status == exitUnavailable || mayBeTooSlow; !retry || attempt == 3 {
 				tail := stderr.Bytes()[max(0, stderr.Len()-2000):]
 				t.Errorf("%s: %s: got exit status %d (%v)\n%.500s%s", path, line, status, err, &stdout, tail)
 				break
