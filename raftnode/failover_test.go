@@ -187,6 +187,9 @@ func TestFailover_SlowDisks(t *testing.T) {
 
 // Writes outlast the election timeout, and other requests arrive between the heartbeats.
 func TestFailover_EquallySlowDisksKeepLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, write := range []time.Duration{600 * time.Millisecond, 800 * time.Millisecond, 1100 * time.Millisecond} {
 		t.Run(write.String(), func(t *testing.T) {
 			withFailoverCluster(t, 3, func(c *failoverCluster) {

@@ -101,6 +101,9 @@ func TestLogQueue_FlushedBeforeExit(t *testing.T) {
 
 // Connections that leak on both ports neither break a member's stream nor keep a new one out.
 func TestConnectionLimit_SparesMembers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const limit, leaked = 8, 30
 	config := raftnode.Config{
 		Name: "s1", DataDir: t.TempDir(), RaftAddress: "127.0.0.1:0", GRPCAddress: "127.0.0.1:0", HTTPAddress: "127.0.0.1:0",

@@ -76,6 +76,9 @@ func TestEditor_CrashesExpire(t *testing.T) {
 }
 
 func TestEditor_CrashesAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	e := newTestEditor()
 	for i := range CrashesMax {
 		e.PutCrash(crashed(fmt.Sprint(i), 1, uint64(CrashesMax-i)))

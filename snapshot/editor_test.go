@@ -516,6 +516,9 @@ func TestEditor_MemberEndIsLazy(t *testing.T) {
 
 // After many members have joined and left, only the live ones take memory.
 func TestEditor_ReusesMemberSlots(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	e := newTestEditor()
 	const joins = 100_000
 	for i := range joins {
