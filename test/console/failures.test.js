@@ -86,8 +86,16 @@ test("without a majority, members and identities are shown as stale", async (t) 
     await sees(".card .problem", stale);
   });
 
+  await t.test("a kind and a member", async () => {
+    for (const [hash, row] of [["#/kind?name=cart", `${cart.member}1.00×1`], [`#/member?name=${cart.member}`, "cart1.00×1"]]) {
+      await go(hash);
+      await sees("[aria-label=Shares] tr", row);
+      await sees("#banner", stale);
+    }
+  });
+
   await t.test("a page without data does not claim a state", async () => {
-    await go("#/kinds");
+    await go("#/locks");
     await sees(".empty", "No data.");
     assert.match(await page.locator("#banner").innerText(), /^Cannot load this page/);
   });

@@ -42,6 +42,8 @@ export class Sandbox {
   #cleanups = [() => rmSync(this.dir, { recursive: true, force: true })];
   /** @type {import("playwright-core").Browser | undefined} */
   #browser;
+  /** @type {Promise<unknown> | undefined} */
+  #fleetBuilt;
 
   async close() {
     for (const cleanup of this.#cleanups.reverse()) await cleanup();
@@ -57,7 +59,29 @@ export class Sandbox {
    * @param {...string} args
    */
   start(...args) {
-    const child = spawn(binary, args, { cwd: this.dir, env, stdio: ["ignore", "pipe", "ignore"] });
+    return this.#spawn(binary, args);
+  }
+
+  /**
+   * Runs the program in the directory fleet until the sandbox closes, and waits until it is ready.
+   * @param {Server} server
+   * @param {...string} args
+   */
+  async fleet(server, ...args) {
+    const program = join(this.dir, "fleet");
+    await (this.#fleetBuilt ??= promisify(execFile)("go", ["build", "-o", program, "./fleet"], { cwd: fileURLToPath(new URL(".", import.meta.url)) }));
+    const child = this.#spawn(program, ["-server", server.grpc, ...args]);
+    const [result] = await Promise.race([once(child.stdout, "data"), once(child, "exit")]);
+    assert.equal(String(result), "ready\n", `fleet ${args.join(" ")} has exited`);
+    return child;
+  }
+
+  /**
+   * @param {string} program
+   * @param {string[]} args
+   */
+  #spawn(program, args) {
+    const child = spawn(program, args, { cwd: this.dir, env, stdio: ["ignore", "pipe", "ignore"] });
     const exited = once(child, "exit");
     this.#cleanups.push(() => (child.kill("SIGKILL"), exited));
     return child;
@@ -73,6 +97,18 @@ export class Sandbox {
     const { stdout } = await this.berth("dev", "--detach", "--port", "0", "-o", "json", ...dir, ...args);
     this.#cleanups.push(() => this.berth("dev", "stop", ...dir));
     return JSON.parse(stdout).servers;
+  }
+
+  /**
+   * Starts servers with a lease of a minute, which members keep even on a busy machine.
+   * @param {number} n
+   */
+  async servers(n) {
+    const servers = await this.dev("--servers", String(n), "--hosts", "0"); // it finds free ports, but takes no lease
+    await this.berth("dev", "stop", "--data-dir", "dev");
+    for (const { args } of servers) this.start(...args.slice(1), "--member-ttl", "60s");
+    await until(() => this.berth("count", "--server", servers[0].grpc));
+    return servers;
   }
 
   /**

@@ -65,9 +65,9 @@ test("a narrow window does not split a port", async () => {
 
 test("identity", async () => {
   const { page, sees, check } = await open("/#/identity");
-  await sees(".note", "50 placements");
+  await sees(".note", /^50 of \d+ placements in all/);
   await page.getByRole("button", { name: "Search further" }).click();
-  await sees(".note", "100 placements");
+  await sees(".note", /^100 of \d+ placements in all/);
 
   /** @param {string} text */
   const search = async (text) => {
@@ -125,10 +125,11 @@ test("events", async () => {
 
   await page.getByRole("button", { name: "Pause" }).click();
   await place(server, "room", numbered(600, "live-many-"));
-  await sees("h2", "Paused: more than 500 new events");
+  await sees("h2", "Paused: 600 new events");
   assert.equal(await page.locator("tbody tr").count(), 1);
   await page.getByRole("button", { name: "Resume" }).click();
   assert.equal(await page.locator("tbody tr").count(), 500);
+  await sees(".skipped", "Showing the newest 500. Skipped 101 older events.");
 
   await go("#/events?kind=no+kind");
   await sees(".problem", /rejected the filter.*a kind is an ASCII letter/);
@@ -161,6 +162,8 @@ test("users' text stays text", async () => {
     [`#/locks?name=${encodeURIComponent(markup)}`, "tr", `holds${markup}`],
     ["#/locks?name=..", "tr", `holds${markup}`],
     ["#/members", "td", "note=<b>bold</b>"],
+    ["#/member?name=marked", "dd", "note=<b>bold</b>"],
+    ["#/kind?name=other&by=note", "td", "<b>bold</b>"],
     [`#/members?name=${encodeURIComponent(markup)}`, ".empty", markup],
   ]) {
     await go(hash);
@@ -208,7 +211,7 @@ test("members", async () => {
   await sees(".legend", /^cart 120$/);
   const counts = await page.locator("tbody td:nth-child(4)").allTextContents();
   assert.equal(counts.reduce((sum, n) => sum + Number(n), 0), 120);
-  await sees("tr", /host-1.*live.*\d m?s$/);
+  await sees("tr", /host-1.*live\d\.\d\d×.*\d m?s$/);
 
   await go("#/members");
   await post(server, "members/host-2:drain", { rate: 10 });
@@ -218,18 +221,46 @@ test("members", async () => {
   await check();
 });
 
-test("a flood of events is skipped, and the tail continues", async () => {
+test("after a burst, the newest events are shown, and the skipped ones counted", async () => {
   const { page, sees, go, check } = await open("/");
+  await box.berth("kind", "set", "file", "--settle", "on-place", "--server", server.grpc); // two events each, however slow the members are
   await page.clock.setFixedTime(Date.now()); // so that all events arrive within one second
-  await go("#/events?prefix=flood");
+  await go("#/events?prefix=burst&types=placed,settled");
   await sees(".empty", "No recent event matches");
-  for (const batch of numbered(3, "flood-")) await place(server, "file", numbered(850, `${batch}-`));
-  await sees(".gap", "there were too many to show");
-  let round = 0;
-  await until(async () => {
-    await place(server, "file", [`flood-over-${round++}`]);
-    return (await page.locator("tbody").innerText()).includes("flood-over");
-  });
+  for (const batch of numbered(3, "burst-")) await place(server, "file", numbered(900, `${batch}-`));
+  await place(server, "file", ["burst-last"]);
+  for (const when of ["while it was open", "before it was opened"]) {
+    await sees("tbody tr:first-child", /settledfile\/burst-last/);
+    await sees("h2", "Newest events first");
+    assert.equal(await page.locator(".skipped").textContent(), "Showing the newest 500. Skipped 4,902 older events.", `a burst ${when}`);
+    await page.reload();
+  }
+  await check();
+});
+
+test("the newest events are found behind many log entries without any", async () => {
+  const { page, sees, go, check } = await open("/");
+  await place(server, "file", ["quiet"]);
+  const { index } = (await post(server, "placements/file/quiet:place", {})).read;
+  // Instead of committing a thousand entries, the test moves the tail's first start past the event.
+  await page.route(/v1\/server$/, (route) => route.fulfill({ json: { index: String(Number(index) + 1000) } }));
+  await go("#/events?prefix=quiet&types=settled");
+  await sees("tbody", "file/quiet");
+  assert.equal(await page.locator("tbody tr").count(), 1);
+  await check();
+});
+
+test("events that the server no longer has leave a gap", async () => {
+  const { page, sees, go, check } = await open("/");
+  const { placement, read } = await post(server, "placements/file/retained:place", {});
+  const early = { result: { events: [{ index: "1", type: "SETTLED", kind: "file", key: "retained-early" }], mark: { index: "1", newest: read.index } } };
+  const compacted = { error: { message: "gone", details: [{ reason: "INDEX_COMPACTED", metadata: { oldest: "1", index: read.index } }] } };
+  for (const loss of [compacted, { result: { reset: { index: read.index } } }]) {
+    await go("#/locks");
+    await page.route(/:watch/, (route) => route.fulfill({ body: `${JSON.stringify(early)}\n${JSON.stringify(loss)}\n` }), { times: 1 });
+    await go("#/events?prefix=retained&types=settled");
+    await sees("tbody", new RegExp(`file/retained${placement.member}.*Events are missing here: the server no longer has them.*retained-early`));
+  }
   await check();
 });
 

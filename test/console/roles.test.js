@@ -64,11 +64,13 @@ test("a reader sees every page", async () => {
 test("a reader that is limited to kinds sees only those", async () => {
   const { page, sees, go, check } = await openAs("carts");
   await sees(".legend", /^cart 1other kinds 1$/);
-  for (const hash of ["#/identity", "#/kinds", "#/events"]) {
+  for (const [hash, ...texts] of [["#/identity", "cart/1"], ["#/kinds", "rendezvous"], ["#/events", "cart/1"], ["#/member?name=shop", "cart1.00×", "cart/1"]]) {
     await go(hash);
-    await sees("tbody", hash === "#/kinds" ? "rendezvous" : "cart/1");
+    for (const text of texts) await sees("tbody", text);
     assert.doesNotMatch(await page.locator("main").innerText(), /secret/);
   }
+  await go("#/kind?name=secret");
+  await sees(".empty", "There is no kind secret that you may see");
   for (const hash of ["#/identity?id=secret/1", "#/events?kind=secret"]) {
     await go(hash);
     await sees("#banner", /Cannot load this page.*PERMISSION_DENIED.*limited to the kinds cart/);

@@ -30,7 +30,7 @@ test("a warning leads to its kind", async () => {
   await sees("[aria-label='Failed requests'] tr", "roomPlaceNO_ELIGIBLE_MEMBER12");
 
   await go("#/kinds");
-  await sees("[aria-label=Kinds] tbody tr:first-child", "room failing212rendezvouszone=marsoff");
+  await sees("[aria-label=Kinds] tbody tr:first-child", "room failing02––12rendezvouszone=marsoff");
   await sees("dl", /In progress\d+ moves?/);
   await page.getByRole("link", { name: "cart" }).click();
   await sees("[aria-label=Shares] tbody", /host-1.*host-2/);
@@ -48,12 +48,17 @@ test("blocks", async () => {
   await check();
 });
 
-test("the overview names an unhealthy member", async () => {
+test("the overview has the notes of berth status", async () => {
   const { page, sees, check } = await box.open(`http://${server.http}/console/`);
   const status = await (await fetch(`http://${server.http}/v1/cluster`)).json();
-  const json = { ...status, warnings: undefined, problems: undefined, membersUnhealthy: 2, firstUnhealthyMember: "<b>host-1" };
+  const json = { ...status, warnings: undefined, problems: undefined, membersUnhealthy: 2, firstUnhealthyMember: "<b>host-1", generation: 1, locks: "1" };
+  json.servers.push({ name: "s2", role: "FOLLOWER" }, { name: "s3", role: "NONVOTER" });
+  const lock = `all locks from before ${status.cluster}`;
+  await page.route(`**/v1/locks/${encodeURIComponent(lock)}`, (route) => route.fulfill({ json: { lock: { claims: [{ session: "7", left: "90.5s" }] } } }));
   await page.route("**/v1/cluster", (route) => route.fulfill({ json }));
-  await sees(".note", "Member <b>host-1 and 1 more are unhealthy.");
+  await sees(".notes", "Member <b>host-1 and 1 more are unhealthy.");
+  await sees(".notes", "only two voters");
+  await sees(".notes", `no lock for at least 90 s. If all holders of the previous cluster have exited, run berth lock release '${lock}' --session 7`);
   await sees(".verdict", "Healthy");
   await check();
 });

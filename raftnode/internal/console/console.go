@@ -1,6 +1,6 @@
 // Package console serves the read-only web console. The pages are embedded ES modules that run in
 // the browser as they are, with no build step. They read the HTTP API and /metrics like any other
-// client. The package adds the one thing that the API lacks: the placements of each member by kind.
+// client. The package adds one compact response: the placements of each member by kind.
 // docs/monitoring.md#the-console describes how to open it, its verdict and its limits.
 //
 // The Content-Security-Policy allows only the console's own files, and forbids parsing text as HTML
@@ -9,7 +9,7 @@
 //
 // Plots of calls cover only this server, for up to five minutes since the page was opened. If
 // requests fail, the console dims its last data and links to the other servers. Without a leader,
-// it reads members and identities at the level STALE.
+// it reads members, kinds, counts, alarms and identities at the level STALE.
 package console
 
 import (

@@ -6,6 +6,9 @@ const browserTimeoutMs = 6000;
 
 /** An error of the API, or a failure to reach the server, which has no reason. */
 export class ApiError extends Error {
+  /** The status of the HTTP response, or 0. */
+  httpStatus = 0;
+
   /**
    * @param {string} message
    * @param {string} [reason]
@@ -48,12 +51,12 @@ export function statusError(status) {
 }
 
 /**
- * Returns a query string without the empty parameters.
- * @param {Record<string, string | number | boolean | undefined>} params
+ * Returns a query string without the empty parameters. A list repeats its parameter.
+ * @param {Record<string, string | string[] | number | boolean | undefined>} params
  */
 export function query(params) {
   const set = Object.entries(params).filter(([, value]) => value !== undefined && value !== "");
-  return set.length ? `?${new URLSearchParams(set.map(([key, value]) => [key, String(value)]))}` : "";
+  return set.length ? `?${new URLSearchParams(set.flatMap(([key, value]) => [value].flat().map((v) => [key, String(v)])))}` : "";
 }
 
 /**
@@ -75,9 +78,11 @@ export async function request(path, init) {
   if (response.ok) return response;
   const body = await response.json().catch(() => null);
   const status = body?.error ?? body; // a stream wraps its error
-  throw typeof status?.message === "string"
+  const error = typeof status?.message === "string"
     ? statusError(status)
     : new ApiError(`${location.host} responded with HTTP status ${response.status} ${response.statusText}`);
+  error.httpStatus = response.status;
+  throw error;
 }
 
 /**

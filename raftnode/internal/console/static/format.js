@@ -14,6 +14,17 @@ export const count = (n) => whole.format(Number(n ?? 0));
 export const compact = (n) => short.format(n < 10 ? Math.round(n * 10) / 10 : n);
 
 /**
+ * Formats a multiple of a share with the digits of berth count. Go rounds an exact tie, which is an
+ * odd number of eighths, to the even digit, and toFixed rounds it up.
+ * @param {number | undefined} multiple
+ */
+export function times(multiple) {
+  if (multiple === undefined) return "–";
+  const roundsDown = (multiple * 8) % 4 === 1; // 0.125 and 0.625
+  return `${(roundsDown ? multiple - 0.001 : multiple).toFixed(2)}×`;
+}
+
+/**
  * @param {number | string | undefined} n
  * @param {string} noun
  */

@@ -5,11 +5,14 @@ import { h, patch } from "./dom.js";
 import { Feed, changes, isStale, notify } from "./feed.js";
 import { clock, duration, seconds, sentence } from "./format.js";
 import { metricsLoader } from "./metrics.js";
+import { openAlarms } from "./pages/alarms.js";
 import { openBlocks } from "./pages/blocks.js";
 import { openEvents } from "./pages/events.js";
 import { openIdentity } from "./pages/identity.js";
+import { openKind } from "./pages/kind.js";
 import { openKinds } from "./pages/kinds.js";
 import { openLocks } from "./pages/locks.js";
+import { openMember } from "./pages/member.js";
 import { openMembers } from "./pages/members.js";
 import { openOverview } from "./pages/overview.js";
 import { describeFallback, lacksLeader } from "./stale.js";
@@ -33,12 +36,18 @@ import { consoleLink, href } from "./widgets.js";
  * @typedef {{sources: Source[], render: () => void}} Page
  */
 
-/** @type {{path: string, title: string, open: (context: Context) => Page}[]} */
+/**
+ * A page with a parent has no link of its own in the header.
+ * @type {{path: string, title: string, open: (context: Context) => Page, parent?: string}[]}
+ */
 const pages = [
   { path: "overview", title: "Overview", open: openOverview },
   { path: "members", title: "Members", open: openMembers },
+  { path: "member", title: "Member", open: openMember, parent: "members" },
   { path: "kinds", title: "Kinds", open: openKinds },
+  { path: "kind", title: "Kind", open: openKind, parent: "kinds" },
   { path: "identity", title: "Identity", open: openIdentity },
+  { path: "alarms", title: "Alarms", open: openAlarms },
   { path: "locks", title: "Locks", open: openLocks },
   { path: "blocks", title: "Blocks", open: openBlocks },
   { path: "events", title: "Events", open: openEvents },
@@ -60,6 +69,8 @@ const ownView = new Feed(async (signal) => {
 
 /** @type {(Page & {path: string, close: () => void}) | undefined} */
 let current;
+// The ID of the control that had the focus before the page was opened again.
+let focusAgain = "";
 
 function navigate() {
   const [, path, search] = /^#?\/?([^?]*)(.*)$/s.exec(location.hash) ?? [];
@@ -68,17 +79,29 @@ function navigate() {
   const focused = document.activeElement?.id;
   previous?.close();
 
-  document.title = `${page.title} · berth`;
-  patch(find("nav"), pages.map((p) => h("a", { href: href(p.path), "aria-current": p === page && "page" }, p.title)));
+  const params = new URLSearchParams(search);
+  document.title = [page.parent && params.get("name"), page.title, "berth"].filter(Boolean).join(" · ");
+  const section = page.parent ?? page.path;
+  patch(find("nav"), pages.filter((p) => !p.parent).map((p) => h("a", { href: href(p.path), "aria-current": p.path === section && "page" }, p.title)));
   const root = find("main");
   const heading = h("h1", { tabindex: -1, class: "unseen" }, page.title);
   root.replaceChildren(heading);
   const stop = new AbortController();
-  const context = { root, params: new URLSearchParams(search), signal: stop.signal, status, ownView, metrics };
+  const context = { root, params, signal: stop.signal, status, ownView, metrics };
   current = { ...page.open(context), path: page.path, close: () => stop.abort() };
   notify();
 
-  if (previous) ((previous.path === page.path && focused && document.getElementById(focused)) || heading).focus();
+  if (previous) heading.focus();
+  focusAgain = previous?.path === page.path ? (focused ?? "") : "";
+  restoreFocus();
+}
+
+/** Returns the focus to the control that opened the page again, once the page has drawn it. */
+function restoreFocus() {
+  const control = document.getElementById(focusAgain);
+  if (!control) return;
+  focusAgain = "";
+  if (document.activeElement === find("h1")) control.focus();
 }
 
 /**
@@ -148,6 +171,7 @@ function banner(headline, error) {
 changes.addEventListener("change", () => {
   renderFreshness();
   current?.render();
+  restoreFocus();
 });
 setInterval(() => document.hidden || notify(), 1000); // data also becomes stale while a request hangs
 addEventListener("hashchange", navigate);

@@ -5,15 +5,26 @@ import { notify, pause } from "./feed.js";
 
 /** @import {ClusterEvent, Mark, WatchMessage} from "./types.js" */
 
-// A new tail starts this many log entries in the past.
-const backlog = 1000n;
-// A stream that is faster is closed for a moment. No person can read it, and it burdens the server.
+// A new tail starts this many log entries in the past. Entries need not have events, so if these have
+// too few, it starts again further back.
+const shortBacklog = 1000n;
+const longBacklog = 1_000_000n;
+// A stream that is faster is closed for a moment, because it burdens the server. The next one resumes
+// where it ended, and has no limit until it has caught up.
 const eventsPerSecondMax = 5000;
+const restMaxMs = 5000;
 // The server sends a mark every five seconds.
 const silenceMs = 8000;
 const retryMs = 1000;
 
 /** @typedef {ClusterEvent | {gap: string}} Entry an event, or a sentence on events that are missing */
+
+/**
+ * @typedef {object} Receiver
+ * @property {number} wanted how many events of the past it can show
+ * @property {(entries: Entry[]) => void} deliver
+ * @property {() => void} restart announces that the entries so far will be delivered again
+ */
 
 /**
  * Yields the messages of a watch. It calls onData whenever bytes arrive.
@@ -45,22 +56,26 @@ export class Tail {
   staleAfterMs = silenceMs;
   /** The server's objection to the filter, which ends the tail. */
   rejection = "";
+  /** Whether the server is known to have newer events than those delivered. */
+  behind = false;
 
   #filter;
-  #deliver;
+  #receiver;
   /** @type {Mark | undefined} where to resume; without an index, at the present */
   #position;
   #cluster = "";
-  #shortened = false; // whether the server lacked part of the backlog
+  #mayGoBack = false; // whether the short backlog is being read, and the log has older entries
+  #started = false; // whether a message has arrived since the tail chose its start
+  #misses = 0; // how often the server has lacked the position since the tail last caught up
 
   /**
    * @param {Record<string, string>} filter
-   * @param {(entries: Entry[]) => void} deliver
+   * @param {Receiver} receiver
    * @param {AbortSignal} signal stops the tail
    */
-  constructor(filter, deliver, signal) {
+  constructor(filter, receiver, signal) {
     this.#filter = filter;
-    this.#deliver = deliver;
+    this.#receiver = receiver;
     void this.#run(signal);
   }
 
@@ -72,7 +87,7 @@ export class Tail {
       document.addEventListener("visibilitychange", () => stream.abort(), { signal: stream.signal });
       let wait = retryMs;
       try {
-        await this.#follow(stream, signal);
+        wait = await this.#follow(stream, signal);
       } catch (error) {
         if (signal.aborted) break;
         if (stream.signal.reason?.name === "AbortError" || this.#recover(asApiError(stream.signal.reason ?? error))) wait = 0;
@@ -85,12 +100,12 @@ export class Tail {
   }
 
   /**
-   * Reads one stream. It returns if events have to be skipped.
+   * Reads one stream. If that is too fast, it returns how many milliseconds to rest.
    * @param {AbortController} stream
    * @param {AbortSignal} signal
    */
   async #follow(stream, signal) {
-    this.#position ??= await startPosition(signal);
+    this.#position ??= await this.#startPosition(signal);
     let watchdog = 0;
     const expectData = () => {
       clearTimeout(watchdog);
@@ -106,25 +121,74 @@ export class Tail {
 
     /** @type {ClusterEvent[]} */
     let incomplete = []; // a stream that resumes sends these again
+    /** @type {bigint | undefined} */
+    let newestAtStart;
+    let total = 0;
     let second = { start: 0, events: 0 };
     for await (const { reset, events = [], partial, mark } of messages(response, expectData)) {
       this.updated = Date.now();
       this.error = null;
-      if (reset) return this.#skip("Events are missing here: the console fell behind."); // a snapshot of everything would follow
+      this.#started = true;
+      if (reset) return this.#skipLost(reset.index ?? "0"); // a snapshot of everything would follow
+      incomplete = this.#advance(incomplete.concat(events), partial ?? false, mark);
+      total += events.length;
+
+      const live = newestAtStart !== undefined && !this.behind;
+      newestAtStart ??= BigInt(mark?.newest ?? 0);
+      this.behind = BigInt(this.#position?.index ?? 0) < newestAtStart;
+      if (this.#mayGoBack && !this.behind) {
+        this.#mayGoBack = false;
+        if (total < this.#receiver.wanted) return this.#goBack(newestAtStart);
+      }
+      if (!live) continue;
+      this.#misses = 0;
       if (this.updated - second.start > 1000) second = { start: this.updated, events: 0 };
       second.events += events.length;
-      incomplete.push(...events);
       if (second.events > eventsPerSecondMax) {
-        this.#deliver(incomplete);
-        return this.#skip("Events are missing here: there were too many to show. Narrow the filter.");
+        this.behind = true;
+        return Math.min(restMaxMs, (1000 * total) / eventsPerSecondMax);
       }
-      if (partial) continue;
-      const last = incomplete.at(-1);
-      if (mark) this.#position = { index: mark.index ?? "0", generation: mark.generation ?? 0 };
-      else if (last) this.#position = { ...this.#position, index: last.index };
-      this.#deliver(incomplete);
-      incomplete = [];
     }
+    return retryMs;
+  }
+
+  /**
+   * @param {AbortSignal} signal
+   * @returns {Promise<Mark>}
+   */
+  async #startPosition(signal) {
+    /** @type {{index?: string}} */
+    const { index = "0" } = await getJSON("v1/server", signal);
+    this.#mayGoBack = BigInt(index) > shortBacklog;
+    return before(BigInt(index), shortBacklog);
+  }
+
+  /**
+   * Starts again with the long backlog, and returns how many milliseconds to rest.
+   * @param {bigint} newest a log index
+   */
+  #goBack(newest) {
+    this.#position = before(newest, longBacklog);
+    this.#started = false;
+    this.behind = true;
+    this.#receiver.restart();
+    return 0;
+  }
+
+  /**
+   * Delivers the events whose log entries are complete, and returns the others.
+   * @param {ClusterEvent[]} events
+   * @param {boolean} partial whether more events of the last one's entry follow
+   * @param {Mark | undefined} mark
+   */
+  #advance(events, partial, mark) {
+    const end = partial ? events.findIndex((e) => e.index === events.at(-1)?.index) : events.length;
+    const complete = events.slice(0, end);
+    const last = complete.at(-1);
+    if (mark) this.#position = { index: mark.index ?? "0", generation: mark.generation ?? 0 };
+    else if (last) this.#position = { ...this.#position, index: last.index };
+    this.#receiver.deliver(complete);
+    return events.slice(end);
   }
 
   /**
@@ -134,7 +198,37 @@ export class Tail {
   #skip(gap) {
     this.#position = {};
     this.#cluster = "";
-    this.#deliver([{ gap }]);
+    this.#receiver.deliver([{ gap }]);
+  }
+
+  /**
+   * Continues with the oldest event that the server has. On a busy cluster, that is gone by the
+   * next attempt too, so each further attempt goes back half as far.
+   * @param {Record<string, string>} retained the log indexes oldest and index
+   */
+  #skipToRetained({ oldest, index }) {
+    const distance = (BigInt(index) - BigInt(oldest)) >> BigInt(this.#misses);
+    this.#position = { ...this.#position, index: String(BigInt(index) - distance) };
+    this.#miss();
+  }
+
+  /**
+   * Steps over events that the server cannot send, and returns how many milliseconds to rest. It does
+   * not say where they end, so each further step is longer.
+   * @param {string} newest a log index
+   */
+  #skipLost(newest) {
+    const next = BigInt(this.#position?.index ?? 0) + (16n << BigInt(2 * this.#misses));
+    this.#position = { ...this.#position, index: next < BigInt(newest) ? String(next) : newest };
+    this.#miss();
+    return 0;
+  }
+
+  #miss() {
+    if (this.#started && this.#misses === 0) this.#receiver.deliver([{ gap: "Events are missing here: the server no longer has them." }]);
+    this.#misses++;
+    this.#mayGoBack = false;
+    this.behind = true;
   }
 
   /**
@@ -142,10 +236,8 @@ export class Tail {
    * @param {ApiError} error
    */
   #recover(error) {
-    if (error.reason === "INDEX_COMPACTED" && this.updated === 0) {
-      // Start with the oldest event instead. On a busy cluster, that is gone by the next attempt too.
-      this.#position = this.#shortened ? {} : { index: error.metadata.oldest };
-      this.#shortened = true;
+    if (error.reason === "INDEX_COMPACTED" && error.metadata.oldest) {
+      this.#skipToRetained(error.metadata);
       return true;
     }
     // Once the server has accepted the filter, an invalid argument can only be the position.
@@ -164,11 +256,9 @@ export class Tail {
 }
 
 /**
- * @param {AbortSignal} signal
- * @returns {Promise<Mark>}
+ * Returns the position some log entries before an index.
+ * @param {bigint} index
+ * @param {bigint} entries
+ * @returns {Mark}
  */
-async function startPosition(signal) {
-  /** @type {{index?: string}} */
-  const { index = "0" } = await getJSON("v1/server", signal);
-  return { index: String(BigInt(index) > backlog ? BigInt(index) - backlog : 0n) };
-}
+const before = (index, entries) => ({ index: String(index > entries ? index - entries : 0n) });

@@ -40,6 +40,8 @@
  * @property {{code: string, message: string, kind?: string}[]} [warnings]
  * @property {string} [placementsMax]
  * @property {string} [lastBackup]
+ * @property {string} [alarms]
+ * @property {{kind: string, strategy: string, member: string, owned: number, share?: number}} [unevenKind]
  * @property {Failures[]} [failures]
  * @property {CallerRate[]} [busiestCallers]
  * @property {Read} read
@@ -71,6 +73,8 @@
  * @property {string} [waitsFor]
  * @property {number} [memberCount]
  * @property {number} [uneven]
+ * @property {{key?: string, member: string, requestRate?: number}[]} [busyKeys]
+ * @property {string[]} [notReporting]
  * @property {{name: string, weight?: number, owned?: number, share?: number, load?: number, requestRate?: number, requestShare?: number}[]} [members]
  */
 
@@ -82,6 +86,7 @@
  * @property {string} [arrived]
  * @property {string} [failed]
  * @property {Balance[]} [kinds]
+ * @property {string} [nextPageToken]
  */
 
 /**
@@ -91,6 +96,7 @@
  * @property {string} state
  * @property {string} [address]
  * @property {Record<string, string>} [labels]
+ * @property {number} [weight]
  * @property {number} [capacity]
  * @property {number} [settled]
  * @property {number} [pending]
@@ -112,6 +118,11 @@
  * @property {string} [reason]
  * @property {number} [attempt]
  */
+
+/** @typedef {{kind?: string, member?: string, labels?: Record<string, string>, count: number, share?: number, multiple?: number}} CountGroup */
+/** @typedef {{count: number, groups?: CountGroup[]}} Count */
+
+/** @typedef {{kind: string, key: string, due: string, overdue?: string, waitsFor?: string, failures?: number, lastFailure?: string}} Alarm */
 
 /** @typedef {{member: string, incarnation: string, excluded?: string, rank?: number, load?: number, weight?: number}} Candidate */
 
@@ -153,8 +164,8 @@
  * @property {string} [caller]
  */
 
-/** @typedef {{index?: string, generation?: number}} Mark */
-/** @typedef {{reset?: object, events?: ClusterEvent[], partial?: boolean, mark?: Mark}} WatchMessage */
+/** @typedef {{index?: string, generation?: number, newest?: string}} Mark */
+/** @typedef {{reset?: {index?: string}, events?: ClusterEvent[], partial?: boolean, mark?: Mark}} WatchMessage */
 
 /** @typedef {{token: string, session?: string, holder?: string, mode: string, held?: boolean, lost?: string, left?: string, claimed?: string}} Claim */
 /** @typedef {{name: string, permits?: number, held?: number, waiting?: number, claims?: Claim[]}} Lock */

@@ -32,10 +32,10 @@ export function address(text = "") {
 export const identityLink = ({ kind, key }) => h("a", { href: href("identity", { id: `${kind}/${key}` }) }, userText(`${kind}/${key}`));
 
 /** @param {string | undefined} member */
-export const memberLink = (member) => member && h("a", { href: href("members", { name: member }) }, userText(member));
+export const memberLink = (member) => member && h("a", { href: href("member", { name: member }) }, userText(member));
 
 /** @param {string} kind */
-export const kindLink = (kind) => h("a", { href: href("kinds", { name: kind }) }, userText(kind));
+export const kindLink = (kind) => h("a", { href: href("kind", { name: kind }) }, userText(kind));
 
 /** @param {string} lock */
 export const lockLink = (lock) => h("a", { href: href("locks", { name: lock }) }, userText(lock));
@@ -50,9 +50,9 @@ export function consoleLink({ name, httpAddress }) {
 }
 
 const tones = Object.entries({
-  good: /^(live|uncordoned|settled|reachable|holds|joined|granted|opened|even)$/,
+  good: /^(live|uncordoned|settled|reachable|holds|joined|granted|opened)$/,
   warn: /^(draining|cordoned|pending|stopping|superseded|tombstone|unsettled|waits|queued|ending|holding|paused|automatic)$/,
-  bad: /^(blocked|expired|failed|unreachable|lost|broken|throttled|unhealthy|failing)$/,
+  bad: /^(blocked|expired|failed|unreachable|lost|broken|throttled|unhealthy|failing|overdue)$/,
   info: /^(leader|placed|moved|moving|changed)$/,
 });
 
@@ -74,6 +74,22 @@ export const note = (...content) => h("p", { class: "note" }, ...content);
 
 /** @param {...Content} content */
 export const empty = (...content) => h("p", { class: "empty" }, ...content);
+
+/**
+ * Says which part of a page is missing, and why.
+ * @param {string} what in the plural
+ * @param {string} need
+ */
+export const missing = (what, need) => h("p", { class: "missing" }, `${what} are missing: they need ${need}.`);
+
+/**
+ * Returns a judgment in a word, and its details.
+ * @param {string} tone
+ * @param {string} word
+ * @param {Content} detail
+ */
+export const verdictLine = (tone, word, detail) =>
+  h("p", { class: `verdict ${tone}` }, h("span", { class: `dot ${tone}` }), h("strong", {}, word), " ", h("span", {}, detail));
 
 /**
  * Stands in for data that has not arrived.
@@ -104,18 +120,19 @@ export function tableRow(columns, row) {
 
 /**
  * Returns a table that scrolls sideways if it must, also by keyboard. In a narrow window, each
- * cell shows its own heading instead.
+ * cell shows its own heading instead, unless the layout is compact.
  * @template T
  * @param {string} label
  * @param {Column<T>[]} columns
  * @param {T[]} rows
+ * @param {"stacking" | "compact"} [layout]
  */
-export function table(label, columns, rows) {
+export function table(label, columns, rows, layout = "stacking") {
   const headings = columns.map(([heading, , className]) => h("th", { scope: "col", class: className }, heading));
   return h(
     "div",
     { class: "scroll", role: "region", "aria-label": label, tabindex: 0 },
-    h("table", {}, h("thead", {}, h("tr", {}, headings)), h("tbody", {}, rows.map((row) => tableRow(columns, row)))),
+    h("table", { class: layout }, h("thead", {}, h("tr", {}, headings)), h("tbody", {}, rows.map((row) => tableRow(columns, row)))),
   );
 }
 

@@ -2,10 +2,10 @@
 
 import { ApiError, getJSON, pathEnd } from "../api.js";
 import { h, patch } from "../dom.js";
+import { eventDetails } from "../eventlist.js";
 import { count, plural, timestamp } from "../format.js";
 import { FallbackFeed } from "../stale.js";
 import { address, badge, card, empty, facts, form, loading, memberLink, muted, note, table, userText } from "../widgets.js";
-import { eventDetails } from "./events.js";
 import { startSearch } from "./search.js";
 
 /** @import {Context, Page} from "../main.js" */

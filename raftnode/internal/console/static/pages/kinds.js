@@ -1,125 +1,123 @@
-// The kinds: their settings, members and failed requests, and the rebalancer's view of them.
+// The list of kinds: their sizes, how even they are, their failed requests, and the rebalancer.
 
-import { ApiError, getJSON, query } from "../api.js";
 import { h, patch } from "../dom.js";
-import { Feed } from "../feed.js";
-import { compact, count, duration, plural, seconds, sentence } from "../format.js";
-import { badge, card, empty, facts, form, href, kindLink, loading, memberLink, muted, note, pager, table, userText } from "../widgets.js";
+import { countPlacements, getRebalancer, labelTexts, listKinds } from "../fleet.js";
+import { count, duration, plural, seconds } from "../format.js";
+import { axisEnd, judge, shareBar } from "../shares.js";
+import { FallbackFeed } from "../stale.js";
+import { badge, card, empty, facts, form, href, kindLink, loading, memberLink, missing, muted, note, table, userText } from "../widgets.js";
+import { balanceBadge, requestLoads } from "./balance.js";
 
 /** @import {Context, Page} from "../main.js" */
-/** @import {Balance, Failures, Kind, Rebalancer, Status} from "../types.js" */
+/** @import {Failures, Kind, Rebalancer, Status} from "../types.js" */
+/** @import {Load} from "../shares.js" */
 /** @import {Column} from "../widgets.js" */
 
-const pageSize = 1000;
 const rowsMax = 200;
-
-/** @typedef {{kinds: Kind[], nextPageToken?: string, rebalancer?: Rebalancer}} Data */
+// A count by kind and member has a group of about 80 bytes for each pair. More are too many to poll.
+const pairsMax = 20_000;
 
 /**
- * Lists the kinds that match the parameter name. If it is exactly a kind, shows that in detail.
+ * Lists the kinds that match the parameter name. If it is exactly a kind, opens that kind's page.
  * @param {Context} context
  * @returns {Page}
  */
 export function openKinds({ root, params, signal, status }) {
+  const name = params.get("name") ?? "";
   const body = h("div", { class: "data" });
   root.append(form("kinds", params, [{ name: "name", label: "Kind", hint: "its name, or a part of it" }], "Show"), body);
-  const feed = new Feed(() => load(params.get("page") ?? "", signal), signal);
-  return { sources: [feed], render: () => patch(body, feed.value ? draw(feed.value, status.value, params) : loading(feed)) };
+  const feed = new FallbackFeed((level) => load(level, signal), signal);
+  return {
+    sources: [feed],
+    render() {
+      if (feed.value?.kinds.some((k) => k.name === name)) location.replace(href("kind", { name }));
+      else patch(body, feed.value ? draw(feed.value, status.value, name) : loading(feed));
+    },
+  };
 }
 
 /**
- * @param {string} pageToken
+ * @param {string} level
  * @param {AbortSignal} signal
- * @returns {Promise<Data>}
  */
-async function load(pageToken, signal) {
-  const page = query({ pageSize, pageToken });
-  /** @type {[{kinds?: Kind[], nextPageToken?: string}, Rebalancer | undefined]} */
-  const [{ kinds = [], nextPageToken }, rebalancer] = await Promise.all([
-    getJSON(`v1/kinds${page}`, signal),
-    getJSON(`v1/rebalancer${page}`, signal).catch((error) => {
-      if (error instanceof ApiError && error.reason === "UNSUPPORTED_VERSION") return undefined;
-      throw error;
-    }),
-  ]);
-  return { kinds, nextPageToken, rebalancer };
+async function load(level, signal) {
+  const [{ kinds, more, read }, rebalancer] = await Promise.all([listKinds(level, signal), getRebalancer(level, signal)]);
+  const byMember = kinds.reduce((pairs, k) => pairs + (k.members ?? 0), 0) <= pairsMax;
+  const counts = await countPlacements({ by: byMember ? ["kind", "member"] : ["kind"], level }, signal);
+  /** @type {Map<string | undefined, Load[]>} */
+  const loads = new Map(kinds.map((k) => [k.name, []]));
+  for (const g of counts?.groups ?? []) loads.get(g.kind)?.push({ ...g, name: g.member ?? "" });
+
+  const rows = kinds.map((kind) => {
+    const own = loads.get(kind.name) ?? [];
+    const balance = rebalancer?.kinds?.find((b) => b.name === kind.name);
+    const ofRequests = kind.rebalanceBy === "requests" ? judge(requestLoads(balance)) : undefined;
+    const placements = counts && own.reduce((sum, l) => sum + l.count, 0);
+    return { ...kind, placements, balance, byRequests: ofRequests !== undefined, spread: ofRequests ?? judge(own) };
+  });
+  return { kinds: rows, more, counted: counts !== undefined, byMember, rebalancer, read };
 }
 
 /**
- * @param {Data} data
+ * @param {Awaited<ReturnType<typeof load>>} data
  * @param {Status | undefined} status
- * @param {URLSearchParams} params
+ * @param {string} text a part of the names to show
  */
-function draw({ kinds, nextPageToken, rebalancer }, status, params) {
-  const name = params.get("name") ?? "";
-  const known = status?.generation !== undefined; // an old leader reports no failures
-  const failures = status?.failures ?? [];
+function draw({ kinds, more, counted, byMember, rebalancer }, status, text) {
   /** @param {Kind} k */
-  const warning = (k) => status?.warnings?.find((w) => w.kind === k.name)?.message;
+  const isFailing = (k) => status?.warnings?.some((w) => w.kind === k.name) ?? false;
   /** @param {Kind} k */
-  const failed = (k) => failures.filter((f) => f.kind === k.name);
-  /** @param {Kind} k */
-  const balance = (k) => rebalancer?.kinds?.find((b) => b.name === k.name);
-
-  const one = kinds.find((k) => k.name === name);
-  if (one) return [settingsCard(one, warning(one)), known && failuresCard(failed(one)), balanceCard(one, balance(one))];
-
-  /** @type {Column<Kind>[]} */
-  const columns = [
-    ["Kind", (k) => [kindLink(k.name), warning(k) && [" ", badge("failing")]], "text"],
-    ["Live members", (k) => count(k.members), "number"],
-    ["Failed in 5 min", (k) => (known ? count(failed(k).reduce((sum, f) => sum + Number(f.count), 0)) : "–"), "number"],
-    ["Strategy", (k) => k.strategy, "nowrap"],
-    ["Constraints", (k) => constraints(k).join(", ") || muted("none"), "text"],
-    ["Rebalancer", (k) => (k.rebalance ? badge(balance(k)?.state) : muted("off"))],
-  ];
+  const failed = (k) => (status?.failures ?? []).filter((f) => f.kind === k.name).reduce((sum, f) => sum + Number(f.count), 0);
   /** @param {string} kind */
-  const matches = (kind) => kind.toLowerCase().includes(name.toLowerCase());
-  const matching = kinds.filter((k) => matches(k.name)).sort((a, b) => Number(!warning(a)) - Number(!warning(b)));
+  const matches = (kind) => kind.toLowerCase().includes(text.toLowerCase());
+  const matching = kinds.filter((k) => matches(k.name)).sort((a, b) => Number(isFailing(b)) - Number(isFailing(a)));
+  const shown = matching.slice(0, rowsMax);
+  const end = axisEnd(shown.map((k) => k.spread?.fullest.multiple));
+
+  /** @type {Column<(typeof kinds)[number]>[]} */
+  const columns = [
+    ["Kind", (k) => [kindLink(k.name), isFailing(k) && [" ", badge("failing")]], "subject"],
+    ["Placements", (k) => (k.placements === undefined ? "–" : count(k.placements)), "number"],
+    ["Live members", (k) => count(k.members), "number"],
+    ["Spread", (k) => (k.spread ? [h("span", { class: `badge ${k.spread.tone}` }, k.spread.word.toLowerCase()), k.byRequests && h("small", {}, "of requests")] : "–")],
+    ["Fullest member", ({ spread }) => (spread ? [memberLink(spread.fullest.name), shareBar(spread.fullest, end)] : "–"), "text fullest"],
+    ["Failed in 5 min", (k) => (reportsFailures(status) ? count(failed(k)) : "–"), "number"],
+    ["Strategy", (k) => [k.strategy, h("small", {}, h("bdi", {}, constraints(k).join(", ")))]],
+    ["Rebalancer", (k) => (k.rebalance ? balanceBadge(k.balance) : muted("off"))],
+  ];
   return [
+    !counted && missing("Counts and shares", "a server of release 0.9.0 or later"),
     card(
       matching.length < kinds.length ? `${count(matching.length)} of ${plural(kinds.length, "kind")}` : plural(kinds.length, "kind"),
-      matching.length > 0 ? table("Kinds", columns, matching.slice(0, rowsMax)) : empty(name ? "No kind matches." : "No member has hosted a kind yet."),
+      matching.length > 0 ? table("Kinds", columns, shown) : empty(text ? "No kind matches." : "No member has hosted a kind yet."),
       matching.length > rowsMax && note(`These are the first ${rowsMax}. Filter to see the others.`),
-      pager("kinds", params, nextPageToken),
+      more && note(`The console reads only the first ${count(kinds.length)} kinds by name. berth kind list shows all.`),
+      !byMember && note("The fleet is too large to compare the members of all kinds here. Each kind's page compares its own."),
     ),
-    known && failuresCard(failures.filter((f) => matches(f.kind ?? ""))),
-    rebalancer && rebalancerCard(rebalancer),
+    failuresCard(status, matches),
+    rebalancer ? rebalancerCard(rebalancer) : missing("The rebalancer's figures", "a leader that has a rebalancer"),
   ];
 }
-
-/** @param {Kind} k */
-const labels = (k) => Object.entries(k.require ?? {}).map(([key, value]) => `${key}=${value}`);
 
 /** @param {Kind} k */
 function constraints(k) {
-  return [...labels(k), k.memberCapacity && `${count(k.memberCapacity)} per member`, (k.minMembers ?? 0) > 1 && `starts with ${count(k.minMembers)} members`].filter(Boolean);
+  const minimum = (k.minMembers ?? 0) > 1 && `starts with ${count(k.minMembers)} members`;
+  return [...labelTexts(k.require), k.memberCapacity && `${count(k.memberCapacity)} per member`, minimum].filter(Boolean);
 }
 
 /**
- * @param {Kind} k
- * @param {string | undefined} warning
+ * An old leader reports no failures.
+ * @param {Status | undefined} status
  */
-function settingsCard(k, warning) {
-  return card(
-    userText(k.name),
-    warning && h("p", { class: "problem" }, sentence(warning)),
-    facts([
-      ["Members", h("a", { href: href("members", { kind: k.name }) }, `${count(k.members)} live`)],
-      ["Placements", h("a", { href: href("identity", { q: k.name }) }, "List them")],
-      ["Strategy", k.strategy],
-      ["Attempts", count(k.attempts)],
-      ["Settles", k.settle],
-      ["Confirms within", k.confirmWithin ? duration(seconds(k.confirmWithin)) : muted("the server's default")],
-      ["Required labels", labels(k).length > 0 ? userText(labels(k).join(" ")) : muted("none")],
-      ["Limit per member", k.memberCapacity ? count(k.memberCapacity) : muted("none")],
-      ["Members to start", (k.minMembers ?? 0) > 1 && count(k.minMembers)],
-    ]),
-  );
-}
+const reportsFailures = (status) => status?.generation !== undefined;
 
-/** @param {Failures[]} failures */
-function failuresCard(failures) {
+/**
+ * @param {Status | undefined} status
+ * @param {(kind: string) => boolean} selects
+ */
+export function failuresCard(status, selects) {
+  if (!reportsFailures(status)) return null;
+  const failures = (status?.failures ?? []).filter((f) => selects(f.kind ?? ""));
   /** @type {Column<Failures>[]} */
   const columns = [
     ["Kind", (f) => (f.kind ? kindLink(f.kind) : muted("not known")), "text"],
@@ -130,31 +128,6 @@ function failuresCard(failures) {
   return card(
     ["Failed requests ", muted("on all servers, in the past 5 minutes")],
     failures.length > 0 ? [table("Failed requests", columns, failures), note("berth explain REASON says what to do.")] : empty("None."),
-  );
-}
-
-/**
- * @param {Kind} kind
- * @param {Balance | undefined} balance
- */
-function balanceCard(kind, balance) {
-  if (!kind.rebalance) return card("Rebalancer", empty("It does not move this kind."));
-  const byRequests = kind.rebalanceBy === "requests";
-  /** @param {number | undefined} value */
-  const figure = (value, unit = "") => (value === undefined ? "–" : compact(value) + unit);
-  /** @type {Column<NonNullable<Balance["members"]>[number]>[]} */
-  const columns = [
-    ["Member", (m) => memberLink(m.name), "text"],
-    ["Weight", (m) => count(m.weight), "number"],
-    [byRequests ? "Requests" : "Load", (m) => (byRequests ? figure(m.requestRate, "/s") : figure(m.load)), "number"],
-    ["Owns", (m) => count(m.owned), "number"],
-    ["Its share", (m) => (byRequests ? figure(m.requestShare, "/s") : count(m.share)), "number"],
-  ];
-  const members = balance?.members ?? [];
-  return card(
-    ["Rebalancer ", badge(balance?.state)],
-    members.length > 0 && table("Shares", columns, members),
-    note(`${count(balance?.uneven)} of ${plural(balance?.memberCount, "member")} outside the tolerance.`, balance?.waitsFor && ` Waiting for: ${balance.waitsFor}.`),
   );
 }
 

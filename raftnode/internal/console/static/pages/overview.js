@@ -2,10 +2,11 @@
 
 import { serverName } from "../api.js";
 import { h, patch } from "../dom.js";
-import { isStale } from "../feed.js";
+import { Feed, isStale } from "../feed.js";
 import { age, compact, count, duration, plural, seconds, sentence } from "../format.js";
 import { drawPlot } from "../plot.js";
-import { address, badge, card, consoleLink, href, muted, note, table, userText } from "../widgets.js";
+import { address, badge, card, consoleLink, href, muted, note, table, userText, verdictLine } from "../widgets.js";
+import { loadLockWait, notesCard } from "./notes.js";
 
 /** @import {Context, Page} from "../main.js" */
 /** @import {CallerRate, Server, Status} from "../types.js" */
@@ -17,21 +18,22 @@ const slowRemovalSeconds = 10;
  * @param {Context} context
  * @returns {Page}
  */
-export function openOverview({ root, status, ownView, metrics }) {
+export function openOverview({ root, signal, status, ownView, metrics }) {
   const line = root.appendChild(h("div", { role: "status" }));
   const own = root.appendChild(h("div", { class: "live" })); // not dimmed while the status is stale
   const body = root.appendChild(h("div", { class: "data" }));
+  const lockWait = new Feed(() => loadLockWait(status.value, signal), signal);
   return {
     sources: [status, metrics],
     render() {
       const points = metrics.value ?? [];
       const [tone, word, detail] = verdict(status, !isStale(metrics) && (points.at(-1)?.values.shed ?? 0) > 0);
-      patch(line, h("p", { class: `verdict ${tone}` }, h("span", { class: `dot ${tone}` }), h("strong", {}, word), " ", h("span", {}, detail)));
+      patch(line, verdictLine(tone, word, detail));
       const s = status.value;
       const fallback = status.error && !isStale(ownView) && ownView.value;
       patch(own, fallback && card(["Servers ", muted(`as ${serverName} sees them`)], serverTable(fallback, `From ${serverName}`)));
       const drawn = h("div", { class: "plots" }, plots().map((plot) => drawPlot(plot, points)));
-      patch(body, s && warnings(s), s && unhealthyMembers(s), s && totals(s), s && !fallback && servers(s), drawn, s && !fallback && callers(s));
+      patch(body, s && warnings(s), s && notesCard(s, lockWait.value), s && totals(s), s && !fallback && servers(s), drawn, s && !fallback && callers(s));
     },
   };
 }
@@ -67,19 +69,9 @@ const warningPages = new Map([["KIND_WITHOUT_MEMBERS", "kinds"], ["FAILING_REQUE
 function warnings(s) {
   const items = s.warnings?.map(({ code, message, kind }) => {
     const page = warningPages.get(code);
-    return h("li", {}, message.startsWith("berth ") ? `${message}.` : sentence(message), page && [" ", h("a", { href: href(page, { name: kind }) }, "Details")]);
+    return h("li", {}, message.startsWith("berth ") ? `${message}.` : sentence(message), page && [" ", h("a", { href: href(kind && page === "kinds" ? "kind" : page, { name: kind }) }, "Details")]);
   });
   return items && card("Warnings", h("ul", { class: "warnings" }, items));
-}
-
-/**
- * Names an unhealthy member. That is no warning, and does not affect the verdict.
- * @param {Status} s
- */
-function unhealthyMembers({ membersUnhealthy: total, firstUnhealthyMember: first }) {
-  if (!total || !first) return null;
-  const rest = total === 1 ? " is unhealthy. " : ` and ${count(total - 1)} more are unhealthy. `;
-  return card("Unhealthy members", note("Member ", userText(first), rest, h("a", { href: href("members") }, "Details")));
 }
 
 /** @param {Status} s */
@@ -93,6 +85,7 @@ function totals(s) {
     tile("Pending placements", s.pending, "being activated", href("identity", { phase: "pending" })),
     s.kept ? tile("Kept running", s.kept, `${count(s.keptUnsettled)} without a settled owner`, href("identity", { phase: "kept" })) : null,
     tile("Live members", s.membersLive, `${count(s.membersDraining)} draining`, href("members")),
+    Number(s.alarms) > 0 && tile("Alarms", s.alarms, "scheduled wake-ups", href("alarms")),
     tile("Locks in use", s.locks, plural(s.sessions, "open session"), href("locks")),
   );
 }

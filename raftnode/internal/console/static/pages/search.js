@@ -2,7 +2,8 @@
 
 import { asApiError, getJSON, query } from "../api.js";
 import { h, patch } from "../dom.js";
-import { byName, clock, plural, sentence } from "../format.js";
+import { countPlacements, readPages } from "../fleet.js";
+import { byName, clock, count, plural, sentence } from "../format.js";
 import { currentOrStale, describeFallback } from "../stale.js";
 import { badge, empty, href, identityLink, memberLink, note, table, userText } from "../widgets.js";
 
@@ -37,6 +38,25 @@ function interpret(text, kinds) {
   return first && rest !== undefined ? { kind: first, prefix: rest, similar } : { prefix: text, similar };
 }
 
+/** @typedef {{n: number, atLeast?: boolean}} Total */
+
+/**
+ * Counts all matches. Kept identities have no call for that, but their list needs no scan.
+ * @param {Parameters<typeof countPlacements>[0]} filter
+ * @param {boolean} kept
+ * @param {AbortSignal} signal
+ * @returns {Promise<Total | undefined>}
+ */
+async function countMatches(filter, kept, signal) {
+  if (!kept) {
+    const counts = await countPlacements(filter, signal);
+    return counts && { n: counts.count };
+  }
+  /** @type {{pages: {kept?: object[], nextPageToken?: string}[], more: boolean}} */
+  const { pages, more } = await readPages("v1/kept", filter, signal);
+  return { n: pages.reduce((sum, p) => sum + (p.kept?.length ?? 0), 0), atLeast: more };
+}
+
 /**
  * Starts a search, and returns the element that shows its results.
  * @param {string} text
@@ -55,6 +75,11 @@ export function startSearch(text, params, signal) {
   let fallback;
   let pageToken = "";
   let busy = false;
+  let failed = false;
+  /** @type {Promise<Total | undefined> | undefined} */
+  let counting;
+  /** @type {Total | undefined} */
+  let total;
 
   async function scan() {
     if (!meaning) {
@@ -75,7 +100,19 @@ export function startSearch(text, params, signal) {
       found.sort((a, b) => byName(a.kind, b.kind) || byName(a.key, b.key));
       pageToken = page.nextPageToken ?? "";
       show("");
+      if (!pageToken) break;
+      counting ??= countMatches({ ...filter, level }, kept, signal).catch(() => undefined); // the rows are useful without it
+      total = await counting;
+      if (total?.n === 0) pageToken = "";
     }
+  }
+
+  /** Says how many placements match, and how many of them are shown. */
+  function summary() {
+    if (!pageToken && !failed) return `${plural(found.length, "placement")} in all, at ${started}.`;
+    if (!total) return `${plural(found.length, "placement")} so far, at ${started}.${busy ? "" : " The server did not count them all."}`;
+    const all = `${total.atLeast ? "more than " : ""}${plural(Math.max(total.n, found.length), "placement")}`;
+    return `${count(found.length)} of ${all} in all, at ${started}. The others may sort between these.`;
   }
 
   async function searchFurther() {
@@ -86,6 +123,7 @@ export function startSearch(text, params, signal) {
       () => "",
       (error) => {
         pageToken = "";
+        failed = true;
         return `The search failed. ${sentence(asApiError(error).message)}`;
       },
     );
@@ -101,10 +139,10 @@ export function startSearch(text, params, signal) {
       results,
       h("h2", {}, text ? ["Placements that match ", userText(text)] : "Placements"),
       fallback && h("p", { class: "problem" }, describeFallback(fallback)),
+      (found.length > 0 || Boolean(total?.n)) && note(summary()),
       found.length > 0 ? table("Placements", columns, found) : !problem && empty(nothing),
       problem && h("p", { class: "problem", role: "alert" }, problem),
       similar && note("Letter case matters. Did you mean ", h("a", { href: href("identity", { q: similar }) }, userText(similar)), "?"),
-      found.length > 0 && note(`${plural(found.length, "placement")} at ${started}.`, pageToken && " There may be more, also between these."),
     );
     button.hidden = !pageToken || found.length >= rowsMax;
   }

@@ -1,0 +1,128 @@
+// A live table of the newest events that match a filter.
+
+import { h, patch } from "./dom.js";
+import { notify } from "./feed.js";
+import { count, plural, timestamp } from "./format.js";
+import { Tail } from "./tail.js";
+import { badge, empty, identityLink, loading, lockLink, memberLink, muted, table, tableRow, userText } from "./widgets.js";
+
+/** @import {ClusterEvent} from "./types.js" */
+/** @import {Entry} from "./tail.js" */
+
+const drawMs = 250;
+// While the tail catches up, its rows would soon be replaced, and drawing them slows it down.
+const drawBehindMs = 3000;
+
+/** @type {import("./widgets.js").Column<ClusterEvent>[]} */
+const columns = [
+  ["Time", (e) => timestamp(e.time), "time"],
+  ["Event", (e) => badge(e.type), "type"],
+  ["Subject", subject, "text"],
+  ["Member", (e) => memberLink(e.member), "nowrap"],
+  ["Details", eventDetails, "text"],
+  ["Log index", (e) => count(e.index), "number"],
+];
+
+/** @param {ClusterEvent} e */
+function subject(e) {
+  if (e.key) return identityLink(e);
+  if (e.lock) return lockLink(e.lock);
+  return e.session ? `session ${e.session}` : userText(e.kind ?? e.server ?? e.member);
+}
+
+/**
+ * Describes what an event has besides its type, subject and member.
+ * @param {ClusterEvent} e
+ */
+export function eventDetails(e) {
+  const details = [
+    e.epoch && `${e.lock ? "token" : "epoch"} ${e.epoch}`,
+    e.lock && e.session && `session ${e.session}`,
+    e.term && `term ${e.term}`,
+    e.placements && plural(e.placements, "placement"),
+    e.reason,
+    /^(STOPPING|UNSETTLED|REMOVED|SESSION_ENDED)$/.test(e.type) && e.cause && e.cause !== "none" && `cause: ${e.cause}`,
+    e.caller && `by ${e.caller}`,
+  ].filter(Boolean);
+  return [muted(details.map((d, i) => [i > 0 && " · ", h("bdi", {}, d)])), e.failure && h("small", { class: "failure" }, h("bdi", {}, e.failure))];
+}
+
+/** @param {Entry} entry */
+const entryRow = (entry) => ("gap" in entry ? h("tr", { class: "gap" }, h("td", { colspan: columns.length }, entry.gap)) : tableRow(columns, entry));
+
+/**
+ * Starts a tail, and returns the card that shows it.
+ * @param {{title: string, filter: Record<string, string>, rowsMax: number}} options
+ * @param {AbortSignal} signal
+ */
+export function eventList({ title, filter, rowsMax }, signal) {
+  const heading = h("h2");
+  const button = h("button", {}, "Pause");
+  const summary = h("p", { class: "note skipped" });
+  const list = table("Events", columns, []);
+  const rows = /** @type {HTMLElement} */ (list.querySelector("tbody"));
+  const message = h("div");
+  const element = h("section", { class: "card data events" }, h("div", { class: "toolbar" }, h("div", {}, heading, summary), button), list, message);
+
+  /** @type {Entry[]} the newest entries that have no row yet */
+  let waiting = [];
+  let received = 0;
+  let receivedWhenDrawn = 0;
+  let hasGap = false;
+  let paused = false;
+  let timer = 0;
+  let drawnAt = Date.now();
+  let rowsObsolete = false;
+
+  /** @param {Entry[]} entries */
+  function deliver(entries) {
+    const events = entries.filter((e) => !("gap" in e)).length;
+    received += events;
+    hasGap ||= events < entries.length;
+    waiting = waiting.concat(entries).slice(-rowsMax);
+    timer ||= setTimeout(() => {
+      timer = 0;
+      notify();
+    }, drawMs);
+  }
+  function restart() {
+    waiting = [];
+    received = receivedWhenDrawn = 0;
+    rowsObsolete = true;
+  }
+  const tail = new Tail(filter, { wanted: rowsMax, deliver, restart }, signal);
+  button.addEventListener("click", () => {
+    paused = !paused;
+    button.textContent = paused ? "Resume" : "Pause";
+    render();
+  });
+
+  function drawWaiting() {
+    if (rowsObsolete) rows.replaceChildren();
+    rowsObsolete = false;
+    drawnAt = Date.now();
+    rows.prepend(...waiting.reverse().map(entryRow));
+    while (rows.childElementCount > rowsMax) rows.lastElementChild?.remove();
+    waiting = [];
+    receivedWhenDrawn = received;
+    const shown = rows.querySelectorAll("tr:not(.gap)").length;
+    const skipped = `${hasGap ? "at least " : ""}${plural(received - shown, "older event")}`;
+    patch(summary, received > shown && `Showing the newest ${count(shown)}. Skipped ${skipped}.`);
+  }
+
+  function headingText() {
+    if (paused) return `Paused: ${plural(received - receivedWhenDrawn, "new event")}`;
+    return tail.behind ? "Catching up with newer events…" : title;
+  }
+
+  function render() {
+    const due = !tail.behind || Date.now() - drawnAt > drawBehindMs;
+    if (due && !paused) drawWaiting();
+    list.hidden = rows.childElementCount === 0;
+    patch(heading, headingText());
+    if (tail.rejection) patch(message, h("p", { class: "problem", role: "alert" }, `The server rejected the filter: ${tail.rejection}`));
+    else patch(message, list.hidden && (tail.updated && !tail.behind ? empty("No recent event matches. New ones appear here as they happen.") : loading(tail)));
+  }
+
+  return { element, tail, render };
+}
