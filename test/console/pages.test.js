@@ -247,6 +247,15 @@ test("the newest events are found behind many log entries without any", async ()
   await go("#/events?prefix=quiet&types=settled");
   await sees("tbody", "file/quiet");
   assert.equal(await page.locator("tbody tr").count(), 1);
+
+  // The same if the server lacks the start of the backlog, so that the tail skips most of it.
+  await page.unrouteAll({ behavior: "wait" });
+  const { read } = await post(server, "placements/file/overflow:place", {});
+  const details = [{ reason: "INDEX_COMPACTED", metadata: { oldest: read.index, index: read.index } }];
+  await page.route(/:watch/, (route) => route.fulfill({ status: 400, json: { error: { message: "gone", details } } }), { times: 1 });
+  await go("#/events?prefix=overflow&types=settled");
+  await sees("tbody", "file/overflow");
+  assert.equal(await page.locator("tbody tr").count(), 1);
   await check();
 });
 

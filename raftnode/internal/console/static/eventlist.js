@@ -68,7 +68,6 @@ export function eventList({ title, filter, rowsMax }, signal) {
   let waiting = [];
   let received = 0;
   let receivedWhenDrawn = 0;
-  let hasGap = false;
   let paused = false;
   let timer = 0;
   let drawnAt = Date.now();
@@ -76,9 +75,7 @@ export function eventList({ title, filter, rowsMax }, signal) {
 
   /** @param {Entry[]} entries */
   function deliver(entries) {
-    const events = entries.filter((e) => !("gap" in e)).length;
-    received += events;
-    hasGap ||= events < entries.length;
+    received += entries.filter((e) => !("gap" in e)).length;
     waiting = waiting.concat(entries).slice(-rowsMax);
     timer ||= setTimeout(() => {
       timer = 0;
@@ -106,7 +103,7 @@ export function eventList({ title, filter, rowsMax }, signal) {
     waiting = [];
     receivedWhenDrawn = received;
     const shown = rows.querySelectorAll("tr:not(.gap)").length;
-    const skipped = `${hasGap ? "at least " : ""}${plural(received - shown, "older event")}`;
+    const skipped = `${tail.truncated ? "at least " : ""}${plural(received - shown, "older event")}`;
     patch(summary, received > shown && `Showing the newest ${count(shown)}. Skipped ${skipped}.`);
   }
 

@@ -56,6 +56,8 @@ export class Tail {
   staleAfterMs = silenceMs;
   /** The server's objection to the filter, which ends the tail. */
   rejection = "";
+  /** Whether some events were not read, so that their number is unknown. */
+  truncated = false;
   /** Whether the server is known to have newer events than those delivered. */
   behind = false;
 
@@ -65,6 +67,7 @@ export class Tail {
   #position;
   #cluster = "";
   #mayGoBack = false; // whether the short backlog is being read, and the log has older entries
+  #wentBack = false; // whether it has started again with the long backlog
   #started = false; // whether a message has arrived since the tail chose its start
   #misses = 0; // how often the server has lacked the position since the tail last caught up
 
@@ -169,7 +172,10 @@ export class Tail {
    */
   #goBack(newest) {
     this.#position = before(newest, longBacklog);
+    this.#wentBack = true;
+    this.truncated = false;
     this.#started = false;
+    this.#misses = 0;
     this.behind = true;
     this.#receiver.restart();
     return 0;
@@ -198,6 +204,7 @@ export class Tail {
   #skip(gap) {
     this.#position = {};
     this.#cluster = "";
+    this.truncated = true;
     this.#receiver.deliver([{ gap }]);
   }
 
@@ -207,9 +214,13 @@ export class Tail {
    * @param {Record<string, string>} retained the log indexes oldest and index
    */
   #skipToRetained({ oldest, index }) {
-    const distance = (BigInt(index) - BigInt(oldest)) >> BigInt(this.#misses);
+    // If even the short backlog overflows the server's buffer, reading all of that would take seconds.
+    const flooded = !this.#started && !this.#wentBack;
+    const halvings = this.#misses + (flooded ? 3 : 0);
+    const distance = (BigInt(index) - BigInt(oldest)) >> BigInt(halvings);
     this.#position = { ...this.#position, index: String(BigInt(index) - distance) };
     this.#miss();
+    this.#mayGoBack = flooded;
   }
 
   /**
@@ -227,6 +238,7 @@ export class Tail {
   #miss() {
     if (this.#started && this.#misses === 0) this.#receiver.deliver([{ gap: "Events are missing here: the server no longer has them." }]);
     this.#misses++;
+    this.truncated = true;
     this.#mayGoBack = false;
     this.behind = true;
   }
