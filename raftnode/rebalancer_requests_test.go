@@ -42,7 +42,7 @@ func TestRebalancer_Requests(t *testing.T) {
 		f.place(4)
 		f.join("b", nil)
 		nodetest.Must(f.client.SetKind(t.Context(), "cart", byRequests))
-		f.serve(150*time.Second, 40, 5, 5, 5)
+		f.serve(6*time.Minute, 40, 5, 5, 5) // b gets one key in each round
 		k := f.status().Kinds[0]
 		if k.State != apiv1.KindBalance_EVEN || len(k.BusyKeys) != 1 || k.BusyKeys[0].Key != "0" || len(k.NotReporting) > 0 {
 			t.Fatalf("got %v, want an even kind with the busy key 0", k)

@@ -45,6 +45,9 @@ func (b *Balancer) prepare(in *Input, k *kind) {
 	if k.hosts.update(in, name, b.holdBack(), b.memberTTL) {
 		k.round, k.restUntil, k.backoffs = nil, 0, 0 // what made moves fail may be gone
 		k.progress = progress{}
+		if k.requests != nil {
+			k.requests.budget = restartBudget{}
+		}
 	}
 	k.obstacle = b.obstacle(in, k)
 	if k.credit <= 0 || k.round != nil && k.round.idleSweeps >= idleSweepsMax {
@@ -105,18 +108,25 @@ func (b *Balancer) observe(in *Input, balance *fsm.Balance, k *kind) {
 		k.progress = progress{}
 	}
 	k.progress.forgiveDrift(k.status.Members, b.settings.Within)
-	if b.decide(in, k, loadImbalance(k.status.Members)) {
+	imbalance := loadImbalance(k.status.Members)
+	k.progress.judge(in.Now, imbalance, k.status.Uneven == 0, b.window())
+	if b.decide(in, k, rest{k.progress.until, "a backoff, because the latest moves did not even out the load"}) {
+		k.progress.imbalance = imbalance
 		k.round = newRound(k.status.Members)
 		k.round.spareFrom = k.progress.firstMoved
 	}
 }
 
+// rest is a wait after moves that did not help.
+type rest struct {
+	until    lease.Instant
+	waitsFor string
+}
+
 // decide sets the state of a kind that has been measured and is in no round. It reports whether a
 // round must start.
-func (b *Balancer) decide(in *Input, k *kind, imbalance float64) bool {
-	even := k.status.Uneven == 0
-	k.progress.judge(in.Now, imbalance, even, b.window())
-	if even {
+func (b *Balancer) decide(in *Input, k *kind, r rest) bool {
+	if k.status.Uneven == 0 {
 		k.uneven = false
 		k.status.State, k.status.WaitsFor = Even, cmp.Or(b.slowMoves(in, k), k.hosts.leftOut)
 		return false
@@ -129,13 +139,13 @@ func (b *Balancer) decide(in *Input, k *kind, imbalance float64) bool {
 	case k.obstacle != "":
 	case in.Now < k.restUntil:
 		k.status.WaitsFor = k.restsFor + left(in.Now, k.restUntil)
-	case in.Now < k.progress.until:
+	case in.Now < r.until:
 		k.status.Resting = true
-		k.status.WaitsFor = "a backoff, because the latest moves did not even out the load" + left(in.Now, k.progress.until)
+		k.status.WaitsFor = r.waitsFor + left(in.Now, r.until)
 	case in.Now < k.unevenAt.Add(b.holdBack()):
 		k.status.WaitsFor = "the imbalance to last" + left(in.Now, k.unevenAt.Add(b.holdBack()))
 	default:
-		k.status.State, k.progress.imbalance = Moving, imbalance
+		k.status.State = Moving
 	}
 	return k.status.State == Moving
 }

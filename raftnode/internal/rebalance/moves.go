@@ -86,6 +86,9 @@ func (b *Balancer) recordOutcome(m *move, epoch placement.Epoch, arrived bool) {
 		if arrived {
 			k.progress.firstMoved = min(epoch, cmp.Or(k.progress.firstMoved, epoch))
 		}
+		if arrived && k.requests != nil {
+			k.requests.recordArrival(m.Identity)
+		}
 	}
 }
 

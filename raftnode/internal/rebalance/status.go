@@ -55,6 +55,14 @@ type KindStatus struct {
 	BusyKeys []BusyKey
 	// NotReporting lists those of Members that report no requests. Nothing moves to or from them.
 	NotReporting []placement.MemberID
+	// NotRising lists those of Members that are below their share, and whose rate did not rise with the
+	// keys that they last got. They get no more for now.
+	NotRising []placement.MemberID
+	// BudgetUsedUp indicates that the kind has no restarts left for now.
+	BudgetUsedUp bool
+	// RatesTooLow and RatesIrregular indicate that the state is Even only because the rates cannot
+	// be judged.
+	RatesTooLow, RatesIrregular bool
 }
 
 // BusyKey is a key that alone fills a member.

@@ -25,6 +25,7 @@ type world struct {
 	balancer *Balancer
 	now      lease.Instant
 	nextStep lease.Instant
+	idleWait time.Duration        // the least time between steps while nothing moves
 	open     []placement.Identity // identities whose owner may have to act
 	placed   int
 	hosted   []string    // the kinds of each member
@@ -146,6 +147,9 @@ func (w *world) step() {
 		View: w.view, Now: w.now,
 		Connected: func(inc placement.Incarnation) bool { return w.view.Incarnation(inc).ID != w.away },
 	})
+	if wait > 0 {
+		wait = max(wait, w.idleWait)
+	}
 	w.nextStep = w.now.Add(wait)
 	for _, c := range commands {
 		if m, ok := c.(*fsm.Move); ok {
