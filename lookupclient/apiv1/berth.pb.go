@@ -289,7 +289,8 @@ type KindBalance_State int32
 
 const (
 	KindBalance_STATE_UNSPECIFIED KindBalance_State = 0
-	// Every member is within the tolerance.
+	// Every member is within the tolerance. By requests, it can also mean that no move would help, or
+	// that the rates cannot be judged: see rates_too_low and rates_irregular.
 	KindBalance_EVEN KindBalance_State = 1
 	// The kind is uneven, and the rebalancer is waiting or paused.
 	KindBalance_HOLDING KindBalance_State = 2
@@ -6300,7 +6301,7 @@ type KindBalance struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	State KindBalance_State      `protobuf:"varint,2,opt,name=state,proto3,enum=berth.v1.KindBalance_State" json:"state,omitempty"`
 	// What the kind waits for, human-readable. It is always set if the state is HOLDING. In another
-	// state it names slow moves, or a member that takes no part for now.
+	// state it names slow moves, a member that takes no part for now, or rates that cannot be judged.
 	WaitsFor string `protobuf:"bytes,3,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
 	// The number of members that take part, and how many of them are outside the tolerance.
 	MemberCount uint32 `protobuf:"varint,4,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"`
@@ -6313,9 +6314,18 @@ type KindBalance struct {
 	BusyKeys []*KindBalance_BusyKey `protobuf:"bytes,8,rep,name=busy_keys,json=busyKeys,proto3" json:"busy_keys,omitempty"`
 	// The first 100 members that report no requests, sorted by name. Members up to 0.8.0 are too old
 	// for that. Nothing moves to or from them.
-	NotReporting  []string `protobuf:"bytes,9,rep,name=not_reporting,json=notReporting,proto3" json:"not_reporting,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NotReporting []string `protobuf:"bytes,9,rep,name=not_reporting,json=notReporting,proto3" json:"not_reporting,omitempty"`
+	// The first 100 members that are below their share, and whose rate did not rise with the keys that
+	// they last got, sorted by name. They may be slow or unreachable, so they get no more for now.
+	NotRising []string `protobuf:"bytes,10,rep,name=not_rising,json=notRising,proto3" json:"not_rising,omitempty"`
+	// The kind has used up its budget of restarts, so no moves start for now.
+	BudgetUsedUp bool `protobuf:"varint,11,opt,name=budget_used_up,json=budgetUsedUp,proto3" json:"budget_used_up,omitempty"`
+	// No member serves one request a second, so nothing moves.
+	RatesTooLow bool `protobuf:"varint,12,opt,name=rates_too_low,json=ratesTooLow,proto3" json:"rates_too_low,omitempty"`
+	// A member seems far from its share, but the rates vary too much to act on that.
+	RatesIrregular bool `protobuf:"varint,13,opt,name=rates_irregular,json=ratesIrregular,proto3" json:"rates_irregular,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *KindBalance) Reset() {
@@ -6409,6 +6419,34 @@ func (x *KindBalance) GetNotReporting() []string {
 		return x.NotReporting
 	}
 	return nil
+}
+
+func (x *KindBalance) GetNotRising() []string {
+	if x != nil {
+		return x.NotRising
+	}
+	return nil
+}
+
+func (x *KindBalance) GetBudgetUsedUp() bool {
+	if x != nil {
+		return x.BudgetUsedUp
+	}
+	return false
+}
+
+func (x *KindBalance) GetRatesTooLow() bool {
+	if x != nil {
+		return x.RatesTooLow
+	}
+	return false
+}
+
+func (x *KindBalance) GetRatesIrregular() bool {
+	if x != nil {
+		return x.RatesIrregular
+	}
+	return false
 }
 
 type SetRebalancerRequest struct {
@@ -16880,7 +16918,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06failed\x18\x05 \x01(\x04R\x06failed\x12+\n" +
 	"\x05kinds\x18\x06 \x03(\v2\x15.berth.v1.KindBalanceR\x05kinds\x12&\n" +
 	"\x0fnext_page_token\x18\a \x01(\tR\rnextPageToken\x12\"\n" +
-	"\x04read\x18\b \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xa0\x06\n" +
+	"\x04read\x18\b \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xb2\a\n" +
 	"\vKindBalance\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1b.berth.v1.KindBalance.StateR\x05state\x12\x1b\n" +
@@ -16890,7 +16928,13 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\amembers\x18\x06 \x03(\v2\x1c.berth.v1.KindBalance.MemberR\amembers\x12!\n" +
 	"\frebalance_by\x18\a \x01(\tR\vrebalanceBy\x12:\n" +
 	"\tbusy_keys\x18\b \x03(\v2\x1d.berth.v1.KindBalance.BusyKeyR\bbusyKeys\x12#\n" +
-	"\rnot_reporting\x18\t \x03(\tR\fnotReporting\x1a\x9a\x02\n" +
+	"\rnot_reporting\x18\t \x03(\tR\fnotReporting\x12\x1d\n" +
+	"\n" +
+	"not_rising\x18\n" +
+	" \x03(\tR\tnotRising\x12$\n" +
+	"\x0ebudget_used_up\x18\v \x01(\bR\fbudgetUsedUp\x12\"\n" +
+	"\rrates_too_low\x18\f \x01(\bR\vratesTooLow\x12'\n" +
+	"\x0frates_irregular\x18\r \x01(\bR\x0eratesIrregular\x1a\x9a\x02\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x14\n" +

@@ -134,7 +134,7 @@ func rebalancerTable(r *output.Rows, s *apiv1.GetRebalancerResponse) {
 	var notes []string
 	r.Row("KIND", "STATE", "MEMBER", "WEIGHT", "LOAD", "OWNS", "SHARE")
 	for _, k := range s.Kinds {
-		state := strings.ToLower(k.State.String())
+		state := balanceState(k)
 		if len(k.Members) == 0 {
 			r.Row(k.Name, state, "", "", "", "", "")
 		}
@@ -161,6 +161,19 @@ func rebalancerTable(r *output.Rows, s *apiv1.GetRebalancerResponse) {
 	}
 }
 
+// balanceState returns a kind's cell STATE. The API also calls a kind even if the leader cannot
+// judge it, or could not act on an imbalance.
+func balanceState(k *apiv1.KindBalance) string {
+	switch {
+	case k.State != apiv1.KindBalance_EVEN:
+	case k.RatesTooLow || k.RatesIrregular:
+		return "unknown"
+	case k.BudgetUsedUp || len(k.NotRising) > 0:
+		return "holding"
+	}
+	return strings.ToLower(k.State.String())
+}
+
 // loadAndShare returns a member's cells LOAD and SHARE. Both are rates if the kind is rebalanced by requests.
 func loadAndShare(k *apiv1.KindBalance, m *apiv1.KindBalance_Member) (load, share string) {
 	switch {
@@ -183,7 +196,13 @@ func requestNotes(k *apiv1.KindBalance) (notes []string) {
 		if busy.Key == "" {
 			key = "a secret key of " + k.Name
 		}
-		notes = append(notes, fmt.Sprintf("%s alone fills %s with %s, so no move can help it", key, busy.Member, requestRateText(busy.RequestRate)))
+		notes = append(notes, fmt.Sprintf("%s alone fills %s with %s, so it stays there", key, busy.Member, requestRateText(busy.RequestRate)))
+	}
+	for _, name := range k.NotRising {
+		notes = append(notes, fmt.Sprintf("warning: the rate of %s did not rise with the keys of %s that it got; is it slow or unreachable?", name, k.Name))
+	}
+	if k.BudgetUsedUp {
+		notes = append(notes, fmt.Sprintf("%s has used up its budget of restarts, because its moves did not help for long", k.Name))
 	}
 	if len(k.NotReporting) > 0 {
 		notes = append(notes, fmt.Sprintf("%s moves nothing to or from members that are too old to report requests: %s",

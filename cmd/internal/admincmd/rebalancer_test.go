@@ -31,3 +31,22 @@ func TestRebalancerTable_Requests(t *testing.T) {
 		}
 	}
 }
+
+func TestRebalancerTable_NotCalledEven(t *testing.T) {
+	for want, k := range map[string]*apiv1.KindBalance{
+		`(?s)cart +holding.*the rate of w3 did not rise`: {NotRising: []string{"w3"}},
+		`(?s)cart +holding.*used up its budget`:          {BudgetUsedUp: true},
+		`(?s)cart +unknown.*cart waits for more`:         {RatesTooLow: true, WaitsFor: "more requests"},
+		`(?s)cart +unknown.*cart waits for steadier`:     {RatesIrregular: true, WaitsFor: "steadier rates"},
+	} {
+		k.Name, k.State, k.RebalanceBy = "cart", apiv1.KindBalance_EVEN, "requests"
+		status := &apiv1.GetRebalancerResponse{Kinds: []*apiv1.KindBalance{k}}
+		var got strings.Builder
+		if err := (&output.Printer{Out: &got}).Table(func(r *output.Rows) { rebalancerTable(r, status) }); err != nil {
+			t.Fatal(err)
+		}
+		if !regexp.MustCompile(want).MatchString(got.String()) || strings.Contains(got.String(), "even") {
+			t.Errorf("got\n%s\nwant a match for %q, and no kind that is called even", &got, want)
+		}
+	}
+}

@@ -65,15 +65,14 @@ func kindBalanceMessage(k rebalance.KindStatus) *apiv1.KindBalance {
 	out := &apiv1.KindBalance{
 		Name: k.Name, State: apiv1.KindBalance_EVEN + apiv1.KindBalance_State(k.State), WaitsFor: k.WaitsFor,
 		MemberCount: uint32(len(k.Members)), Uneven: uint32(k.Uneven),
+		NotReporting: firstMemberNames(k.NotReporting), NotRising: firstMemberNames(k.NotRising),
+		BudgetUsedUp: k.BudgetUsedUp, RatesTooLow: k.RatesTooLow, RatesIrregular: k.RatesIrregular,
 	}
 	if k.ByRequests {
 		out.RebalanceBy = string(placement.RebalanceByRequests)
 	}
 	for _, key := range k.BusyKeys {
 		out.BusyKeys = append(out.BusyKeys, &apiv1.KindBalance_BusyKey{Key: key.Key, Member: string(key.Member), RequestRate: key.Rate})
-	}
-	for _, name := range k.NotReporting[:min(len(k.NotReporting), balanceMembersMax)] {
-		out.NotReporting = append(out.NotReporting, string(name))
 	}
 	deviation := func(m rebalance.MemberStatus) float64 {
 		if k.ByRequests {
@@ -94,6 +93,14 @@ func kindBalanceMessage(k rebalance.KindStatus) *apiv1.KindBalance {
 	}
 	slices.SortFunc(out.Members, func(a, b *apiv1.KindBalance_Member) int { return cmp.Compare(a.Name, b.Name) })
 	return out
+}
+
+// firstMemberNames returns up to balanceMembersMax names.
+func firstMemberNames(members []placement.MemberID) (names []string) {
+	for _, name := range members[:min(len(members), balanceMembersMax)] {
+		names = append(names, string(name))
+	}
+	return names
 }
 
 // rebalancerOf converts a request to a valid SetRebalancer command.
