@@ -80,6 +80,17 @@ func (o *Offerer) Count(kind string, owner placement.Incarnation) bool {
 	return true
 }
 
+// avoidedLoad is more identities than a member can own.
+const avoidedLoad = 1 << 30
+
+// Avoid makes the balanced strategy take a member for the fullest of a kind. Call it at most once for
+// each member and kind, before the first offer.
+func (o *Offerer) Avoid(kind string, member placement.Incarnation) {
+	if p := o.plan(kind); p != nil && p.offered != nil {
+		p.offered[member] += avoidedLoad
+	}
+}
+
 // kindLoad returns a member's placements and offers of the current query's kind.
 func (o *Offerer) kindLoad(m *placement.Member) uint32 {
 	kind := o.query.Identity.Kind

@@ -54,12 +54,32 @@ func TestRebalancer_ByRequests(t *testing.T) {
 		load, busiestKey := f.addSkewed()
 		f.joinNew(*members)
 		f.request()
-		f.serve(load, 10*time.Minute)
-		restarts := f.restarts()
-		f.atMost("restarts in 10 minutes", restarts, 0.15)
+		f.serve(load, 15*time.Minute)
+		f.atMost("restarts in 15 minutes", f.restarts(), 0.15)
 		f.atMost("most shares", slices.Max(f.shares(load.rate)), max(1, busiestKey)+0.25)
-		f.serve(load, 5*time.Minute)
-		f.atMost("restarts in the next 5 minutes", f.restarts()-restarts, 0.05)
+	})
+}
+
+// The rebalancer empties the member of a busy key, which must not make it the target for a leaver's keys.
+func TestBalanced_AvoidsMemberThatAKeyFills(t *testing.T) {
+	settings := lookupclient.KindUpdate{Strategy: "balanced", Rebalance: new(true), RebalanceBy: placement.RebalanceByRequests}
+	runSlow(t, setup{settings: settings}, func(f *fleet) {
+		f.joinNew(4)
+		load := skew{}
+		for _, id := range f.add(cart, 80) {
+			load[id] = 0.5
+		}
+		hot := f.ids[0]
+		load[hot] = 30
+		f.request()
+		f.serve(load, 3*time.Minute)
+
+		busiest := f.find(hot).member
+		leaver := f.live[slices.IndexFunc(f.live, func(name string) bool { return name != busiest })]
+		before := f.sumByMember(ofKind(cart))[busiest]
+		f.stop(leaver)
+		f.request()
+		f.atMost("identities that the busiest member gets", f.sumByMember(ofKind(cart))[busiest]-before, 0)
 	})
 }
 

@@ -126,6 +126,7 @@ func newDriver(t *raftgroup.Tenure, log offer.Tenure, g Group, c Config) *Driver
 	}
 	d.Offers = offer.NewTracker(log, offerOrders{d}, d.Displaced.Has, c.PlacementsMax)
 	d.Rebalancer = &Rebalancer{config: &d.config, group: g, offers: d.Offers, connected: d.Attached}
+	d.Offers.Filled = d.Rebalancer.filledMembers
 	d.Takeovers = &Takeovers{driver: d, lost: map[placement.Incarnation]*lostStream{}}
 	d.Watches = newWatches(g.View)
 	d.mu.failures = map[placement.Identity][]Failure{}

@@ -139,3 +139,19 @@ func (r *Rebalancer) Status() *rebalance.Status {
 // LastStatus returns the rebalancer's state as of its latest step, or nil if it has taken
 // none. It takes no lock.
 func (r *Rebalancer) LastStatus() *rebalance.Status { return r.status.Load() }
+
+// filledMembers yields each kind and member that one key fills, as of the latest step. It takes no lock.
+func (r *Rebalancer) filledMembers(yield func(kind string, member placement.MemberID) bool) {
+	status := r.LastStatus()
+	if status == nil {
+		return
+	}
+	for i := range status.Kinds {
+		k := &status.Kinds[i]
+		for _, key := range k.BusyKeys {
+			if !yield(k.Name, key.Member) {
+				return
+			}
+		}
+	}
+}

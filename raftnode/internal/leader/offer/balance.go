@@ -8,7 +8,7 @@ import (
 )
 
 // This file gives the balanced strategy what only the leader knows: which identities are displaced,
-// and which offers each member has.
+// which offers each member has, and which members a busy key fills.
 
 // markDisplaced sets the hint of a command that places a displaced identity.
 func (tr *Tracker) markDisplaced(c *fsm.Command) {
@@ -23,6 +23,14 @@ func (tr *Tracker) newOffererLocked(v *snapshot.View) *fsm.Offerer {
 	offerer := fsm.NewOfferer(v)
 	for _, o := range tr.counted {
 		offerer.Count(o.id.Kind, o.terms.Owner)
+	}
+	if tr.Filled != nil {
+		// The rebalancer has emptied such a member on purpose, so it would get all displaced identities.
+		for kind, name := range tr.Filled {
+			if m := v.Roster.Find(name); m != nil {
+				offerer.Avoid(kind, m.Incarnation)
+			}
+		}
 	}
 	return offerer
 }

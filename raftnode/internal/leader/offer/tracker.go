@@ -3,6 +3,7 @@ package offer
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -49,6 +50,10 @@ type Orders interface {
 // Tracker holds the offers of one tenure, and counts the other commands in progress. It is safe for
 // concurrent use.
 type Tracker struct {
+	// Filled, if it is set before the first use, yields each kind and member that one of the kind's
+	// keys fills with requests. It must not call the tracker.
+	Filled iter.Seq2[string, placement.MemberID]
+
 	tenure        Tenure
 	orders        Orders
 	displaced     func(placement.Identity) bool
