@@ -42,6 +42,8 @@ func main() {
 	if err := run(context.Background(), strings.Split(*kindList, ",")); err != nil {
 		log.Fatal("fleet: ", err)
 	}
+	fmt.Println("ready")
+	select {}
 }
 
 func run(ctx context.Context, kinds []string) error {
@@ -69,8 +71,7 @@ func run(ctx context.Context, kinds []string) error {
 			}
 		}
 	}
-	fmt.Println("ready")
-	select {}
+	return nil
 }
 
 func open() (*lookupclient.Client, error) {
