@@ -66,8 +66,8 @@ export class Tail {
   /** @type {Mark | undefined} where to resume; without an index, at the present */
   #position;
   #cluster = "";
-  #mayGoBack = false; // whether the short backlog is being read, and the log has older entries
-  #wentBack = false; // whether it has started again with the long backlog
+  #mayGoBack = false; // whether there may be events before the start
+  #startHalvings = 3; // see #skipToRetained
   #started = false; // whether a message has arrived since the tail chose its start
   #misses = 0; // how often the server has lacked the position since the tail last caught up
 
@@ -172,7 +172,7 @@ export class Tail {
    */
   #goBack(newest) {
     this.#position = before(newest, longBacklog);
-    this.#wentBack = true;
+    if (this.truncated) this.#startHalvings--;
     this.truncated = false;
     this.#started = false;
     this.#misses = 0;
@@ -214,13 +214,14 @@ export class Tail {
    * @param {Record<string, string>} retained the log indexes oldest and index
    */
   #skipToRetained({ oldest, index }) {
-    // If even the short backlog overflows the server's buffer, reading all of that would take seconds.
-    const flooded = !this.#started && !this.#wentBack;
-    const halvings = this.#misses + (flooded ? 3 : 0);
+    // Reading all that the server has takes seconds. So a new tail starts with the last eighth, and
+    // doubles that while it has too few events.
+    const startHalvings = this.#started ? 0 : this.#startHalvings;
+    const halvings = this.#misses + startHalvings;
     const distance = (BigInt(index) - BigInt(oldest)) >> BigInt(halvings);
     this.#position = { ...this.#position, index: String(BigInt(index) - distance) };
     this.#miss();
-    this.#mayGoBack = flooded;
+    this.#mayGoBack = startHalvings > 0;
   }
 
   /**
