@@ -57,7 +57,8 @@ func (s *Step) validate() error {
 type Experiment struct {
 	// Name is an entry of [Run.Faults].
 	Name string `json:"name"`
-	// Risk describes what the experiment put at risk. If that was too little, Missed has the reason.
+	// Risk describes what the experiment put at risk, and what it has not tested. If it is
+	// inconclusive, Missed has the reason.
 	Risk   string `json:"risk,omitempty"`
 	Missed string `json:"missed,omitempty"`
 	// Command repeats only this experiment. It lacks the arguments that may hold secrets.

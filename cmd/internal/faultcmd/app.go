@@ -106,5 +106,8 @@ func printAppResult(r *output.Rows, result *runner.AppResult) {
 	default:
 		r.Line("INCONCLUSIVE: %s", result.Why)
 	}
+	for _, what := range result.NotTested {
+		r.Line("not tested: %s", what)
+	}
 	r.Line("report: %s", result.Report)
 }

@@ -23,6 +23,7 @@ var adviceByExperiment = map[string]advice{
 	},
 	"reset": {
 		"A write that seemed to fail arrives late and overwrites newer ones, or the service ignores an error of the database. " +
+			"If a load was held, the service has used its copy before that load had succeeded. " +
 			"Check the epoch in the statement that writes. If the owner retries or keeps its epoch after an error, also check a version.",
 		fencingSection,
 	},

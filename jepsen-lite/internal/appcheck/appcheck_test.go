@@ -92,6 +92,21 @@ func TestSummarize(t *testing.T) {
 	}
 }
 
+func TestSummarize_ListsWhatWasNotTestedOnce(t *testing.T) {
+	h := &history.History{
+		Run: history.Run{Faults: []string{"reset", "freeze"}},
+		Experiments: []history.Timed[history.Experiment]{
+			{V: history.Experiment{Name: "reset", Risk: JoinRisk("a write", []string{"a load"})}},
+			{V: history.Experiment{Name: "freeze", Risk: JoinRisk("a write", []string{"a load", "a COMMIT"})}},
+		},
+		End: &history.Timed[history.End]{},
+	}
+	want := []string{"a load", "a COMMIT"}
+	if got := Summarize(h); got.Verdict != Passed || !slices.Equal(got.NotTested, want) {
+		t.Errorf("got %+v, want a pass without %q", got, want)
+	}
+}
+
 func TestAdvice_NamesSectionsOfTheManual(t *testing.T) {
 	for _, a := range append(slices.Collect(maps.Values(adviceByExperiment)), duplicateAdvice) {
 		file, anchor, _ := strings.Cut(a.manual, "#")

@@ -8,6 +8,7 @@ package appcheck
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/berth/berth/jepsen-lite/history"
 )
@@ -32,7 +33,9 @@ const (
 type Summary struct {
 	Verdict string `json:"verdict"`
 	// Why explains the verdict. It is empty if the run passed.
-	Why         string     `json:"why,omitempty"`
+	Why string `json:"why,omitempty"`
+	// NotTested has the risks that the experiments could not create, each with what to change.
+	NotTested   []string   `json:"notTested,omitempty"`
 	Experiments []Outcome  `json:"experiments"`
 	Violation   *Violation `json:"violation,omitempty"`
 }
@@ -43,6 +46,15 @@ type Outcome struct {
 	Verdict string `json:"verdict"`
 	// Detail describes what the experiment put at risk, or why it did not pass.
 	Detail string `json:"detail,omitempty"`
+}
+
+// notTested precedes each risk that an experiment could not create. These are part of
+// [history.Experiment.Risk], because earlier releases reject a history with another field.
+const notTested = "; not tested: "
+
+// JoinRisk returns the text for [history.Experiment.Risk].
+func JoinRisk(risk string, untested []string) string {
+	return strings.Join(append([]string{risk}, untested...), notTested)
 }
 
 // Applies reports whether h is a history of berth fault app.
@@ -88,6 +100,11 @@ func (s *Summary) addOutcome(h *history.History, name string) {
 		o.Verdict, o.Detail = Inconclusive, end.Missed
 	case end.Risk != "":
 		o.Verdict, o.Detail = Passed, end.Risk
+		for _, what := range strings.Split(end.Risk, notTested)[1:] {
+			if !slices.Contains(s.NotTested, what) {
+				s.NotTested = append(s.NotTested, what)
+			}
+		}
 	}
 	s.Experiments = append(s.Experiments, o)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -30,11 +31,12 @@ var errUnavailable = errors.New("the service stayed unavailable")
 // its context, after which no step waits or sends a request. So an experiment reads as a script.
 type attempt struct {
 	*run
-	name    string
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	keys    []*key
-	pending sync.WaitGroup
+	name     string
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	keys     []*key
+	pending  sync.WaitGroup
+	untested []string
 }
 
 // outcome is the result of an attempt.
@@ -50,7 +52,7 @@ func (r *run) try(ctx context.Context, e experiment) outcome {
 	defer a.cancel(nil)
 	risk := e.script(a)
 	a.heal()
-	return outcome{risk, context.Cause(a.ctx), a.check()}
+	return outcome{appcheck.JoinRisk(risk, a.untested), context.Cause(a.ctx), a.check()}
 }
 
 // fail ends the attempt, unless err is nil.
@@ -70,6 +72,16 @@ func (a *attempt) check() *appcheck.Finding {
 		}
 	}
 	return nil
+}
+
+// decided reports whether further steps are useless. No request may be in flight.
+func (a *attempt) decided() bool { return a.failed() || a.check() != nil }
+
+// noteUntested records a risk that the attempt could not create, and what the user can change.
+func (a *attempt) noteUntested(what string) {
+	if !slices.Contains(a.untested, what) {
+		a.untested = append(a.untested, what)
+	}
 }
 
 // heal ends all faults, and waits for the requests in the background.

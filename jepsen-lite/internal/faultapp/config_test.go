@@ -1,12 +1,15 @@
 package faultapp
 
 import (
+	"compress/gzip"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/berth/berth/internal/freeport"
 )
 
 func validConfig(t *testing.T) Config {
@@ -103,5 +106,66 @@ func TestFetch_RejectsPartialBodies(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 		server.Close()
+	}
+}
+
+func TestNewRequest_TakesTheHeadersOfABrowser(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("If-None-Match") != "" {
+			w.WriteHeader(http.StatusNotModified)
+			return
+		}
+		w.Header().Set("Content-Encoding", "gzip")
+		compressed := gzip.NewWriter(w)
+		_, _ = io.WriteString(compressed, r.Header.Get("Cookie"))
+		_ = compressed.Close()
+	}))
+	defer server.Close()
+	c := validConfig(t)
+	c.Read = "GET /{key}"
+	c.Headers = []string{
+		":authority: example.com", "accept-encoding: gzip, deflate, br, zstd", "Connection: keep-alive", "Content-Length: 17",
+		`If-None-Match: W/"2a"`, `sec-ch-ua: "Not)A;Brand";v="8"`, "Cookie: a=b",
+	}
+	w, err := parseWorkload(&c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request, err := w.read.newRequest(t.Context(), server.Listener.Addr().String(), w.headers, strings.NewReplacer("{key}", "k"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var r response
+	if err := r.fetch(request); err != nil || r.body != "a=b" {
+		t.Errorf("got status %d, body %q, %v; want the cookie as text", r.Status, r.body, err)
+	}
+}
+
+func TestExplainNotReady_NamesTheUpstreamOfAnAgent(t *testing.T) {
+	ports, err := freeport.Take(portsEach)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ports.Close()
+	for upstream, want := range map[string]string{
+		loopback(ports.First + 1): "waits for its service, which does not listen at --upstream",
+		"127.0.0.1:1":             "waits for its service at --upstream 127.0.0.1:1: give each instance its own address",
+	} {
+		in := instance{port: ports.First, process: process{args: []string{"berth", "agent", "--upstream", upstream}}}
+		if got := in.explainNotReady(); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestWords_HaveEachFormOfAUUID(t *testing.T) {
+	k := key{name: "6162636a-6566-6768-696a-6b6c6d6e6f70", prefix: "abcdefgh"}
+	for _, want := range []string{k.name, "6162636A65666768696A6B6C6D6E6F70", "abcjefghijklmnop"} {
+		if !slices.Contains(k.words(), want) {
+			t.Errorf("got %q, want %q among them", k.words(), want)
+		}
+	}
+	if k.name = "7"; slices.Contains(k.words(), "7") {
+		t.Error("the key 7 is a word, but any statement may contain it")
 	}
 }

@@ -35,112 +35,74 @@ func Names() (names []string) {
 	return names
 }
 
-// concurrent lets six writes race a held one, and six more hit a new key.
+// concurrent lets six writes race each statement of a held one, and six more hit a new key.
 func concurrent(a *attempt) string {
-	owner, loaded := a.ownedKey()
-	fresh := a.newKey()
-	held := a.hold(loaded, owner)
-	for _, k := range []*key{loaded, fresh} {
-		a.note(k, "6 writes start at once")
-		for i := range 6 {
-			a.background(func() { a.write(k, a.cluster.instances[i%len(a.cluster.instances)]) })
+	raced := 0
+	for _, s := range a.writeStatements() {
+		if a.decided() {
+			break
+		}
+		if held := a.hold(s); held != nil {
+			a.startSixWrites(held.key)
+			a.sleep(raceTime)
+			a.deliver(held, lockTime)
+			a.readCopyAndStored(held.key)
+			raced++
 		}
 	}
-	a.sleep(raceTime)
-	if held.Caught() {
-		a.deliver(held, lockTime)
-	}
-	a.heal()
-	if a.workload.hasRead() {
-		a.read(loaded, fresh)
-	}
-	a.readStored(loaded, fresh)
-	if !held.Caught() {
-		return "6 writes at once hit a loaded key, and 6 a new one; none was held"
-	}
-	return "6 writes raced a held one, and 6 hit a new key at once"
+	_, loaded := a.ownedKey()
+	fresh := a.newKey()
+	a.startSixWrites(loaded)
+	a.startSixWrites(fresh)
+	a.readCopyAndStored(loaded, fresh)
+	return "6 writes at once hit a loaded key, a new one, and " + english.Plural(raced, "key", "") + " with a held write"
 }
 
-// moveAndReturn lets a key leave, change and return.
+// moveAndReturn lets keys leave, change and return. The first request at an owner may repair its old
+// copy, so one key is read first, and one is written first.
 func moveAndReturn(a *attempt) string {
-	owner, k := a.ownedKey()
-	for _, to := range []*instance{owner.next, owner} {
-		a.move(k, to)
-		a.write(k, to)
-		a.read(k)
+	requests := a.workload.requests()
+	for _, first := range requests {
+		owner, k := a.ownedKey()
+		for _, to := range []*instance{owner.next, owner} {
+			a.move(k, to)
+			if first != a.workload.write {
+				a.read(k)
+			}
+			a.write(k, to)
+			a.read(k)
+		}
 	}
-	return "a key left an instance, changed, and came back"
+	return english.Plural(len(requests), "key", "") + " left an instance, changed, and came back"
 }
 
-// kill kills an owner with all its processes, and discards a held write.
+// kill kills an owner with all its processes, and discards each statement of a write, each for another key.
 func kill(a *attempt) string {
-	owner, keys := a.ownedKeys(2)
-	held := a.hold(keys[0], owner)
-	a.startRead(keys[0], owner)
-	a.poll(raceTime, held.responded)
+	statements := a.writeStatements()
+	owner, keys := a.ownedKeys(len(statements) + 1)
+	held := a.holdAll(owner, keys, statements)
+	if len(held) == 0 && len(statements) > 0 {
+		// The last statement may be one that only some writes have.
+		held = a.holdAll(owner, keys, statements[len(statements)-1:])
+		if len(held) == 0 {
+			a.fail(errNothingHeld)
+		}
+	}
+	for _, w := range held {
+		a.startRead(w.key, owner)
+	}
+	a.sleep(raceTime)
 	// A service that saves at intervals has the least time for this write.
-	a.poll(raceTime, a.background(func() { a.send(a.workload.write, keys[1], owner) }))
+	a.poll(raceTime, a.background(func() { a.send(a.workload.write, keys[len(keys)-1], owner) }))
 	a.fail(owner.kill())
-	held.Discard()
+	for _, w := range held {
+		w.Discard()
+	}
 	a.noteAll(keys, "%s is killed, and what it has in flight is lost", owner.name)
 	a.awaitInstances()
 	a.read(keys...)
-	if !held.Caught() {
-		return "the owner of 2 keys was killed; no write was held"
-	}
-	return "the owner of 2 keys was killed with a write in flight"
-}
-
-// reset breaks a database connection: in a write that is lost, in one that arrives after two later
-// writes, and in each statement of a load.
-func reset(a *attempt) string {
-	resetLostWrite(a)
-	arrival := resetLateWrite(a)
-	loads := a.loadStatements()
-	for nth := 1; nth <= loads; nth++ {
-		resetLoad(a, nth)
-	}
-	return fmt.Sprintf("connections broke in %s, in a write that was lost, and in one that arrived %s",
-		english.Plural(loads, "load", ""), arrival)
-}
-
-func resetLostWrite(a *attempt) {
-	owner, k := a.ownedKey()
-	held := a.hold(k, owner)
-	a.note(k, "that connection breaks, and the statement is lost")
-	held.Discard()
-	a.readStored(k)
-}
-
-func resetLateWrite(a *attempt) (arrival string) {
-	owner, k := a.ownedKey()
-	held := a.hold(k, owner)
-	a.note(k, "that connection breaks, but the statement is still in flight")
-	held.Disconnect()
-	a.poll(lockTime, held.responded)
-	// The writes go through another instance, because the owner may exit after such an error.
-	acknowledged := a.startTwoWrites(k, owner.next)
-	a.poll(reactionTime+a.config.Lease, func() bool { return acknowledged() || k.watch.Blocked(anyInstance, lockTime) })
-	arrival = "while later ones waited"
-	if acknowledged() {
-		arrival = "after 2 later ones"
-	}
-	a.deliver(held, reactionTime)
-	a.readStored(k)
-	return arrival
-}
-
-func resetLoad(a *attempt, nth int) {
-	owner, k := a.ownedKey()
-	trap := k.watch.Trap(owner.others, nth)
-	a.background(func() {
-		a.requestMove(k, owner.next)
-		a.send(a.workload.write, k, owner.next)
-	})
-	a.await(fmt.Sprintf("statement %d of a load", nth), 2*reactionTime, trap.Caught)
-	a.note(k, "the key moves, and a connection breaks in statement %d of its load", nth)
-	trap.Discard()
-	a.readStored(k)
+	return fmt.Sprintf("the owner of %s was killed with %s in flight",
+		english.Plural(len(keys), "key", ""), english.Plural(len(held), "write", ""))
 }
 
 // partition cuts an owner off from berth while its writes are held, and delivers them in each order.
@@ -155,7 +117,7 @@ func freeze(a *attempt) string {
 	t := &takeover{attempt: a, fault: "is frozen", isolate: func(in *instance) { in.signal(syscall.SIGSTOP) }}
 	t.runEachOrder()
 	t.repeatPreempted()
-	t.repeatRace()
+	t.repeatRaces()
 	return t.risk()
 }
 

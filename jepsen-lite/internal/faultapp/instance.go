@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -51,11 +52,26 @@ func (p *process) lastOutput() string {
 	return "the last output of " + p.name + ":\n\t" + strings.ReplaceAll(tail, "\n", "\n\t")
 }
 
+// upstreamPattern finds the service's address in the command of an agent, which may be a shell script.
+var upstreamPattern = regexp.MustCompile(`(?:--upstream[= ]|BERTH_UPSTREAM=)["']?([^\s"']+)`)
+
+// explainNotReady says what the instance waits for.
 func (in *instance) explainNotReady() string {
+	if m := upstreamPattern.FindStringSubmatch(strings.Join(in.args, " ")); m != nil {
+		// An agent joins only when its service responds.
+		switch upstream := m[1]; {
+		case !in.hasAddress(upstream):
+			return fmt.Sprintf("the agent of %s waits for its service at --upstream %s: "+
+				"give each instance its own address, such as 127.0.0.1:{port2}", in.name, upstream)
+		case !accepts(upstream):
+			return fmt.Sprintf("the agent of %s waits for its service, which does not listen at --upstream %s", in.name, upstream)
+		}
+		return "the agent of " + in.name + " waits for its service to pass the health check, or has not joined {server}"
+	}
 	if !accepts(in.listen()) {
 		return in.name + " does not listen at {listen}"
 	}
-	return in.name + " has not joined {server} with the address of {listen}, {port2} or {port3}"
+	return in.name + " listens, but is still starting, or has not joined {server} with the address of {listen}, {port2} or {port3}"
 }
 
 func accepts(address string) bool {

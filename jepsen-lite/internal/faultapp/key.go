@@ -2,6 +2,7 @@ package faultapp
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -30,7 +31,8 @@ type key struct {
 }
 
 const (
-	keyLetters = 12
+	keyLetters    = 12
+	prefixLetters = 8
 	// prepareBytesMax limits the output of --prepare.
 	prepareBytesMax = 64 << 10
 )
@@ -59,16 +61,35 @@ func (k *key) writesIn(body string) (seen []int) {
 	return seen
 }
 
+// isShort reports whether the key's name, such as 7, may be part of any statement by chance.
+func (k *key) isShort() bool { return len(k.name) < prefixLetters }
+
+// words returns the texts that show that a statement belongs to the key.
+func (k *key) words() []string {
+	if k.isShort() {
+		return []string{k.prefix}
+	}
+	words := []string{k.prefix, k.name}
+	// A driver may send a UUID or another hexadecimal ID without dashes, in the other case, or as bytes.
+	digits := strings.ReplaceAll(k.name, "-", "")
+	if raw, err := hex.DecodeString(digits); err == nil && len(raw) >= prefixLetters {
+		for _, text := range []string{k.name, digits} {
+			words = append(words, strings.ToLower(text), strings.ToUpper(text))
+		}
+		words = append(words, string(raw))
+	}
+	return words
+}
+
 // newKey returns an unused key, for which --prepare has run.
 func (a *attempt) newKey() *key {
-	k := &key{name: letters(keyLetters), prefix: letters(8), headers: slices.Clone(a.workload.headers)}
+	k := &key{name: letters(keyLetters), prefix: letters(prefixLetters), headers: slices.Clone(a.workload.headers)}
 	if a.config.Prepare != "" && !a.failed() {
 		if err := a.prepare(k); err != nil {
 			a.fail(fmt.Errorf("--prepare: %w", err))
 		}
 	}
-	// A statement such as UPDATE ... WHERE id = 7 has the values, but not the key.
-	k.watch = a.cluster.database.Watch(k.name, k.prefix)
+	k.watch = a.cluster.database.Watch(k.words()...)
 	a.keys = append(a.keys, k)
 	return k
 }

@@ -43,10 +43,10 @@ type run struct {
 	recorder *history.Recorder
 	cluster  cluster
 
-	writeStatements     int // zero if the proxy sees none
-	knownLoadStatements int // zero until they are counted
-	turns               int // how many owners have been chosen
-	preparedKeys        map[string]bool
+	writeTrace    trace          // empty if the proxy sees no statement
+	takeoverTrace *takeoverTrace // nil before the survey
+	turns         int            // how many owners have been chosen
+	preparedKeys  map[string]bool
 }
 
 // Run tests a service, and stops at the first violation. It returns a [*SetupError] if c is invalid, or
@@ -174,8 +174,8 @@ func (r *run) runAll(ctx context.Context) error {
 
 // runExperiment repeats an experiment that misses.
 func (r *run) runExperiment(ctx context.Context, e experiment) outcome {
-	if e.needsStatements && r.writeStatements == 0 {
-		return outcome{missed: r.explainNoStatements()}
+	if e.needsStatements && len(r.writeTrace) == 0 {
+		return outcome{missed: errors.New("no write could be delayed: " + r.explainNoStatements())}
 	}
 	for n := 1; ; n++ {
 		o := r.try(ctx, e)
@@ -203,7 +203,7 @@ func (r *run) report(name string, o outcome) {
 		end.Missed = errorText(o.missed)
 		r.logf(name, "inconclusive: %s", end.Missed)
 	default:
-		end.Risk = o.risk
+		end.Risk = fmt.Sprintf("%.*s", textRunesMax, o.risk)
 		r.logf(name, "ok: %s", end.Risk)
 	}
 	r.recorder.Record(history.Event{Experiment: end})

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -29,10 +28,28 @@ func (a *attempt) read(keys ...*key) {
 	}
 }
 
+// attemptRequest repeats a request a few times, and accepts that it fails. After an error of its database,
+// a service may reject a key until that moves.
+func (a *attempt) attemptRequest(t *template, k *key, via *instance) {
+	const triesMax = 3
+	for tries := 1; !a.send(t, k, via).usable && tries < triesMax; tries++ {
+		a.sleep(quietTime)
+	}
+}
+
 // startRead reads a key in the background, unless that would change it.
-func (a *attempt) startRead(k *key, via *instance) {
-	if a.workload.hasRead() {
-		a.background(func() { a.send(a.workload.read, k, via) })
+func (a *attempt) startRead(k *key, via *instance) (finished func() bool) {
+	return a.background(func() {
+		if a.workload.hasRead() {
+			a.send(a.workload.read, k, via)
+		}
+	})
+}
+
+func (a *attempt) startSixWrites(k *key) {
+	a.note(k, "6 writes start at once")
+	for i := range 6 {
+		a.background(func() { a.write(k, a.cluster.instances[i%len(a.cluster.instances)]) })
 	}
 }
 
@@ -137,56 +154,20 @@ func (a *attempt) readStored(keys ...*key) {
 	a.read(keys...)
 }
 
+// readCopyAndStored reads each key at its owner, and then from the database.
+func (a *attempt) readCopyAndStored(keys ...*key) {
+	a.heal()
+	if a.workload.hasRead() {
+		a.read(keys...)
+	}
+	a.readStored(keys...)
+}
+
 // awaitQuiet waits for the statements that a service sends in the background.
 func (a *attempt) awaitQuiet(k *key) {
 	a.poll(lockTime, func() bool {
-		before := k.watch.Count(anyInstance)
+		before := k.watch.Mark()
 		a.sleep(quietTime)
-		return k.watch.Count(anyInstance) == before
+		return k.watch.Mark() == before
 	})
-}
-
-// heldWrite is a write with a statement in a trap.
-type heldWrite struct {
-	*holdproxy.Trap
-	key       *key
-	responded func() bool
-	foreign   int       // the other instances' statements with the key before the takeover
-	response  *response // set once responded returns true
-}
-
-// tryHold starts a write, and waits until its nth statement is held. It sends the write directly to
-// the owner, because a forwarding instance would respond 502 and hide a late acknowledgement.
-func (a *attempt) tryHold(k *key, owner *instance, nth int, wait time.Duration) (w *heldWrite, ok bool) {
-	w = &heldWrite{Trap: k.watch.Trap(owner.itself, nth), key: k}
-	number := k.writes.Load() + 1
-	w.responded = a.background(func() { w.response = a.send(a.workload.write, k, owner) })
-	if !a.poll(wait, w.Caught) {
-		w.Release()
-		return w, false
-	}
-	a.note(k, "statement %d of write %d is held between %s and the database", nth, number, owner.name)
-	return w, true
-}
-
-// hold starts a write, and holds its last statement if the proxy can see any.
-func (a *attempt) hold(k *key, owner *instance) *heldWrite {
-	if a.writeStatements == 0 {
-		w, _ := a.tryHold(k, owner, 1, 0)
-		return w
-	}
-	w, ok := a.tryHold(k, owner, a.writeStatements, reactionTime)
-	if !ok {
-		a.fail(errors.New("a write did not send the statement that was to be held"))
-	}
-	return w
-}
-
-// deliver sends a held statement to the database, and waits for the response and for the sender's next
-// statements. The statement may have to wait for a lock, so no response is no failure.
-func (a *attempt) deliver(w *heldWrite, wait time.Duration) {
-	a.note(w.key, "the held statement reaches the database")
-	w.Release()
-	a.poll(wait, func() bool { return w.Answered() || w.DatabaseLeft() })
-	a.awaitQuiet(w.key)
 }

@@ -3,6 +3,7 @@ package faultapp
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -11,12 +12,20 @@ import (
 	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 )
 
-// order says which statement of the old owner's write is held, and after how many statements of the
-// new owner it arrives.
-type order struct{ held, after int }
+// order says which statement of the old owner's write is held, and where the new owner waits for it.
+type order struct {
+	held statement
+	gate gate
+}
 
-// afterTwoWrites is an order.after that the new owner never reaches, so it completes its writes first.
-const afterTwoWrites = 1 << 20
+// gate is the statement at which the new owner stops, after it has run a number of others.
+type gate struct {
+	after int
+	at    holdproxy.Position
+}
+
+// afterTwoWrites is a gate that the new owner never reaches, so it completes its writes first.
+var afterTwoWrites = gate{math.MaxInt, holdproxy.Position{Named: math.MaxInt}}
 
 // arrival is the moment at which a held statement has really reached the database.
 type arrival int
@@ -24,18 +33,21 @@ type arrival int
 const (
 	afterWrites arrival = iota
 	duringLoad
+	duringWrite  // of a service without a load
 	whileWaiting // presumably for a lock of the old owner's transaction
 	afterAbort   // the database has closed the connection, as after a timeout of the transaction
 	notReached
 )
 
-var arrivalTexts = [notReached]string{"after the new owner's writes", "during its load", "while it waited", "on a closed connection"}
+var arrivalTexts = [notReached]string{
+	"after the new owner's writes", "during its load", "during its first write", "while it waited", "on a closed connection",
+}
 
 const (
-	// idleRoundsMax limits the rounds that reach no order.
-	idleRoundsMax = 3
-	// A race is repeated until there were roundsMin rounds and a response, or roundsMax rounds.
-	roundsMin, roundsMax = 3, 10
+	// ordersMax limits the orders of a round. Each takes a connection to the database.
+	ordersMax = 16
+	// A race is repeated until there were repeatsMin repeats and a response, or repeatsMax repeats.
+	repeatsMin, repeatsMax = 2, 8
 )
 
 // takeover isolates owners until their keys have new ones, and then delivers their writes.
@@ -47,37 +59,76 @@ type takeover struct {
 	arrivals  [notReached]int
 	rounds    int
 	responses int // the rounds in which the old owner has responded to an overtaken write
-	overtaken int // the last statement of a write that the new owner's writes can overtake
+	// blockedAt has, for a held statement whose transaction has a lock, the number of the new owner's
+	// statement that waits for it.
+	blockedAt map[statement]int
 	// preempted has the orders that were missed because berth activated the key without a request, as
 	// for an alarm or an always-on identity.
 	preempted []order
-	// insideLoad has the orders in which the old write has arrived between two statements of a load.
-	insideLoad []order
+	// races has the orders in which a wrong acknowledgement does harm: the old write has arrived after
+	// the new owner's writes, or between two statements of its load.
+	races []order
 }
 
-// runEachOrder delivers each statement of a write after the new owner's writes, and the last one also
-// after each statement of the new owner's load.
+// runEachOrder delivers each statement of a write after the new owner's writes, and then after each
+// statement of the new owner's load.
 func (t *takeover) runEachOrder() {
+	t.blockedAt = map[statement]int{}
+	statements, gates := t.writeStatements(), t.gates()
 	var orders []order
-	for nth := 1; nth < min(t.writeStatements, statementsMax); nth++ {
-		orders = append(orders, order{nth, afterTwoWrites})
+	for _, s := range statements {
+		orders = append(orders, order{s, afterTwoWrites})
 	}
-	orders = append(orders, order{t.writeStatements, afterTwoWrites})
-	for n := range t.loadStatements() {
-		orders = append(orders, order{t.writeStatements, n + 1})
-	}
-	for idle := 0; len(orders) > 0 && !t.decided(); {
-		left := t.runRound(orders)
-		if len(left) == len(orders) {
-			idle++
-		}
-		if idle == idleRoundsMax {
-			t.fail(fmt.Errorf("%s of statements could not be reached", english.Plural(len(left), "order", "")))
-		}
-		orders = left
+	t.runOrders(orders)
+	if t.arrivals[afterWrites] == 0 && len(orders) > 1 {
+		// The waits for the later statements may have used up the timeout of the first one's transaction.
+		t.runOrders(orders[len(orders)-1:])
 	}
 	if t.arrivals[afterWrites] == 0 {
 		t.fail(errors.New("no write of the old owner arrived after a write of the new owner"))
+	}
+
+	orders = nil
+	for _, s := range statements {
+		blockedAt, locks := t.blockedAt[s]
+		for _, g := range gates {
+			if !locks || g.after < blockedAt {
+				orders = append(orders, order{s, g})
+			}
+		}
+	}
+	t.runOrders(orders)
+}
+
+// gates returns a gate after each statement of a load. A service without a load reads in each write,
+// so it gets gates between the statements of its first write.
+func (t *takeover) gates() (gates []gate) {
+	all := t.surveyTakeover().all
+	statements := t.loadStatements()
+	if len(statements) == 0 {
+		statements = t.choose(all, "a write")
+	}
+	for _, s := range statements {
+		if s.number < len(all) {
+			gates = append(gates, gate{s.number, all[s.number]})
+		}
+	}
+	return gates
+}
+
+// runOrders runs rounds until each order was reached, or is reported as not tested.
+func (t *takeover) runOrders(orders []order) {
+	for idle := 0; len(orders) > 0 && !t.decided(); {
+		left := t.runRound(orders)
+		if idle++; len(left) < len(orders) {
+			idle = 0
+		}
+		if idle == holdTriesMax {
+			missing := left[0].held
+			t.noteMissing(missing, "a write")
+			left, idle = slices.DeleteFunc(left, func(o order) bool { return o.held == missing }), 0
+		}
+		orders = left
 	}
 }
 
@@ -90,31 +141,36 @@ func (t *takeover) repeatPreempted() {
 	}
 }
 
-// repeatRace repeats the orders in which a wrong acknowledgement does harm. When an owner resumes, its
+// repeatRaces repeats the orders in which a wrong acknowledgement does harm. When an owner resumes, its
 // response races with its check of the lease, which cancels the request.
-func (t *takeover) repeatRace() {
-	orders := append([]order{{t.overtaken, afterTwoWrites}}, t.insideLoad...)
-	for t.rounds < roundsMax && !t.decided() {
-		if t.rounds >= roundsMin && t.responses > 0 {
+func (t *takeover) repeatRaces() {
+	orders := slices.Clone(t.races)
+	for n := 0; n < repeatsMax && len(orders) > 0 && !t.decided(); n++ {
+		if n >= repeatsMin && t.responses > 0 {
 			return
 		}
-		t.runRound(orders)
+		left := t.runRound(orders)
+		// The orders that did not fit into this round come first in the next.
+		orders = append(left, slices.DeleteFunc(orders, func(o order) bool { return slices.Contains(left, o) })...)
 	}
 }
 
-func (t *takeover) decided() bool { return t.failed() || t.check() != nil }
-
 // runRound isolates one owner, with a key for each order. It returns the orders that it did not reach.
 func (t *takeover) runRound(orders []order) (left []order) {
-	t.rounds++
-	old, keys := t.ownedKeys(len(orders))
-	held := t.holdAll(old, keys, orders)
+	var statements []statement
+	for _, o := range orders[:min(len(orders), ordersMax)] {
+		statements = append(statements, o.held)
+	}
+	old, keys := t.ownedKeys(len(statements))
+	held := t.holdAll(old, keys, statements)
 	if len(held) == 0 {
 		t.heal()
-		return orders
+		return slices.Clone(orders)
 	}
+	t.rounds++
+	keys = keys[:min(len(keys), len(held)+1)] // the others have had no write since their first
 	// A gate stops the new owner. Only one may exist at a time, because keys may share a connection.
-	gate := t.newGate(old, held[0], orders[0])
+	trap := t.closeGate(held[0], orders[0])
 	t.isolate(old)
 	t.noteAll(keys, "%s %s", old.name, t.fault)
 	t.await("the lease to expire", t.stepTimeout(), func() bool { return t.ownerOf(keys[0]) != old })
@@ -123,21 +179,15 @@ func (t *takeover) runRound(orders []order) (left []order) {
 	var awaited []*heldWrite // the overtaken writes whose senders still waited for the database
 	for i, w := range held {
 		if i > 0 {
-			gate = t.newGate(old, w, orders[i])
+			trap = t.closeGate(w, orders[i])
 		}
-		when, senderWaited := t.overtake(old, w, gate, orders[i].after)
+		when, senderWaited := t.overtake(w, trap, orders[i])
 		t.startRead(w.key, old)
 		if when == notReached {
 			left = append(left, orders[i])
 			continue
 		}
-		t.arrivals[when]++
-		if when == afterWrites {
-			t.overtaken = max(t.overtaken, orders[i].held)
-		}
-		if when == duringLoad && orders[i].after < t.knownLoadStatements {
-			t.insideLoad = append(t.insideLoad, orders[i])
-		}
+		t.countArrival(orders[i], when)
 		if when == afterWrites && senderWaited {
 			awaited = append(awaited, w)
 		}
@@ -150,49 +200,44 @@ func (t *takeover) runRound(orders []order) (left []order) {
 	return append(left, orders[len(held):]...)
 }
 
-// holdAll holds a write of each key, or of as many as the service's pool of connections allows.
-func (t *takeover) holdAll(old *instance, keys []*key, orders []order) (held []*heldWrite) {
-	wait := reactionTime
-	for i, k := range keys {
-		w, ok := t.tryHold(k, old, orders[i].held, wait)
-		if !ok {
-			break
-		}
-		w.foreign = k.watch.Count(old.others)
-		held = append(held, w)
-		wait = raceTime // the service's timeout for the first write is now running
+func (t *takeover) countArrival(o order, when arrival) {
+	t.arrivals[when]++
+	insideLoad := when == duringLoad && o.gate.after < t.surveyTakeover().load
+	isRace := when == afterWrites || when == duringWrite || insideLoad
+	if isRace && !slices.Contains(t.races, o) {
+		t.races = append(t.races, o)
 	}
-	return held
 }
 
-func (w *heldWrite) newOwnerStatements(old *instance) int {
-	return w.key.watch.Count(old.others) - w.foreign
-}
-
-// newGate returns a trap for the new owner's first statement that must follow the old owner's.
-func (t *takeover) newGate(old *instance, w *heldWrite, o order) *holdproxy.Trap {
-	remaining := o.after - w.newOwnerStatements(old)
-	if remaining < 0 {
+// closeGate returns a trap for the new owner's first statement that must follow the old owner's.
+func (t *takeover) closeGate(w *heldWrite, o order) *holdproxy.Trap {
+	w.key.watch.Follow()
+	trap, inTime := w.key.watch.Trap(w.owner.others, w.begin, o.gate.at)
+	if !inTime {
 		t.preempted = append(t.preempted, o)
 	}
-	return w.key.watch.Trap(old.others, remaining+1)
+	return trap
 }
 
-// overtake lets the new owner run a number of statements, and then delivers the old owner's.
-func (t *takeover) overtake(old *instance, w *heldWrite, gate *holdproxy.Trap, after int) (when arrival, senderWaited bool) {
-	k := w.key
+// overtake lets the new owner run up to the gate, and then delivers the old owner's statement.
+func (t *takeover) overtake(w *heldWrite, gate *holdproxy.Trap, o order) (when arrival, senderWaited bool) {
+	k, old := w.key, w.owner
 	acknowledged := t.startTwoWrites(k, old.next)
 	blocked := func() bool { return k.watch.Blocked(old.others, lockTime) }
 	t.poll(2*reactionTime, func() bool { return acknowledged() || gate.Caught() || blocked() })
 	wait := lockTime
-	switch {
+	switch sent := len(k.watch.Trace(old.others, w.begin)); {
 	case acknowledged():
 		when, wait = afterWrites, reactionTime
 	case gate.Caught():
-		when = duringLoad
-		t.note(k, "the new owner has run %s", english.Plural(after, "statement", ""))
-	case w.newOwnerStatements(old) > 0:
-		when = whileWaiting
+		when = duringWrite
+		if t.surveyTakeover().load > 0 {
+			when = duringLoad
+		}
+		t.note(k, "the new owner has run %s", english.Plural(o.gate.after, "statement", ""))
+		t.startRead(k, old.next)
+	case sent > 0:
+		when, t.blockedAt[o.held] = whileWaiting, sent
 		t.note(k, "the new owner waits, presumably for a lock")
 	default:
 		when = notReached
@@ -209,12 +254,10 @@ func (t *takeover) overtake(old *instance, w *heldWrite, gate *holdproxy.Trap, a
 }
 
 func (t *takeover) risk() string {
-	var parts []string
+	var counts []count
 	for when, n := range t.arrivals {
-		if n > 0 {
-			parts = append(parts, fmt.Sprint(n, " ", arrivalTexts[when]))
-		}
+		counts = append(counts, count{n, arrivalTexts[when]})
 	}
 	return fmt.Sprintf("old writes arrived: %s; the old owner could respond in %d of %s",
-		strings.Join(parts, ", "), t.responses, english.Plural(t.rounds, "takeover", ""))
+		strings.Join(nonZero(counts...), ", "), t.responses, english.Plural(t.rounds, "takeover", ""))
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -76,9 +77,27 @@ func parseTemplate(flag, text string, placeholders ...string) (*template, error)
 }
 
 func parseHeader(line string) (h header, ok bool) {
+	line, isPseudo := strings.CutPrefix(strings.TrimSpace(line), ":") // as in ":authority: example.com"
 	name, value, ok := strings.Cut(line, ":")
 	h = header{strings.TrimSpace(name), strings.TrimSpace(value)}
-	return h, ok && httpguts.ValidHeaderFieldName(h.name) && httpguts.ValidHeaderFieldValue(h.value)
+	ok = ok && httpguts.ValidHeaderFieldName(h.name) && httpguts.ValidHeaderFieldValue(h.value)
+	if isPseudo {
+		h.name = ":" + h.name
+	}
+	return h, ok
+}
+
+// transferHeaders describe the connection or the cache of the browser from which they were copied.
+// net/http sets its own, and decompresses a response only if it has.
+var transferHeaders = []string{"accept-encoding", "connection", "content-length", "if-modified-since", "keep-alive", "te"}
+
+// appliesTo reports whether a request with the given method gets the header.
+func (h header) appliesTo(method string) bool {
+	name := strings.ToLower(h.name)
+	if name == "if-none-match" {
+		return method != http.MethodGet // status 304 has no body
+	}
+	return !strings.HasPrefix(name, ":") && !slices.Contains(transferHeaders, name)
 }
 
 // parseCount returns nil if the service stores sets.
@@ -102,6 +121,9 @@ func parseCount(c *Config) (*regexp.Regexp, error) {
 // hasRead reports whether a key can be read without changing it.
 func (w *workload) hasRead() bool { return w.read != w.write }
 
+// requests returns the read, unless the write serves as the read, and the write.
+func (w *workload) requests() []*template { return slices.Compact([]*template{w.read, w.write}) }
+
 // findCount returns the counter in a response, or nil.
 func (w *workload) findCount(body string) *int64 {
 	m := w.count.FindStringSubmatch(body)
@@ -123,7 +145,9 @@ func (t *template) newRequest(ctx context.Context, address string, headers []hea
 		return nil, err
 	}
 	for _, h := range headers {
-		r.Header.Add(h.name, fill.Replace(h.value))
+		if h.appliesTo(t.method) {
+			r.Header.Add(h.name, fill.Replace(h.value))
+		}
 	}
 	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
 	if body != "" && r.Header.Get("Content-Type") == "" {

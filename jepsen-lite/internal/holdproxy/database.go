@@ -12,6 +12,8 @@ import (
 const (
 	// chunksMax limits the reads that queue behind a held statement: 2 MiB. Then the sender blocks.
 	chunksMax = 64
+	// handshakeChunksMax is the last read in which TLS may start. A protocol may negotiate it first.
+	handshakeChunksMax = 3
 	// lingerTime is how long a connection outlives its client to get the response to a held statement.
 	lingerTime = 5 * time.Second
 )
@@ -23,8 +25,11 @@ var tlsHandshake = []byte{0x16, 0x03}
 type Database struct {
 	used, encrypted atomic.Bool
 
-	mu      sync.Mutex
-	watches []*Watch
+	mu         sync.Mutex
+	watches    []*Watch
+	followed   *Watch
+	background [][]byte // statements that no request has caused
+	learned    bool     // background is complete
 }
 
 // Used reports whether any sender has sent data.
@@ -33,9 +38,9 @@ func (d *Database) Used() bool { return d.used.Load() }
 // Encrypted reports whether any sender seems to use TLS.
 func (d *Database) Encrypted() bool { return d.encrypted.Load() }
 
-// Watch starts to follow the statements that contain one of the words.
+// Watch starts to collect the statements of a key, which one of the words names.
 func (d *Database) Watch(words ...string) *Watch {
-	w := &Watch{words: words, counts: map[string]int{}, latest: map[string]*statement{}}
+	w := &Watch{words: words, database: d, latest: map[*connection]*statement{}}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.watches = append(d.watches, w)
@@ -65,20 +70,22 @@ func (d *Database) Listen(ctx context.Context, sender, target string) (string, e
 // inspect shows a chunk to the watches, whose traps may catch it.
 func (d *Database) inspect(sender string, c *connection, data []byte) *statement {
 	d.used.Store(true)
-	if bytes.HasPrefix(data, tlsHandshake) {
+	// Later on, these bytes may be the length of a message.
+	if c.chunks++; c.chunks <= handshakeChunksMax && bytes.HasPrefix(data, tlsHandshake) {
+		c.encrypted = true
 		d.encrypted.Store(true)
 	}
 	s := &statement{data: bytes.Clone(data), conn: c, received: time.Now(), answered: make(chan struct{})}
+	s.sender = sender
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, w := range d.watches {
-		w.observe(sender, s)
-	}
+	d.attribute(s)
 	return s
 }
 
 // statement is the result of one read from a client. Drivers send a statement with one write.
 type statement struct {
+	sighting
 	data     []byte
 	conn     *connection
 	received time.Time
@@ -91,6 +98,12 @@ type connection struct {
 	client, server net.Conn
 	clientClosed   atomic.Bool
 	serverClosed   chan struct{}
+
+	// Only the goroutine that reads from the client uses these.
+	chunks    int
+	encrypted bool
+	watches   []*Watch // of the last statement
+	prepared  []byte   // nil unless the last message has prepared a statement
 
 	mu         sync.Mutex
 	unanswered []chan struct{}

@@ -23,7 +23,7 @@ func holdSecond(t *testing.T) (client, server net.Conn, trap *Trap) {
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer listener.Close()
 	var d Database
-	trap = d.Watch("key", "value").Trap(anySender, 2)
+	trap, _ = d.Watch("key", "value").Trap(anySender, 0, Position{Named: 2})
 	client = must(net.Dial("tcp", must(d.Listen(t.Context(), "app", listener.Addr().String()))))
 	server = must(listener.Accept())
 	t.Cleanup(func() { _, _ = client.Close(), server.Close() })

@@ -2,7 +2,8 @@
 // may. A [Link] delays everything while it is cut. A [Database] holds one chosen statement, and
 // delivers it later even if its sender has died.
 //
-// The proxies know no protocol, and keep data only in memory.
+// The proxies work with any protocol, and keep data only in memory. attribute.go decides which key a
+// statement belongs to.
 package holdproxy
 
 import (

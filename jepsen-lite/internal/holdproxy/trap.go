@@ -1,95 +1,17 @@
 package holdproxy
 
 import (
-	"bytes"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 )
-
-// Senders selects senders by their names.
-type Senders func(name string) bool
-
-// Watch follows the statements of one key. It is safe for concurrent use.
-type Watch struct {
-	words []string
-
-	mu     sync.Mutex
-	counts map[string]int        // by sender
-	latest map[string]*statement // by sender
-	traps  []*Trap
-}
-
-func (w *Watch) observe(sender string, s *statement) {
-	if !slices.ContainsFunc(w.words, func(word string) bool { return bytes.Contains(s.data, []byte(word)) }) {
-		return
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.counts[sender]++
-	w.latest[sender] = s
-	for _, t := range w.traps {
-		if !t.from(sender) || isClosed(t.opened) {
-			continue
-		}
-		if t.remaining--; t.remaining == 0 {
-			s.traps = append(s.traps, t)
-			t.held.Store(s)
-		}
-	}
-}
-
-// Count returns the number of statements so far.
-func (w *Watch) Count(from Senders) (total int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for sender, n := range w.counts {
-		if from(sender) {
-			total += n
-		}
-	}
-	return total
-}
-
-// Blocked reports whether a sender has waited so long for the response to its latest statement.
-func (w *Watch) Blocked(from Senders, d time.Duration) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for sender, s := range w.latest {
-		waiting := !isClosed(s.answered) && !s.conn.clientClosed.Load()
-		if from(sender) && waiting && time.Since(s.received) >= d {
-			return true
-		}
-	}
-	return false
-}
-
-// Trap returns a trap for the nth statement from now on, starting at 1.
-func (w *Watch) Trap(from Senders, nth int) *Trap {
-	t := &Trap{from: from, remaining: nth, opened: make(chan struct{})}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.traps = append(w.traps, t)
-	return t
-}
-
-// ReleaseAll releases all traps of the watch.
-func (w *Watch) ReleaseAll() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, t := range w.traps {
-		t.Release()
-	}
-	w.traps = nil
-}
 
 // Trap holds one statement, and all that follows on its connection. It is safe for concurrent use.
 type Trap struct {
-	from      Senders
-	remaining int // guarded by the mutex of the Watch
-	held      atomic.Pointer[statement]
+	from    Senders
+	target  Position
+	reached Position // guarded by the mutex of the Watch
+	held    atomic.Pointer[statement]
 
 	once      sync.Once
 	opened    chan struct{}
