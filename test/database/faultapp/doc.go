@@ -1,8 +1,7 @@
 // Package faultapp tests berth fault app on PostgreSQL, MariaDB and Redis, with services that have
 // deliberate bugs, and with the examples.
 //
-// By default, a bug meets only the experiment that must find it, and TEST_SEED selects a sample of the
-// services. With TEST_LONG=1, every service meets every experiment. This measures the detection rates:
-//
-//	TEST_LONG=1 go -C test/database test -v -timeout 1h -parallel 10 -run Services ./faultapp -runs 10 -user nobody
+// TestShapes crosses bugs with the ways in which services talk to their databases. TestServices adds
+// the examples, Redis and the agent. TEST_SEED selects a sample of each, and TEST_LONG=1 runs them all.
+// docs/internals/fault-app.md has the commands that measure the detection rates.
 package faultapp

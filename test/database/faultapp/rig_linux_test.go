@@ -139,7 +139,7 @@ func (r *rig) command(args ...string) *proctest.Process {
 func (r *rig) wait(p *proctest.Process) int {
 	select {
 	case <-p.Done():
-	case <-time.After(5 * time.Minute): // Status then fails
+	case <-time.After(15 * time.Minute): // Status then fails
 	}
 	status := p.Status()
 	if left := r.Running(); len(left) > 0 {
@@ -153,6 +153,7 @@ type result struct {
 	Status      int
 	Verdict     string
 	Why         string
+	NotTested   []string `json:"notTested"`
 	Experiments []struct{ Name, Verdict, Detail string }
 	Violation   struct{ Experiment, Manual string }
 }

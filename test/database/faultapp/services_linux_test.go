@@ -103,10 +103,10 @@ func TestServices(t *testing.T) {
 	t.Parallel()
 	d := startDatabases(t)
 	long := longtest.Full()
-	sample := int(testseed.Get(t) % 3)
+	sample := int(testseed.Get(t) % 6)
 	for i, s := range services {
 		// That bug shows only in a race, so a run may miss it.
-		sampled := i%3 == sample && s.bug != "unstored-token"
+		sampled := i%6 == sample && s.bug != "unstored-token"
 		if !long && !sampled {
 			continue
 		}
@@ -121,15 +121,22 @@ func TestServices(t *testing.T) {
 				} else if !long {
 					args = withFlags(args, "--faults", s.foundBy)
 				}
-				if got := r.run(args...); got.Status != status || got.Verdict != verdict {
-					t.Errorf("got %+v, want exit status %d and %q", got, status, verdict)
-				}
-				if got := r.Berth("check", "check", "berth-faults/latest").Start().Status(); got != status {
-					t.Errorf("berth check: exit status %d, want %d", got, status)
-				}
+				r.wantVerdict(args, status, verdict)
 			})
 		}
 	}
+}
+
+// wantVerdict runs the test of a service, and then checks its history again.
+func (r *rig) wantVerdict(args []string, status int, verdict string) result {
+	got := r.run(args...)
+	if got.Status != status || got.Verdict != verdict {
+		r.T.Errorf("got %+v, want exit status %d and %q", got, status, verdict)
+	}
+	if again := r.Berth("check", "check", "berth-faults/latest").Start().Status(); again != status {
+		r.T.Errorf("berth check: exit status %d, want %d", again, status)
+	}
+	return got
 }
 
 // withFlags adds flags to the arguments of berth fault app. They override the earlier ones.

@@ -1,0 +1,73 @@
+// Command shapes keeps a copy of each key in memory, and writes it through. The flag -shape selects how
+// it talks to its database (see store.go), and -bug a mistake that berth fault app must find in any shape:
+//
+//	no-fence           the UPDATE does not check the epoch
+//	check-then-write   one statement checks the epoch, and another updates
+//	no-claim           a load does not store the epoch
+//	load-before-claim  it reads the row, and then stores its epoch
+//	rows-ignored       it does not notice that the fenced UPDATE has changed no row
+//	no-order           it keeps its epoch after a failed write, and checks no version
+//	no-queue           two writes of one key can interleave
+//	save-at-shutdown   it stores the keys only on SIGTERM
+//	ack-before-write   it responds, and then writes
+//	ack-before-commit  it responds, and then commits
+//	commit-ignored     it ignores the error of a write's COMMIT
+//	stale-cache        it keeps its copy when the epoch changes
+//	stale-in-writes    only a read notices that the epoch has changed
+//	blank-copy         a failed load leaves an empty copy
+//	read-during-load   a read does not wait for the load, and shows an empty copy
+package main
+
+import (
+	"context"
+	"flag"
+	"io"
+	"log"
+	"net/http"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/service"
+)
+
+var (
+	listen    = flag.String("listen", "", "HTTP address")
+	source    = flag.String("database", "", "URL of PostgreSQL, or data source name of MariaDB for the shape audit")
+	shapeName = flag.String("shape", "", "how to talk to the database")
+	bug       = flag.String("bug", "", "mistake to make")
+)
+
+func main() {
+	flag.Parse()
+	db, err := openStore()
+	if err != nil {
+		log.Fatal(err)
+	}
+	db.startBackground()
+	all := &entries{db: db, byKey: map[string]*entry{}}
+
+	s := &service.Service{Listen: *listen}
+	s.Host("lists", lookupclient.Kind{})
+	s.Handle("POST /lists/{key}", "lists", func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
+		item, err := io.ReadAll(r.Body)
+		if err == nil {
+			err = all.get(a.Identity.Key).add(a, string(item))
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+	})
+	s.Handle("GET /lists/{key}", "lists", func(w http.ResponseWriter, _ *http.Request, a *lookupclient.Activation) {
+		items, err := all.get(a.Identity.Key).read(a)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
+		}
+		_, _ = io.WriteString(w, show(items))
+	})
+	if err := s.Run(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	if *bug == "save-at-shutdown" {
+		all.saveAll()
+	}
+}

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"time"
+
+	_ "github.com/go-sql-driver/mysql"
+	_ "github.com/jackc/pgx/v5/stdlib"
+	_ "github.com/lib/pq"
+	"gorm.io/gorm"
+)
+
+// shape is a way to talk to a database.
+type shape struct {
+	driver      string
+	transaction bool   // around a load, and around a write
+	afterUpdate string // a statement with the key as its parameter
+	uuid        bool   // pgx sends such a key as 16 bytes
+	orm         bool
+	stateless   bool // each request claims and loads
+}
+
+var shapes = map[string]shape{
+	"autocommit":   {driver: "postgres"},
+	"transaction":  {driver: "postgres", transaction: true},
+	"notification": {driver: "postgres", afterUpdate: "SELECT pg_notify('lists', ?)"},
+	"audit":        {driver: "mysql", transaction: true, afterUpdate: "INSERT INTO audit (name) VALUES (?)"},
+	"orm":          {driver: "pgx", orm: true},
+	"uuid":         {driver: "pgx", uuid: true},
+	"stateless":    {driver: "postgres", stateless: true},
+}
+
+// row is a row of the table lists.
+type row struct {
+	ID    int64
+	Name  string
+	Epoch int64
+	Items string
+}
+
+// session runs the statements of one load or write.
+type session interface {
+	// claim creates a key's row, or raises its epoch.
+	claim(key string, epoch int64) error
+	// find returns the zero value if a key has no row.
+	find(key string) (row, error)
+	// update stores the items and the epoch. If it is fenced, it skips a row with a larger epoch.
+	update(key string, next row, fenced bool) (changed bool, err error)
+	commit() error
+	close()
+}
+
+type store struct {
+	shape
+	db   *sql.DB
+	gorm *gorm.DB
+}
+
+func openStore() (s *store, err error) {
+	s = &store{shape: shapes[*shapeName]}
+	if s.db, err = sql.Open(s.driver, *source); err != nil {
+		return nil, err
+	}
+	keyType := "varchar(200)"
+	if s.uuid {
+		keyType = "uuid"
+	}
+	for _, table := range []string{
+		"lists (id serial PRIMARY KEY, name " + keyType + " UNIQUE, epoch bigint, items text)",
+		"audit (name text)",
+		"jobs (due bigint)",
+	} {
+		if _, err := s.db.Exec("CREATE TABLE IF NOT EXISTS " + table); err != nil {
+			return nil, err
+		}
+	}
+	if s.orm {
+		s.gorm, err = openGORM(s.db)
+	}
+	return s, err
+}
+
+func (s *store) open() (session, error) {
+	if s.orm {
+		return &ormSession{db: s.gorm}, nil
+	}
+	return s.openSQL()
+}
+
+// bind numbers the parameters of a query for PostgreSQL.
+func (s *store) bind(query string) string {
+	for n := 1; s.driver != "mysql" && strings.Contains(query, "?"); n++ {
+		query = strings.Replace(query, "?", fmt.Sprint("$", n), 1)
+	}
+	return query
+}
+
+// startBackground sends what a health check, a job queue and a rare cleanup send. They share the
+// connections of the requests, and ignore errors.
+func (s *store) startBackground() {
+	every := func(interval time.Duration, f func()) {
+		go func() {
+			for range time.Tick(interval) {
+				f()
+			}
+		}()
+	}
+	every(700*time.Millisecond, func() { _ = s.db.Ping() })
+	every(300*time.Millisecond, func() {
+		if tx, err := s.db.BeginTx(context.Background(), nil); err == nil {
+			_, _ = tx.Exec(s.bind("SELECT due FROM jobs WHERE due < ?"), time.Now().UnixMilli())
+			_ = tx.Commit()
+		}
+	})
+	every(7*time.Second, func() { _, _ = s.db.Exec("DELETE FROM jobs WHERE due < 0") })
+}

@@ -1,0 +1,124 @@
+package faultapp
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testseed"
+)
+
+// shapes has the ways in which the command shapes talks to its database.
+var shapes = []string{"autocommit", "transaction", "notification", "audit", "orm", "uuid"}
+
+// stateless is a shape without a copy in memory, so it runs only as a correct service.
+const stateless = "stateless"
+
+var (
+	withCommit    = []string{"transaction", "audit", "orm"}
+	withoutCommit = []string{"autocommit", "notification", "uuid"}
+)
+
+// takeovers finds a late write in a transaction too, which needs its sender to commit.
+const takeovers = "partition,freeze"
+
+// bugs has the mistakes of the command shapes, with the experiments that must find them.
+var bugs = []struct {
+	name, foundBy string
+	harmlessIn    []string
+}{
+	{name: "no-fence", foundBy: takeovers},
+	{name: "check-then-write", foundBy: takeovers},
+	{name: "no-claim", foundBy: takeovers},
+	{name: "load-before-claim", foundBy: takeovers},
+	{name: "rows-ignored", foundBy: takeovers},
+	// A late UPDATE is rolled back, and a late COMMIT has the row's lock, for which the next load waits.
+	{name: "no-order", foundBy: "reset", harmlessIn: withCommit},
+	{name: "no-queue", foundBy: "concurrent"},
+	{name: "save-at-shutdown", foundBy: "move"},
+	{name: "ack-before-write", foundBy: "kill,reset"},
+	// These two need a COMMIT.
+	{name: "ack-before-commit", foundBy: "kill", harmlessIn: withoutCommit},
+	{name: "commit-ignored", foundBy: "reset", harmlessIn: withoutCommit},
+	{name: "stale-cache", foundBy: "move"},
+	{name: "stale-in-writes", foundBy: "move"},
+	{name: "blank-copy", foundBy: "reset"},
+	{name: "read-during-load", foundBy: "reset"},
+}
+
+func (r *rig) shape(shape, bug string) []string {
+	write, address, source := "POST /lists/{key} {value}", r.postgres, r.postgresURL()
+	var more []string
+	switch shape {
+	case "audit":
+		address, source = r.mariadb, "root@tcp({database})/"+r.newSchema(r.mariaDB)
+	case "orm":
+		write = "POST /lists/{key}" // a counter, so that its UPDATE has neither the key nor a value
+	case "uuid":
+		more = []string{"--prepare", "echo KEY=$(cat /proc/sys/kernel/random/uuid)"}
+	}
+	return withFlags([]string{
+		"--write", write, "--read", "GET /lists/{key}", "--database", address,
+		"--", r.build("test/database/faultapp/shapes"), "-listen", "{listen}", "-database", source, "-shape", shape, "-bug", bug,
+	}, more...)
+}
+
+// TestShapes crosses the bugs with the shapes. Its sample has one correct shape, and every second bug
+// in one shape.
+func TestShapes(t *testing.T) {
+	t.Parallel()
+	d := startDatabases(t)
+	seed := testseed.Get(t)
+	run := func(shape, bug string, test func(r *rig, args []string)) {
+		for n := range *runs {
+			t.Run(fmt.Sprint(shape, "-", bug, "-", n), func(t *testing.T) {
+				t.Parallel()
+				r := d.newRig(t)
+				test(r, r.shape(shape, bug))
+			})
+		}
+	}
+	for _, shape := range sampleOf(append(slices.Clone(shapes), stateless), seed) {
+		run(shape, correct, func(r *rig, args []string) { r.wantCompletePass(args, shape) })
+	}
+	for i, bug := range bugs {
+		turn := seed + uint64(i)
+		if turn%2 != 0 && !longtest.Full() {
+			continue
+		}
+		harmful := slices.DeleteFunc(slices.Clone(shapes), func(s string) bool { return slices.Contains(bug.harmlessIn, s) })
+		for _, shape := range sampleOf(harmful, turn/2) {
+			run(shape, bug.name, func(r *rig, args []string) { r.wantVerdict(withFlags(args, "--faults", bug.foundBy), 8, "failed") })
+		}
+	}
+}
+
+// sampleOf returns one of the names, or all of them in a long test.
+func sampleOf(names []string, seed uint64) []string {
+	if longtest.Full() {
+		return names
+	}
+	return []string{names[seed%uint64(len(names))]}
+}
+
+var loadRisk = regexp.MustCompile(`during its load|\d loads?`)
+
+// wantCompletePass also checks that the run reports a load if and only if the shape has one.
+func (r *rig) wantCompletePass(args []string, shape string) {
+	got := r.wantVerdict(args, 0, "passed")
+	if shape != stateless {
+		if len(got.NotTested) > 0 {
+			r.T.Errorf("not tested: %q, want everything tested", got.NotTested)
+		}
+		return
+	}
+	r.wantText(fmt.Sprint(got.NotTested), "a load", "{database}")
+	r.wantText(r.Read("berth-faults/latest/report.html"), "not tested: a load")
+	for _, e := range got.Experiments {
+		if loadRisk.MatchString(e.Detail) {
+			r.T.Errorf("%s reports %q, want no load", e.Name, e.Detail)
+		}
+	}
+}
