@@ -35,12 +35,13 @@ var checks = []struct {
 	{"service", firstServiceRelease, checkService},
 	{"state", firstServiceRelease, checkState},
 	{"peers", "0.6.0", checkPeers},
+	{"faultapp", "0.9.0", checkFaultApp},
 }
 
 // slowChecks run clusters or many commands. Only TEST_LONG runs them for the releases in the middle.
 var slowChecks = []string{
 	"flags", "output", "upgrade", "roles", "cordon", "pipeline", "chart", "agent", "rendering",
-	"revocation", "service", "peers",
+	"revocation", "service", "peers", "faultapp",
 }
 
 func isLong() bool { return os.Getenv("TEST_LONG") != "" }

@@ -48,6 +48,8 @@
 //     the upgrade notes name.
 //   - peers: services of both versions call each other's peer routes, and continue each other's
 //     values with a schema number.
+//   - faultapp: berth fault app passes that counter with the same JSON fields, and the tree checks
+//     the release's run again.
 //   - strict: berth status --strict accepts a short lease.
 //   - routers: the last release's own external tests of httproute and grpcroute pass.
 //   - behavior: in each situation of situations_test.go, the agent gets right whatever the agent of

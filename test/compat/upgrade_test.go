@@ -32,6 +32,9 @@ func checkUpgrade(t *testing.T, release, tree *version) {
 		if release.atLeast("0.2.0") {
 			c.call(release, "place", "--keep", "cart/always-on") // raises the feature level to 3
 		}
+		if release.atLeast("0.9.0") { // without --rebalance, because the load expects no move
+			c.call(release, "kind", "set", "cart", "--strategy=balanced", "--rebalance-by=requests")
+		}
 	})
 	step("s1 is new and follows an old leader", func() { upgrade(s1); wantAlarm(beforeFinalizing) })
 	step("s1 leads two old servers", func() {
