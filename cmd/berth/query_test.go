@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -158,8 +157,8 @@ func TestQuery_Messages(t *testing.T) {
 		{"count --kind room --kind cart", 0, `warning: --kind is repeated, and only its last value applies: "cart"`},
 		{"list --member=", 0, "warning: --member is empty"},
 		{"plan --replace-all --kind=", 0, "warning: --kind is empty"},
-		{"alarm list --kind= -o jsonl", 0, `{"warning":"--kind is empty`},
-		{"list --limit 3 -o json", 0, `{"note":"7 more`},
+		{"count cart/", cli.ExitUsage, "try berth count cart\n"},
+		{"list --limit 3", 0, "7 more"},
 		{"kind list -o csv", cli.ExitUsage, "only count, list, lookup and member list"},
 		{"lookup cart/1 --explain -o csv", cli.ExitUsage, "cannot be combined"},
 		{"lookup cart/1 -o csv", cli.ExitNotFound, "error: NOT_PLACED"},
@@ -178,22 +177,22 @@ func TestQuery_Messages(t *testing.T) {
 	}
 }
 
-func TestQuery_MergedOutputStaysJSON(t *testing.T) {
+// Through ssh, berth cannot tell whether a script merges both streams, and parses them as one document.
+func TestQuery_JSONHasNoAdvice(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "a")
 	writeSnapshot(t, file, 80)
-	for _, line := range []string{"list", "list --sort epoch", "list --all --prefix="} {
-		merged, err := os.Create(filepath.Join(t.TempDir(), "out"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		args := append(strings.Fields(line), "-o", "json", "--snapshot", file)
-		status := run(t.Context(), &cli.App{Out: merged, Err: merged}, args)
-		_ = merged.Close()
-		text, _ := os.ReadFile(merged.Name())
-		// A query of a file always ends with a note that its state may be old.
-		result := regexp.MustCompile(`(?m)^\{"note":.* index .*\n`).ReplaceAll(text, nil)
-		if status != 0 || !json.Valid(result) {
-			t.Errorf("%s: got status %d and an output that ends with %q, want one document", line, status, text[max(0, len(text)-300):])
+	// A query of a file always ends with a note that its state may be old.
+	ageNote := regexp.MustCompile(`\A\{"note":.* index .*\n\z`)
+	for _, line := range []string{
+		"list -o json",
+		"list --sort epoch -o json",
+		"list --all --prefix= -o json",
+		"list --all --kind room --kind cart -o jsonl",
+		"alarm list --kind= -o jsonl",
+		"count --by label:zone -o json",
+	} {
+		if got := queryFile(t, file, line); got.status != 0 || !ageNote.MatchString(got.stderr) {
+			t.Errorf("%s: got status %d and %q, want only the note on the file's age", line, got.status, got.stderr)
 		}
 	}
 }

@@ -97,8 +97,8 @@ func (cmd *saveCmd) toFile(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	if program := compressorOf[filepath.Ext(path)]; program != "" && !cmd.MergesErrIntoJSON() {
-		cmd.Note(fmt.Sprintf("the file is not compressed, despite its name; for that, run: berth snapshot save - | %s > %s",
+	if program := compressorOf[filepath.Ext(path)]; program != "" {
+		cmd.Advise(fmt.Sprintf("the file is not compressed, despite its name; for that, run: berth snapshot save - | %s > %s",
 			program, safetext.Shell(path)))
 	}
 	return cmd.Printer.Print(info, func(r *output.Rows) { snapshotTable(r, info) })

@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,8 +41,6 @@ type App struct {
 	tls      lookupclient.TLSFiles
 	logger   *slog.Logger         // the client's logger; nil disables logging
 	terminal func(io.Writer) bool // replaces the terminal check in tests
-
-	heldWarnings []string // see warnBeforeRun
 }
 
 // NewRoot returns the root command, with the global flags and the given subcommands.
@@ -77,9 +74,6 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) i
 	if err := root.ExecuteContext(ctx); err != nil {
 		return a.Report(ctx, err)
 	}
-	for _, text := range a.heldWarnings {
-		a.Warn(text)
-	}
 	return 0
 }
 
@@ -94,20 +88,12 @@ func (a *App) Note(text string) { a.printRemark("note", text) }
 // Warn is like [App.Note], for a result that the user probably did not intend.
 func (a *App) Warn(text string) { a.printRemark("warning", text) }
 
-// MergesErrIntoJSON reports whether standard error goes to the same file as a JSON result, as with 2>&1.
-// Mere advice must then be omitted, because a program may parse both as one document.
-func (a *App) MergesErrIntoJSON() bool {
-	return a.Printer.Format.IsJSON() && os.SameFile(fileInfoOf(a.Out), fileInfoOf(a.Err))
-}
-
-// fileInfoOf returns nil unless w is an open file.
-func fileInfoOf(w io.Writer) os.FileInfo {
-	file, ok := w.(*os.File)
-	if !ok {
-		return nil
+// Advise is like [App.Note], but prints nothing with JSON output. Use it for any new note: a script may
+// merge both streams and parse them as one document, and behind ssh, berth cannot detect that.
+func (a *App) Advise(text string) {
+	if !a.Printer.Format.IsJSON() {
+		a.Note(text)
 	}
-	info, _ := file.Stat()
-	return info
 }
 
 func (a *App) printRemark(label, text string) {

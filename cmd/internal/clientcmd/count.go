@@ -98,7 +98,7 @@ func (cmd *countCmd) noteUnusedLabels(groups []*apiv1.CountGroup) {
 		name, isLabel := strings.CutPrefix(dimension, tally.LabelPrefix)
 		hasLabel := func(g *apiv1.CountGroup) bool { return g.Labels[name] != "" }
 		if isLabel && len(groups) > 0 && !slices.ContainsFunc(groups, hasLabel) {
-			cmd.Note(fmt.Sprintf("none of these members has a value for the label %q; berth member list -o csv shows the labels", name))
+			cmd.Advise(fmt.Sprintf("none of these members has a value for the label %q; berth member list -o csv shows the labels", name))
 		}
 	}
 }

@@ -110,8 +110,8 @@ func (l *listCmd) run(ctx context.Context) error {
 			l.req.CountMore = left <= pageMax
 		}
 		resp, err := l.page(ctx)
-		if hasReason(err, apiv1.ReasonIndexCompacted) && !l.Printer.Format.IsJSON() {
-			l.Note("if a slow reader, such as a pager, has held up the list, add --sort identity, which reads everything first")
+		if hasReason(err, apiv1.ReasonIndexCompacted) {
+			l.Advise("if a slow reader, such as a pager, has held up the list, add --sort identity, which reads everything first")
 		}
 		if err != nil {
 			return err

@@ -2,7 +2,6 @@ package clientcmd
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
@@ -31,11 +30,8 @@ func paginate(limit uint32, showAll bool, next func(size uint32) (n int, more bo
 
 // noteMore tells the user that a list has stopped at its limit.
 func noteMore(a *cli.App, format string, args ...any) {
-	switch {
-	case a.Printer.Format != output.JSON:
+	if a.Printer.Format != output.JSON { // which has nextPageToken
 		a.Logf(format, args...)
-	case !a.MergesErrIntoJSON():
-		a.Note(fmt.Sprintf(format, args...))
 	}
 }
 

@@ -65,6 +65,8 @@ func checkListArgs(c *cobra.Command, args []string) error {
 		return fmt.Errorf("expected at most one kind, got %d arguments", len(args))
 	case c.Flags().Changed("kind"):
 		return errors.New("--kind cannot be combined with the argument KIND")
+	case isIdentity && prefix == "":
+		return fmt.Errorf("%q is not a kind; try berth %s %s", args[0], c.Name(), safetext.Shell(kind))
 	case isIdentity:
 		return fmt.Errorf("%q is not a kind; try berth %s %s --prefix %s", args[0], c.Name(), safetext.Shell(kind), safetext.Shell(prefix))
 	}
