@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -138,7 +139,11 @@ func (i *certsCmd) run(name string, given func(flag string) bool) error {
 		i.Note("this certificate has no role, so it has full access, or none if the servers run with --require-roles; pass --role")
 	} else if !i.Printer.Format.IsJSON() {
 		// Not on standard output, which a script may use as the flags of another command.
-		i.Logf("issued %s with %s", files.Cert, accessText(p))
+		i.Logf("issued %s with %s%s", files.Cert, accessText(p), hostsText(p))
+	}
+	if dropped := droppedHosts(last, p); len(dropped) > 0 {
+		i.Advise(fmt.Sprintf("the new certificate lacks %s, which the previous one had; to keep a host, name it with --host too",
+			strings.Join(dropped, ", ")))
 	}
 	if renewal && widensUnasked(last, p, given) {
 		if err := i.warnOfWidening(name, files.Cert, last, p, given); err != nil {

@@ -1,7 +1,9 @@
 package admincmd
 
 import (
+	"net"
 	"slices"
+	"strings"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/internal/mtls"
@@ -64,4 +66,27 @@ func checkKindsApply(p mtls.Profile) error {
 		return cli.Usagef("the role %s cannot be limited to kinds, because it acts on the whole cluster; choose another role, or pass --kinds ''", p.Role)
 	}
 	return nil
+}
+
+// hostsText continues the description of a server's certificate. It is empty for any other.
+func hostsText(p mtls.Profile) string {
+	if len(p.Hosts) == 0 {
+		return ""
+	}
+	return ", and the hosts " + strings.Join(p.Hosts, ",")
+}
+
+// droppedHosts returns the hosts of the last certificate that the issued one lacks.
+func droppedHosts(last, issued mtls.Profile) (dropped []string) {
+	for _, host := range last.Hosts {
+		if !slices.ContainsFunc(issued.Hosts, func(other string) bool { return isSameHost(host, other) }) {
+			dropped = append(dropped, host)
+		}
+	}
+	return dropped
+}
+
+// isSameHost compares two names or IP addresses. A certificate stores an address in its own notation.
+func isSameHost(a, b string) bool {
+	return strings.EqualFold(a, b) || (net.ParseIP(a) != nil && net.ParseIP(a).Equal(net.ParseIP(b)))
 }

@@ -251,13 +251,16 @@ func diffTable(r *output.Rows, s *apiv1.SnapshotDiff) {
 			r.Row(c.Name, c.Placed, c.Removed, c.Moved, c.MovedAway, c.Renewed, c.Confirmed)
 		}
 	}
+	r.Line("")
 	if len(s.Kinds) == 0 {
-		r.Line("")
 		r.Line("no identity changed its owner")
+	} else {
+		r.Line("RENEWED: the same owner, with another epoch. CONFIRMED: pending before, and settled now.")
+		r.Line("-o jsonl names the identities")
 	}
 	if len(s.Settings) > 0 {
 		r.Line("")
-		r.Line("settings that differ, before and after:")
+		r.Line("settings that differ; each kind has a row from before, and then one from after:")
 		settingsHeader(r)
 		for _, k := range s.Settings {
 			settingsRow(r, k.From)

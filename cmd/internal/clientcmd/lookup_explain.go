@@ -130,7 +130,8 @@ func balancedRule(displaced bool) string {
 	if displaced {
 		return "displaced: its owner has left, so it goes to the emptiest member"
 	}
-	return "new: the emptier of two drawn members; once the leader sees its owner leave, the emptiest of all"
+	return "new: the emptier of two draws, which can both give the same member, even the fullest; " +
+		"once the leader sees its owner leave, the emptiest of all"
 }
 
 // scoreTitle returns the column header for the value that a strategy compares.
