@@ -2,6 +2,7 @@ package sqlstate
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -80,15 +81,18 @@ var sqliteReceipts = receiptDialect{
 	sweep: `DELETE FROM berth_receipts WHERE id IN (
 		SELECT id FROM berth_receipts WHERE expires < ` + sqliteNow + ` LIMIT 1000)`,
 	find: findByParameters(`SELECT count(*), group_concat(id || request || result || char(10), ''), 0
-		FROM berth_receipts WHERE id IN (%s)`),
+		FROM berth_receipts WHERE id IN (%[1]s)`),
 	insert: insertByParameters(sqliteNow, "ON CONFLICT DO NOTHING"),
 }
 
 // mysqlFind is one line, because proxies match it with regular expressions. read_only may be a number or
 // a word, and Aurora's replicas set only innodb_read_only.
-const mysqlFind = "SELECT matches.*, CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only FROM (" +
-	"SELECT count(*) AS n, GROUP_CONCAT(id, request, result, CHAR(10) SEPARATOR '') AS receipts " +
-	"FROM berth_receipts WHERE id IN (%s)) AS matches FOR UPDATE"
+//
+// It has two subqueries instead of one derived table. That table's text would be a BLOB, for which MariaDB
+// creates a file each time.
+const mysqlFind = "SELECT (SELECT count(*) FROM berth_receipts WHERE id IN (%[1]s)), " +
+	"(SELECT GROUP_CONCAT(id, request, result, CHAR(10) SEPARATOR '') FROM berth_receipts WHERE id IN (%[1]s)), " +
+	"CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only FROM DUAL FOR UPDATE"
 
 var mysqlReceipts = receiptDialect{
 	create: `CREATE TABLE IF NOT EXISTS berth_receipts (id VARBINARY(22) PRIMARY KEY,
@@ -98,12 +102,14 @@ var mysqlReceipts = receiptDialect{
 	insert: insertByParameters(mysqlNow, "ON DUPLICATE KEY UPDATE id = id"),
 }
 
+// findByParameters returns a find for a statement in which each %[1]s stands for the list of IDs.
 func findByParameters(format string) func([]string) (string, []any) {
+	lists := strings.Count(format, "%[1]s")
 	return func(ids []string) (query string, args []any) {
 		for _, id := range ids {
 			args = append(args, id)
 		}
-		return fmt.Sprintf(format, repeatWithCommas("?", len(ids))), args
+		return fmt.Sprintf(format, repeatWithCommas("?", len(ids))), slices.Repeat(args, lists)
 	}
 }
 

@@ -245,6 +245,39 @@ func testOnceExpiry(t *testing.T, site *site) {
 	site.wantRows(t, fmt.Sprintf("SELECT count(*) FROM berth_receipts WHERE expires < %d", time.Now().Unix()+3602), "16")
 }
 
+// MariaDB writes a temporary table with a BLOB to a file, which would cost more than the whole request.
+func TestOnce_NoTemporaryTableOrLockOnMariaDB(t *testing.T) {
+	t.Parallel()
+	site := newOnceSite(t, subject{driver: "mysql"})
+	site.admin.SetMaxOpenConns(1) // so that the session's counters cover all statements
+	o := newOffice(t, site, sqlstate.OnceOptions{})
+	o.sellAndMove("old")
+	countTables := func(counter string) (n int) {
+		check(t, site.admin.QueryRow("SHOW SESSION STATUS LIKE '"+counter+"'").Scan(new(string), &n))
+		return n
+	}
+	locker, err := site.machine(t).db(t).Begin()
+	check(t, err)
+	defer func() { _ = locker.Rollback() }()
+	_, err = locker.Exec("UPDATE berth_receipts SET expires = expires + 1")
+	check(t, err)
+
+	for _, tt := range []struct {
+		key     string
+		ticket  int
+		counter string
+	}{
+		{"new", 21, "Created_tmp_tables"},
+		{"old0", 1, "Created_tmp_disk_tables"}, // if GROUP_CONCAT gets a row, it counts as a table in memory
+	} {
+		before := countTables(tt.counter)
+		o.wantTicket("ann", tt.key, tt.ticket)
+		if got := countTables(tt.counter) - before; got != 0 {
+			t.Errorf("key %s: %s has risen by %d, want 0", tt.key, tt.counter, got)
+		}
+	}
+}
+
 func TestOnce_ErrorsChangeNothing(t *testing.T) {
 	site := newOnceSite(t, subject{driver: "sqlite"})
 	o := newOffice(t, site, sqlstate.OnceOptions{})
