@@ -3,6 +3,7 @@
 package main
 
 import (
+	"database/sql"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,6 +22,7 @@ import (
 type deployment struct {
 	*proctest.Lab
 	url       string // of HAProxy
+	database  string
 	processes []*process
 }
 
@@ -35,14 +37,14 @@ func startDeployment(t *testing.T) *deployment {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
 	d.startCluster()
-	database := proctest.StartPostgres(t)
+	d.database = proctest.StartPostgres(t)
 	runDir, err := os.MkdirTemp("/dev/shm", "wallet-") // RunDir accepts no overlay file system
 	d.Must(err)
 	t.Cleanup(func() { _ = os.RemoveAll(runDir) })
 	variables := []string{
 		"BERTH_SERVER=" + d.Servers[0], "BERTH_REQUIRE_ROLES=true",
 		"BERTH_TLS_CERT=certs/wallet.crt", "BERTH_TLS_KEY=certs/wallet.key", "BERTH_TLS_CA=certs/ca.crt", "BERTH_TLS_CRL=certs/ca.crl",
-		"DATABASE_URL=" + database, "WALLET_SECRET=" + secret, "RUN_DIR=" + runDir,
+		"DATABASE_URL=" + d.database, "WALLET_SECRET=" + secret, "RUN_DIR=" + runDir,
 	}
 	reaper := d.Berth("reaper", "member", "reap", runDir)
 	reaper.Cmd.Env = append(reaper.Cmd.Env, variables...)
@@ -232,4 +234,28 @@ func TestDeployment(t *testing.T) {
 		}
 		return nil
 	})
+	d.wantHealthyWithoutLogins(d.ownerOf(userName(0)))
 }
+
+// wantHealthyWithoutLogins makes the database reject new connections, as after a change of the password.
+// A process whose pool still works must pass its checks.
+func (d *deployment) wantHealthyWithoutLogins(p *process) {
+	db, err := sql.Open("pgx", d.database)
+	d.Must(err)
+	defer db.Close()
+	countChecks := func(outcome string) float64 {
+		return p.Metric(`berth_member_health_checks_total{member="` + p.memberName() + `",outcome="` + outcome + `"}`)
+	}
+	passed, failed := countChecks("ok"), countChecks("error")
+	_, err = db.Exec("ALTER ROLE test NOLOGIN")
+	d.Must(err)
+	const checks = 7 // one a second, so they outlast the check's own connection
+	proctest.Await(d.T, "further health checks", func() bool {
+		return countChecks("ok")+countChecks("error") >= passed+failed+checks
+	})
+	if got := countChecks("error") - failed; got > 0 {
+		d.T.Errorf("%s has failed %v health checks, want none", p.Name, got)
+	}
+}
+
+func (p *process) memberName() string { return strings.Replace(p.peerListen, ":", "-", 1) }

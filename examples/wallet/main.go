@@ -47,7 +47,13 @@ func run(ctx context.Context) error {
 	checks.SetMaxOpenConns(1)
 	checks.SetConnMaxLifetime(5 * time.Second)
 	check := func(ctx context.Context) error {
-		_, err := checks.ExecContext(ctx, "UPDATE berth_state SET epoch = epoch WHERE false")
+		const probe = "UPDATE berth_state SET epoch = epoch WHERE false"
+		err := checks.PingContext(ctx)
+		if err == nil {
+			_, err = checks.ExecContext(ctx, probe)
+		} else if _, poolErr := db.ExecContext(ctx, probe); poolErr == nil {
+			return nil // only new connections fail, as after a change of the password
+		}
 		return err
 	}
 

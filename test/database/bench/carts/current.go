@@ -64,7 +64,13 @@ func serveProduction(p process) error {
 	s := newService(p, carts, carts.Update)
 	s.MaxInFlight = 1000
 	s.HealthCheck = func(ctx context.Context) error {
-		_, err := checks.ExecContext(ctx, "UPDATE berth_state SET epoch = epoch WHERE false")
+		const probe = "UPDATE berth_state SET epoch = epoch WHERE false"
+		err := checks.PingContext(ctx)
+		if err == nil {
+			_, err = checks.ExecContext(ctx, probe)
+		} else if _, poolErr := p.db.ExecContext(ctx, probe); poolErr == nil {
+			return nil // only new connections fail, as after a change of the password
+		}
 		return err
 	}
 	return s.Run(context.Background())
