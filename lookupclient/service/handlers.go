@@ -33,6 +33,17 @@ func (s *Service) application(trust *peertls.Trust) http.Handler {
 	return s.Handler(mux)
 }
 
+// keepServerWriter lets the routers interrupt a stalled client, even if middleware wraps the writer without Unwrap.
+func keepServerWriter(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		ctx, end := routing.WithServerWriter(req.Context(), w)
+		defer end()
+		req = req.WithContext(ctx)
+		defer removeUploads(req)
+		next.ServeHTTP(w, req)
+	})
+}
+
 // splitHandlers are the handlers of a service that has PeerListen.
 type splitHandlers struct {
 	application    http.Handler

@@ -136,6 +136,9 @@ func (s *Service) join(ctx context.Context, router httproute.Router, config look
 // serveRequests starts the servers for clients and for the other processes. monitor may be nil.
 func (s *Service) serveRequests(running context.Context, p *ports, trust *peertls.Trust, monitor *healthcheck.Monitor) {
 	serve := func(at *port, handler http.Handler) {
+		if s.Handler != nil || s.OnArrival != nil {
+			handler = keepServerWriter(handler)
+		}
 		if at == p.peer && monitor != nil {
 			handler = serveProbes(at.server, monitor, handler)
 		}

@@ -1,0 +1,80 @@
+package service
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+)
+
+// hideWriter is middleware whose writer has no Unwrap, as that of a typical access log.
+func hideWriter(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		next.ServeHTTP(struct{ http.ResponseWriter }{w}, req)
+	})
+}
+
+func serveEndlessDownload(w http.ResponseWriter, _ *http.Request, _ *lookupclient.Activation) {
+	part := make([]byte, 1<<20)
+	// Virtual time would stop if a forwarder's first flush waited for a write that blocks.
+	_, _ = w.Write(part[:8<<10])
+	time.Sleep(10 * time.Millisecond)
+	for {
+		if _, err := w.Write(part); err != nil {
+			return
+		}
+	}
+}
+
+// Each function stalls in a transfer for the length of an incident.
+var slowClients = map[string]func(f *fleet, arrival, path string){
+	"upload": func(f *fleet, arrival, path string) {
+		body, client := io.Pipe()
+		f.tasks.Go(func() { _, _ = client.Write(make([]byte, 64<<10)) })
+		f.tasks.Go(func() { f.sendTo(arrival, http.MethodPut, path, body) })
+		time.Sleep(incidentLength)
+		_ = client.Close()
+	},
+	"download": func(f *fleet, arrival, path string) {
+		resp := must(f.users.Get("http://" + arrival + ":80" + path + "/file"))
+		time.Sleep(incidentLength)
+		_ = resp.Body.Close()
+	},
+}
+
+func TestHandlerTimeout_SlowClientBehindMiddleware(t *testing.T) {
+	middleware := map[string]func(*Service){
+		"Handler":   func(s *Service) { s.Handler = func(routes *http.ServeMux) http.Handler { return hideWriter(routes) } },
+		"OnArrival": func(s *Service) { s.OnArrival = hideWriter },
+	}
+	for transfer, stall := range slowClients {
+		for field, wrap := range middleware {
+			for _, arrival := range []string{"w1", "w2"} {
+				t.Run(fmt.Sprint(transfer, "/", field, "/", arrival), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						f := newFleet(t, true)
+						f.configure = func(s *Service) {
+							wrap(s)
+							s.Handle("/notes/{key}/file", "note", serveEndlessDownload)
+							note := s.Member.Kinds["note"]
+							note.Serial = false // so that the handler itself waits for the client
+							s.Member.Kinds["note"] = note
+						}
+						f.start("w1")
+						f.start("w2")
+						path := f.placeOn("w1", 1)[0]
+						f.sendTo("w1", http.MethodPost, path, nil)
+						stall(f, arrival, path)
+						if got := f.sendTo("w1", http.MethodGet, path, nil); got != "200 1" || f.stops.Load() != 0 {
+							t.Errorf("got %q after %d stops, want the edit, and no stop", got, f.stops.Load())
+						}
+					})
+				})
+			}
+		}
+	}
+}
