@@ -26,7 +26,9 @@ func (p *Printer) CSV(fill func(*Records)) error {
 var formulaStart = regexp.MustCompile(`(^|;)([\s"]*[-+=@])`)
 
 // Row adds a row. It puts an apostrophe before anything that a spreadsheet would run as a formula.
-func (r *Records) Row(cells ...any) {
+func (r *Records) Row(cells ...any) { _ = r.csv.Write(asText(cells)) }
+
+func asText(cells []any) []string {
 	record := make([]string, len(cells))
 	for i, cell := range cells {
 		record[i] = fmt.Sprint(cell)
@@ -34,7 +36,7 @@ func (r *Records) Row(cells ...any) {
 			record[i] = formulaStart.ReplaceAllString(record[i], "$1'$2")
 		}
 	}
-	_ = r.csv.Write(record)
+	return record
 }
 
 // mayHaveFormula spares nearly all cells the regular expression.
@@ -46,11 +48,29 @@ func mayHaveFormula(cell string) bool {
 // A kind starts with a letter or a digit, so the cell is no formula.
 func (r *Records) IdentityRow(kind, key string, cells ...any) {
 	identity := kind + "/" + key
+	if mayHaveFormula(identity) && formulaStart.MatchString(identity) {
+		r.quotedRow(append([]string{identity}, asText(cells)...))
+		return
+	}
 	// encoding/csv cannot be told to quote a semicolon, at which a spreadsheet may split the key, or a
 	// trailing space, which berth accepts only in quotes.
 	if strings.ContainsAny(key, `,;"`) || strings.TrimSpace(identity) != identity {
-		identity = `"` + strings.ReplaceAll(identity, `"`, `""`) + `"`
+		identity = quote(identity)
 	}
 	_, _ = r.out.WriteString(identity + ",")
 	r.Row(cells...)
 }
+
+// quotedRow adds a row that stays one cell in a spreadsheet that splits only at semicolons. LibreOffice
+// honors an opening quote only if the closing one is followed by its separator, or ends the line.
+func (r *Records) quotedRow(record []string) {
+	if last := len(record) - 1; record[last] == "" {
+		record[last] = " " // it would take "" for an escaped quote
+	}
+	for i := range record {
+		record[i] = quote(record[i])
+	}
+	_, _ = r.out.WriteString(strings.Join(record, ",") + "\n")
+}
+
+func quote(cell string) string { return `"` + strings.ReplaceAll(cell, `"`, `""`) + `"` }

@@ -20,11 +20,20 @@ func csvText(t *testing.T, fill func(*output.Records)) string {
 }
 
 func TestCSV_FormulasStayText(t *testing.T) {
-	got := csvText(t, func(r *output.Records) {
-		r.IdentityRow("cart", "a;=1", "=1", "+1", "-1", "@a", " =1", "a;=1", "web-1", "", 7)
-	})
-	if want := `"cart/a;=1",'=1,'+1,'-1,'@a,' =1,a;'=1,web-1,,7` + "\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	for _, tt := range []struct {
+		key   string
+		cells []any
+		want  string
+	}{
+		{"a;1", []any{"=1", "+1", "-1", "@a", " =1", "a;=1", "web-1", "", 7}, `"cart/a;1",'=1,'+1,'-1,'@a,' =1,a;'=1,web-1,,7`},
+		{"=1", []any{"web-1", ""}, `cart/=1,web-1,`},
+		// If a spreadsheet splits at semicolons, only a quote at the end of the line closes the first.
+		{"a;=1;b", []any{"=1", "", 7}, `"cart/a;=1;b","'=1","","7"`},
+		{`a;" =1`, []any{"web-1", ""}, `"cart/a;"" =1","web-1"," "`},
+	} {
+		if got := csvText(t, func(r *output.Records) { r.IdentityRow("cart", tt.key, tt.cells...) }); got != tt.want+"\n" {
+			t.Errorf("got %q, want %q", got, tt.want)
+		}
 	}
 }
 
