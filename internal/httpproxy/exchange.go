@@ -124,15 +124,19 @@ func (x *exchange) keepUpload() {
 }
 
 func (x *exchange) fail(_ http.ResponseWriter, _ *http.Request, err error) {
-	if err == errUpgraded {
+	if err == errUpgraded || x.hasTransportResponded() {
 		return
 	}
 	x.keepUpload() // or net/http would wait for the body before it responds
 	x.proxy.Fail(x.client, x.in, x.upload.explain(err))
 }
 
+func (x *exchange) hasTransportResponded() bool {
+	return x.proxy.HasResponded != nil && *x.proxy.HasResponded
+}
+
 func (x *exchange) finish() {
-	if x.upgrade != nil {
+	if x.upgrade != nil || x.hasTransportResponded() {
 		return
 	}
 	if x.complete && x.flushed {

@@ -30,6 +30,9 @@ type Proxy struct {
 	// SameMiddleware indicates that the other server runs the middleware that is around the proxy.
 	// Its response headers then replace those of the same name, instead of being added.
 	SameMiddleware bool
+	// HasResponded, if not nil, is set by a Transport that responds to the client itself, and then
+	// returns an error or panics. The proxy no longer touches the client's writer.
+	HasResponded *bool
 }
 
 // ServeHTTP proxies one request, and does not close its body. If the response is cut after it has
@@ -57,5 +60,12 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 	x.complete = true
 	if x.upgrade != nil {
 		x.serveUpgrade()
+	}
+}
+
+// RestartWriteTimeout gives a response the server's whole WriteTimeout, which a [Proxy] has lifted.
+func RestartWriteTimeout(w http.ResponseWriter, in *http.Request) {
+	if server, ok := in.Context().Value(http.ServerContextKey).(*http.Server); ok && server.WriteTimeout > 0 {
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(server.WriteTimeout))
 	}
 }

@@ -74,7 +74,7 @@ func (c ownerConn) reach(ctx context.Context, try func(ctx context.Context, a *a
 			Identity: c.id, Epoch: p.Epoch, LastKnown: p.LastKnown,
 			Member: p.Member, Incarnation: p.Incarnation, Address: p.Address,
 		}
-		a.header, a.id = a.buffer.Encode(ctx, c.id, p.Epoch, hops, "", time.Time{}) // gRPC sends the deadline
+		a.header, a.id = a.buffer.Encode(ctx, c.id, p.Epoch, route.Outgoing{Hops: hops}) // gRPC sends the deadline
 		result = try(ctx, a)
 		a.reportResponse(result)
 		switch code := status.Code(result); {

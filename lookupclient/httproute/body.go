@@ -105,6 +105,19 @@ func (b *replayBuffer) update(change func()) {
 	}
 }
 
+// stopRetaining ends readAhead, because no further attempt follows. The current reader continues after
+// what has been retained.
+func (b *replayBuffer) stopRetaining() {
+	b.update(func() { b.finished, b.limit = true, 0 })
+}
+
+// isReading reports whether a read of the source is in flight.
+func (b *replayBuffer) isReading() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.reading
+}
+
 // readAheadBytes is the size of one read of readAhead.
 const readAheadBytes = 32 << 10
 

@@ -17,8 +17,8 @@ func (w *responseWriter) Header() http.Header         { return w.exchange.w.Head
 
 func (w *responseWriter) WriteHeader(status int) {
 	x := w.exchange
-	if final := status >= http.StatusOK || status == http.StatusSwitchingProtocols; final && x.status == 0 {
-		x.status = status
+	if status >= http.StatusOK || status == http.StatusSwitchingProtocols {
+		x.setStatus(status)
 	}
 	x.w.WriteHeader(status)
 }
@@ -119,6 +119,9 @@ func (w hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	}
 	if err := x.response.send(); err != nil {
 		return nil, nil, err
+	}
+	if x.status == 0 { // the handler may write the headers to the connection itself
+		x.hints.setAsOwner(x.w)
 	}
 	conn, buffers, err := http.NewResponseController(x.w).Hijack()
 	if err != nil {

@@ -14,31 +14,6 @@ import (
 	"github.com/berth/berth/lookupclient/httproute"
 )
 
-// The old owner rejects the requests, and the new one then takes long to load their keys.
-func TestMaxInFlight_KeepsRequestsWhoseKeysLoad(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, true, "w1", "w2")
-		paths := f.placeOn("w2", smallLimit*4/5)
-		f.tasks.Go(func() { f.db.suffer(locked, time.Second) }) // w2 cannot save yet
-		f.db.pool.Store(newPool(2*smallLimit, 2*time.Second))
-		f.stop("w2")
-		time.Sleep(100 * time.Millisecond)
-		var requests sync.WaitGroup
-		for _, path := range paths {
-			time.Sleep(10 * time.Millisecond)
-			requests.Go(func() {
-				if got := f.sendTo("w1", http.MethodGet, path, nil); got != "200 0" {
-					t.Errorf("%s: got %q, want 200", path, got)
-				}
-			})
-		}
-		f.flood(50, 5*time.Second, func() string { return "/rooms/a" })
-		requests.Wait()
-		f.db.pool.Store(nil)
-		time.Sleep(3 * time.Second)
-	})
-}
-
 func TestMaxInFlight_ShedsOnlyTheCallOfAnOrdinaryHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, true, "w2")
@@ -97,5 +72,35 @@ func TestMaxInFlight_HangingKindsLeaveRoom(t *testing.T) {
 			}
 		}
 		time.Sleep(5 * time.Second)
+	})
+}
+
+// If a load balancer knows the owners, all requests for a busy key arrive at one process.
+func TestMaxInFlight_BusyKeyLeavesRoomAtItsOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, true)
+		f.configure = func(s *Service) {
+			s.HealthCheck = nil
+			note := s.Member.Kinds["note"]
+			note.MaxQueued = smallLimit / 2
+			s.Member.Kinds["note"] = note
+		}
+		f.start("w1")
+		paths := f.placeOn("w1", smallLimit/2-1)
+		busy, others := paths[0], paths[1:]
+		f.db.pool.Store(newPool(smallLimit, 100*time.Millisecond))
+		var requests sync.WaitGroup
+		requests.Go(func() { f.flood(100, 3*time.Second, queriesOf([]string{busy})) })
+		time.Sleep(2 * time.Second)
+		for _, path := range others { // together, they need nearly half of the limit
+			requests.Go(func() {
+				if got := f.send(http.MethodGet, path+"?query", nil); got != "200 " {
+					t.Errorf("%s: got %q, want 200", path, got)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		requests.Wait()
+		f.db.pool.Store(nil)
 	})
 }

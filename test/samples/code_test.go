@@ -115,6 +115,12 @@ func LimitLoad(s *service.Service) {
 	s.Member.LeaveRate = 200 // identities a second
 }
 
+// SkipTheHop is in docs/service.md.
+func SkipTheHop(s *service.Service, kind *lookupclient.Kind) {
+	s.OwnerHints = true
+	kind.MaxQueued = s.MaxInFlight / 2 // all requests for a busy key now arrive at its owner
+}
+
 // LimitIdle is in docs/members.md.
 func LimitIdle(kind *lookupclient.Kind) {
 	kind.IdleTimeout = 10 * time.Minute

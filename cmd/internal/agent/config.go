@@ -33,6 +33,8 @@ type Config struct {
 	CreatedIdleTimeout time.Duration
 	// AccessLog logs each request.
 	AccessLog bool
+	// OwnerHints adds the headers from which a load balancer learns the owners.
+	OwnerHints bool
 	// Hooks is the path prefix of the service's hooks, and Health the path of its health check.
 	Hooks, Health string
 	// Alarms lets the service set alarms, and enables the alarm hook.

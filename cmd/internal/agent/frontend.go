@@ -19,7 +19,12 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-const headerRoute = "Berth-Route" // of package httproute
+// These headers belong to package httproute.
+const (
+	headerRoute    = "Berth-Route"
+	headerReceiver = "Berth-Receiver"
+	headerOwner    = "Berth-Owner"
+)
 
 // forwardMargin is how much longer a forwarder waits for a response than the owner's agent does, so
 // that the client gets the owner's status.
@@ -70,7 +75,7 @@ func newFrontend(c *Config, table *routes.Table, client *lookupclient.Client, tr
 	f.creator = &creator{config: c, client: client, peers: f.peers, keys: f.keys, report: report}
 	f.creator.running, f.creator.stop = context.WithCancel(context.Background())
 	f.router = httproute.Router{Client: client, Transport: transport, Scheme: "http", ErrorHandler: report.routingError}
-	f.router.OwnerTimeout = c.StopPlan().ownerWait()
+	f.router.OwnerTimeout, f.router.OwnerHints = c.StopPlan().ownerWait(), c.OwnerHints
 	if trust != nil {
 		f.router.Scheme = "https"
 	}
@@ -190,8 +195,17 @@ func (f *frontend) callService(b *backend, w http.ResponseWriter, req *http.Requ
 		}
 		onResponse(resp)
 		delete(resp.Header, keys.HeaderRelease)
+		f.deleteHints(resp)
 		return nil
 	})
+}
+
+// deleteHints keeps a service from setting the headers of --owner-hints.
+func (f *frontend) deleteHints(resp *http.Response) {
+	if f.router.OwnerHints {
+		delete(resp.Header, headerReceiver)
+		delete(resp.Header, headerOwner)
+	}
 }
 
 // addForwardedFor appends the client's address to X-Forwarded-For.

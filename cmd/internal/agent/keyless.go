@@ -45,6 +45,7 @@ func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to rou
 		proxy := httpproxy.Proxy{
 			Transport: anyCopyTransport{f.transport, f.peers, to.ID.Kind},
 			Rewrite:   func(out *http.Request) { out.URL.Scheme = f.router.Scheme },
+			Inspect:   func(resp *http.Response) error { f.deleteHints(resp); return nil },
 			Fail:      f.report.routingError,
 		}
 		proxy.ServeHTTP(w, req)

@@ -110,6 +110,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.StringSliceVar(&c.Release, "release", nil, "'METHOD PATH': a request that releases its key if the response has status 2xx; repeatable")
 	f.DurationVar(&c.CreatedIdleTimeout, "created-idle-timeout", 0, "replaces --idle-timeout for the keys of --create (0: never)")
 	f.BoolVar(&c.AccessLog, "access-log", false, "log each request, at level info")
+	f.BoolVar(&c.OwnerHints, "owner-hints", false, "add Berth-Receiver and Berth-Owner to responses, so that a load balancer can learn each key's owner")
 	f.StringVar(&c.Upstream, "upstream", "", "where the service listens: a loopback HOST:PORT, or unix:PATH (required with a command)")
 	f.BoolVar(&c.UpstreamClose, "upstream-close", false, "open a new connection to the service for each request; slower, but safe if its keep-alive is faulty")
 	f.StringVar(&c.Hooks, "hooks", "", "path prefix of the service's hooks (default: none)")

@@ -2,6 +2,9 @@ package route
 
 import (
 	"context"
+	"math"
+	"math/rand/v2"
+	"strconv"
 
 	"github.com/berth/berth/placement"
 )
@@ -37,10 +40,15 @@ type Owners struct {
 	Cluster Cluster
 	Waits   Waits
 	Conns   Conns
+	// Number stands for this process in owner hints. It is random, so it reveals no address. It is
+	// positive and has 31 bits, because HAProxy stores 32 and takes zero for none.
+	Number string
 }
 
 // NewOwners returns the state for a client of c.
-func NewOwners(c Cluster) *Owners { return &Owners{c, Waits{cluster: c}, Conns{cluster: c}} }
+func NewOwners(c Cluster) *Owners {
+	return &Owners{c, Waits{cluster: c}, Conns{cluster: c}, strconv.Itoa(1 + rand.N(math.MaxInt32))}
+}
 
 // OwnersOf returns the Owners of a *lookupclient.Client. That package sets it.
 var OwnersOf func(client any) *Owners

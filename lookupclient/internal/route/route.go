@@ -28,7 +28,7 @@ const HopsMax = 16
 const attemptBytesMax = 64
 
 // Route is the routing header of a request. Its text is
-// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;wait=MS;attempt=ID;mark". It is one header
+// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;wait=MS;hint;attempt=ID;mark". It is one header
 // because each one adds measurably to a call over loopback.
 type Route struct {
 	Identity placement.Identity
@@ -41,6 +41,8 @@ type Route struct {
 	Mark     bool   // the sender wants the response marked as the owner's
 	// Wait is how long the sender still waits for an owner, or zero if it has not said.
 	Wait time.Duration
+	// WantsHint indicates that the sender wants the owner's number; see [Owners].
+	WantsHint bool
 }
 
 const markParameter = ";mark"
@@ -48,22 +50,30 @@ const markParameter = ";mark"
 // Buffer is the memory of one header, which an attempt embeds to save an allocation.
 type Buffer [128]byte
 
+// Outgoing is what all attempts of a request have in their headers.
+type Outgoing struct {
+	Hops      int
+	Client    string    // empty unless it is a user's request
+	Deadline  time.Time // when the sender stops waiting for an owner; may be zero
+	WantsHint bool
+}
+
 // Encode returns the header for a new attempt, and the attempt's ID. It asks for a mark. The results
-// share memory with buf, so Encode may be called only once for each Buffer. deadline is when the sender
-// stops waiting for an owner, and may be zero.
-func (buf *Buffer) Encode(
-	ctx context.Context, id placement.Identity, epoch placement.Epoch, hops int, client string, deadline time.Time,
-) (header, attempt string) {
+// share memory with buf, so Encode may be called only once for each Buffer.
+func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch placement.Epoch, o Outgoing) (header, attempt string) {
 	b := buf[:0]
 	b = append(append(append(b, id.Kind...), '/'), EscapeKey(id.Key)...)
 	b = strconv.AppendUint(append(b, ";epoch="...), uint64(epoch), 10)
-	if hops > 0 {
-		b = strconv.AppendInt(append(b, ";hops="...), int64(hops), 10)
+	if o.Hops > 0 {
+		b = strconv.AppendInt(append(b, ";hops="...), int64(o.Hops), 10)
 	}
 	b = appendList(b, ";chain=", Chain(ctx))
 	b = appendList(b, ";turns=", Turns(ctx))
-	b = appendClient(b, client)
-	b = appendWait(b, deadline)
+	b = appendClient(b, o.Client)
+	b = appendWait(b, o.Deadline)
+	if o.WantsHint {
+		b = append(b, ";hint"...)
+	}
 	b = append(b, ";attempt="...)
 	start := len(b)
 	b = append(strconv.AppendUint(b, rand.Uint64(), 32), markParameter...)
@@ -96,6 +106,8 @@ func Parse(values []string) (r Route, err error) {
 			r.Client = parseClient(value)
 		case name == "wait":
 			r.Wait = parseWait(value)
+		case name == "hint":
+			r.WantsHint = true
 		case name == "mark":
 			r.Mark = true
 		case name == "attempt" && len(value) <= attemptBytesMax:

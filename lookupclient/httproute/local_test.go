@@ -1,0 +1,138 @@
+package httproute_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/raftnode/raftnodetest"
+)
+
+// soleMember is a process that becomes the owner of every cart, in virtual time.
+type soleMember struct {
+	transport *http.Transport
+	received  atomic.Int64 // requests at its port
+}
+
+// soleWriteTimeout is the WriteTimeout of its server.
+const soleWriteTimeout = time.Second
+
+func startSoleMember(t *testing.T, kind lookupclient.Kind, serve httproute.HandlerFunc) *soleMember {
+	cluster, host := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute}), raftnodetest.NewNetwork().Host("m")
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return host.Dial(ctx, address) }
+	m := &soleMember{transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	member := cluster.Join(lookupclient.MemberConfig{Name: "m", Address: "m:80", Kinds: map[string]lookupclient.Kind{"cart": kind}})
+	router := &httproute.Router{Client: cluster.Client(), Member: member, Transport: m.transport}
+
+	mux := http.NewServeMux()
+	mux.Handle("/carts/{key}", router.Handler(httproute.PathValue("cart", "key"), serve))
+	mux.Handle("/events/{key}", router.SubscriberHandler(httproute.PathValue("cart", "key"), serve))
+	server := &http.Server{WriteTimeout: soleWriteTimeout, ErrorLog: log.New(io.Discard, "", 0)}
+	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		m.received.Add(1)
+		mux.ServeHTTP(w, r)
+	})
+	listener, err := host.Listen("m:80")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(func() {
+		time.Sleep(time.Second) // the server closes its last connections
+		_ = server.Close()
+	})
+	return m
+}
+
+func (m *soleMember) post(path, body string) (response, error) {
+	return read((&http.Client{Transport: m.transport}).Post("http://m:80"+path, "text/plain", strings.NewReader(body)))
+}
+
+// wantEcho sends a request to the handler echo, which must take no second hop.
+func (m *soleMember) wantEcho(t *testing.T, route, key, body string) {
+	t.Helper()
+	resp, err := m.post(route+key, body)
+	if got := m.received.Swap(0); err != nil || resp.body != key+":"+body || got != 1 {
+		t.Errorf("%s: got %.20q and %v after %d requests, want the body after one", route+key, resp.body, err, got)
+	}
+}
+
+// loadSlowly outlasts the server's WriteTimeout, and the delay after which a router reads the body itself.
+func loadSlowly(context.Context, *lookupclient.Activation) error {
+	time.Sleep(soleWriteTimeout * 3 / 2)
+	return nil
+}
+
+func TestFirstRequest_TakesNoHop(t *testing.T) {
+	long := strings.Repeat("0123456789", 150_000) // more than is read ahead
+	for name, kind := range map[string]lookupclient.Kind{"plain": {}, "serial": {Serial: true}, "slow": {Activate: loadSlowly}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := startSoleMember(t, kind, echo)
+				for i, body := range []string{"", "short", long} {
+					m.wantEcho(t, "/carts/", fmt.Sprint("a", i), body)
+					m.wantEcho(t, "/events/", fmt.Sprint("b", i), body)
+				}
+			})
+		})
+	}
+}
+
+// The second request waits for the stop, and then finds the next activation on the same member.
+func TestFirstRequest_AfterAStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		saveSlowly := func(*lookupclient.Activation, lookupclient.Deactivation) { time.Sleep(300 * time.Millisecond) }
+		m := startSoleMember(t, lookupclient.Kind{Deactivate: saveSlowly}, func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
+			echo(w, r, a)
+			a.Stop()
+		})
+		m.wantEcho(t, "/carts/", "1", "first")
+		m.wantEcho(t, "/carts/", "1", "second")
+	})
+}
+
+func TestFirstRequest_FailsLikeTheSecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		readErrors := make(chan error, 1)
+		m := startSoleMember(t, lookupclient.Kind{}, func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
+			switch a.Identity.Key {
+			case "panic":
+				panic("a bug")
+			case "late":
+				time.Sleep(2 * soleWriteTimeout)
+				fmt.Fprint(w, "too late")
+			default:
+				_, err := io.ReadAll(r.Body)
+				readErrors <- err
+			}
+		})
+		if resp, err := m.post("/carts/panic", ""); err != nil || resp.status != http.StatusInternalServerError {
+			t.Errorf("after a panic: got %+v and %v, want status 500", resp, err)
+		}
+		if resp, err := m.post("/carts/late", ""); err == nil {
+			t.Errorf("after the WriteTimeout: got %+v, want no response", resp)
+		}
+
+		conn, err := m.transport.DialContext(t.Context(), "tcp", "m:80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		fmt.Fprint(conn, "POST /carts/1 HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\nnot a chunk\r\n")
+		if err := <-readErrors; err == nil || errors.Unwrap(err) != nil {
+			t.Errorf("from a malformed body: got %v, want the server's own error", err)
+		}
+	})
+}
