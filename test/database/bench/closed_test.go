@@ -39,6 +39,9 @@ var loads = []load{
 	newKeys,
 }
 
+// warmReads is only for twelve processes.
+var warmReads = load{"1000-keys-mostly-reads", 1000, 256, 10, 5}
+
 // oneKey is also the load of Once.
 var oneKey = load{"one-key", 1, 64, 100, 5}
 
@@ -57,20 +60,71 @@ var ratios = [][2]variant{
 	{berthOnce, berthBatch},
 	{production, rowLock},
 	{production, baseline},
+	{production, production090},
+	{preferLocal, production090},
+	{preferLocal, rowLock},
+	{productionInTurn, rowLockInTurn},
+	{withHints, rowLockInTurn},
+	{withHints, productionInTurn},
 }
 
 // BenchmarkApp reports the median rate of each service in closed loops, and berth's rates as multiples
 // of the others. In each iteration, the services take turns.
 func BenchmarkApp(b *testing.B) {
-	b.Run("2ms-syncs", func(b *testing.B) { compareAll(b, newSite(b, slowSyncs)) })
-	b.Run("fast-syncs", func(b *testing.B) { compareAll(b, newSite(b, fastSyncs)) })
-	b.Run("12-processes", func(b *testing.B) { compareFleets(b, newSite(b, slowSyncs), 12) })
+	b.Run("2ms-syncs", func(b *testing.B) { compareAll(b, newSite(b, slowSyncs, *lease, release070)) })
+	b.Run("fast-syncs", func(b *testing.B) { compareAll(b, newSite(b, fastSyncs, *lease, release070)) })
+	b.Run("12-processes", func(b *testing.B) { compareFleets(b, newSite(b, slowSyncs, *lease, release090)) })
+	b.Run("12-behind-haproxy", func(b *testing.B) { compareBalancers(b, newSite(b, slowSyncs, *lease)) })
 }
 
+const fleetSize = 12
+
 // compareFleets shows what more processes cost: more requests are forwarded, and fewer share a statement.
-func compareFleets(b *testing.B, s *site, processes int) {
-	services := []*deployment{s.deployFleet(b, rowLock, processes), s.deployFleet(b, production, processes)}
+func compareFleets(b *testing.B, s *site) {
+	var services []*deployment
+	for _, v := range []variant{rowLock, production, production090} {
+		services = append(services, s.deployFleet(b, v, fleetSize))
+	}
 	b.Run(warmKeys.name, func(b *testing.B) { compare(b, services, warmKeys) })
+	b.Run(newKeys.name, func(b *testing.B) {
+		compare(b, append(services, s.deployFleet(b, preferLocal, fleetSize)), newKeys)
+	})
+}
+
+// compareBalancers shows what a load balancer gains if it learns the owners.
+func compareBalancers(b *testing.B, s *site) {
+	hinted := s.deployFleet(b, withHints, fleetSize)
+	services := []*deployment{s.deployFleet(b, rowLockInTurn, fleetSize), s.deployFleet(b, productionInTurn, fleetSize), hinted}
+	for _, l := range []load{warmReads, warmKeys} {
+		b.Run(l.name, func(b *testing.B) {
+			compare(b, services, l)
+			b.ReportMetric(hinted.balancer.takeForwardedPercent(), "%forwarded")
+		})
+	}
+	b.Run("rollout", func(b *testing.B) { measureRollout(b, hinted) })
+}
+
+// measureRollout reports the share of forwarded requests in one rollout. A request that fails is an error.
+func measureRollout(b *testing.B, d *deployment) {
+	l := warmReads
+	l.callers = 16
+	m := newMeasurement(b, d, l)
+	var hasEnded atomic.Bool
+	var callers sync.WaitGroup
+	callers.Go(func() {
+		for !hasEnded.Load() && !b.Failed() {
+			m.rate(b, time.Second)
+		}
+	})
+	defer callers.Wait()
+	defer hasEnded.Store(true)
+	for b.Loop() {
+		if len(d.spares) > 0 { // there are enough for one rollout
+			d.rollOut()
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(d.balancer.takeForwardedPercent(), "%forwarded")
 }
 
 func compareAll(b *testing.B, s *site) {
@@ -109,7 +163,11 @@ func compare(b *testing.B, services []*deployment, l load) {
 		medians[m.service.variant] = m.rates[len(m.rates)/2]
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(medians[rowLock], rowLock.name+"/s")
+	for _, v := range []variant{rowLock, rowLockInTurn} {
+		if medians[v] > 0 {
+			b.ReportMetric(medians[v], v.name+"/s")
+		}
+	}
 	for _, pair := range ratios {
 		if rate, peer := medians[pair[0]], medians[pair[1]]; rate > 0 && peer > 0 {
 			b.ReportMetric(rate/peer, pair[0].name+"/"+pair[1].name)
@@ -135,11 +193,15 @@ func newMeasurement(b *testing.B, d *deployment, l load) *measurement {
 		forEachKey(l.keys, func(key int) { m.request(b, "POST", address, key) })
 	}
 	m.rate(b, l.roundLength()/2)
+	if d.balancer != nil { // it learns the owners, and then counts from zero
+		forEachKey(l.keys, func(key int) { m.request(b, "GET", d.balancer.address, key) })
+		d.balancer.takeForwardedPercent()
+	}
 	return m
 }
 
 func (m *measurement) request(b *testing.B, method, address string, key int) {
-	if err := send(method, address, fmt.Sprint(m.prefix, key), m.load.items); err != nil {
+	if err := m.service.send(method, address, fmt.Sprint(m.prefix, key), m.load.items); err != nil {
 		b.Errorf("%s: %v", m.service.name, err)
 	} else if method == "POST" {
 		m.writes.Add(1)

@@ -6,6 +6,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -19,23 +21,34 @@ var profiles = flag.String("profiles", "", "absolute directory for the CPU profi
 
 // variant is one way to run the application.
 type variant struct {
-	name       string // also the kind of its identities
-	argument   string // of the program carts
-	isBaseline bool   // it is built against 0.7.0
-	hasAgent   bool   // it runs behind berth agent
-	strategy   string // of its kind, unless that is the default
+	name      string   // also the kind of its identities
+	argument  string   // of the program carts
+	release   *release // against which it is built; nil for this tree
+	hasAgent  bool     // it runs behind berth agent
+	strategy  string   // of its kind, unless that is the default
+	balancing string   // the configuration of HAProxy, if it runs behind one
 }
 
 var (
-	rowLock      = variant{name: "row-lock", argument: "row-lock"}
-	oneStatement = variant{name: "one-statement", argument: "one-statement"}
-	baseline     = variant{name: "v0.7.0", argument: "update", isBaseline: true}
-	berthUpdate  = variant{name: "update", argument: "update"}
-	berthBatch   = variant{name: "batch", argument: "batch"}
-	berthOnce    = variant{name: "once", argument: "once"}
-	production   = variant{name: "production", argument: "production"}
-	balanced     = variant{name: "balanced", argument: "production", strategy: "balanced"}
-	behindAgents = variant{name: "agents", argument: "one-statement", hasAgent: true}
+	rowLock       = variant{name: "row-lock", argument: "row-lock"}
+	oneStatement  = variant{name: "one-statement", argument: "one-statement"}
+	baseline      = variant{name: "v0.7.0", argument: "update", release: release070}
+	berthUpdate   = variant{name: "update", argument: "update"}
+	berthBatch    = variant{name: "batch", argument: "batch"}
+	berthOnce     = variant{name: "once", argument: "once"}
+	production    = variant{name: "production", argument: "production"}
+	balanced      = variant{name: "balanced", argument: "production", strategy: "balanced"}
+	behindAgents  = variant{name: "agents", argument: "one-statement", hasAgent: true}
+	production090 = variant{name: "v0.9.0", argument: "production", release: release090}
+	preferLocal   = variant{name: "prefer-local", argument: "production", strategy: "prefer-local"}
+)
+
+// These variants run behind HAProxy.
+var (
+	rowLockInTurn    = variant{name: "row-lock-haproxy", argument: "row-lock", balancing: roundRobin}
+	productionInTurn = variant{name: "round-robin", argument: "production", strategy: "balanced", balancing: roundRobin}
+	withHints        = variant{name: "hints", argument: "hints", strategy: "balanced", balancing: learnsOwners}
+	agentsWithHints  = variant{name: "agent-hints", argument: "one-statement", hasAgent: true, strategy: "balanced", balancing: learnsOwners}
 )
 
 // deployment is the processes of a service.
@@ -46,18 +59,27 @@ type deployment struct {
 	// instances get the requests, as from a load balancer.
 	instances []atomic.Pointer[instance]
 	started   []*instance // including those that were replaced
+	spares    []*instance // start takes these first, because the balancer knows their addresses
+	balancer  *balancer   // or nil
+	runDir    string
 }
 
 type instance struct {
 	*proctest.Process
 	address string
+	admin   string // has /readyz, at least behind a balancer
 }
 
 // deploy starts a service with three processes, which runs until the end of b, or until stop.
-func (s *site) deploy(b *testing.B, v variant) *deployment { return s.deployFleet(b, v, 3) }
+func (s *site) deploy(b testing.TB, v variant) *deployment { return s.deployFleet(b, v, 3) }
 
-func (s *site) deployFleet(b *testing.B, v variant, processes int) *deployment {
-	d := &deployment{variant: v, site: s, lab: proctest.New(b)}
+func (s *site) deployFleet(b testing.TB, v variant, processes int) *deployment {
+	runDir, err := os.MkdirTemp("/dev/shm", "carts-") // RunDir accepts no overlay file system
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _ = os.RemoveAll(runDir) })
+	d := &deployment{variant: v, site: s, lab: proctest.New(b), runDir: runDir}
 	d.instances = make([]atomic.Pointer[instance], processes)
 	d.lab.Servers = s.servers
 	if v.strategy != "" {
@@ -67,41 +89,71 @@ func (s *site) deployFleet(b *testing.B, v variant, processes int) *deployment {
 	for i := range d.instances {
 		d.instances[i].Store(d.start())
 	}
+	if v.balancing == learnsOwners { // only those get a rollout
+		for range processes {
+			d.spares = append(d.spares, d.newInstance())
+		}
+	}
+	if v.balancing != "" {
+		d.balancer = d.startBalancer()
+	}
 	return d
 }
 
 // start starts a process, and waits until it serves.
 func (d *deployment) start() *instance {
-	name := fmt.Sprint(d.name, "-", len(d.started))
-	var p *instance
+	if len(d.spares) == 0 {
+		d.spares = append(d.spares, d.newInstance())
+	}
+	p := d.spares[0]
+	d.started, d.spares = append(d.started, p), d.spares[1:]
+	p.Start()
 	if d.hasAgent {
-		command := func(port string) []string { return d.command("127.0.0.1:" + port) }
-		agent := d.lab.NewAgent(name, command, "--route="+d.name+"=/{key}", "--shutdown-delay=1s")
-		p = &instance{agent.Start(), agent.Listen}
-		agent.AwaitReady()
+		(&proctest.Daemon{Process: p.Process, Admin: p.admin}).AwaitReady()
 	} else {
-		address := d.lab.Address()
-		p = &instance{d.lab.Command(name, d.command(address)...).Start(), address}
 		d.awaitServing(p)
 	}
-	d.started = append(d.started, p)
 	return p
 }
 
-func (d *deployment) command(address string) []string {
-	program := d.site.program
-	if d.isBaseline {
-		program = d.site.baselineProgram
+// newInstance prepares a process.
+func (d *deployment) newInstance() *instance {
+	name := fmt.Sprint(d.name, "-", len(d.started)+len(d.spares))
+	if d.hasAgent {
+		return d.newAgent(name)
 	}
-	args := []string{program, "-kind", d.name, "-run-dir", d.lab.Dir, "-profiles", *profiles}
-	args = append(args, d.argument, address, d.site.database)
-	return append(args, d.site.servers...)
+	p := &instance{address: d.lab.Address()}
+	var flags []string
+	switch {
+	case d.argument == rowLock.argument:
+		p.admin = p.address
+	case d.balancing != "":
+		p.admin = d.lab.Address()
+		flags = []string{"-admin", p.admin, "-delay", delayBehindBalancer.String()}
+	}
+	p.Process = d.lab.Command(name, d.command(p.address, flags...)...)
+	return p
+}
+
+func (d *deployment) newAgent(name string) *instance {
+	flags := []string{"--shutdown-delay=1s"}
+	if d.balancing != "" {
+		flags = []string{"--shutdown-delay", delayBehindBalancer.String(), "--owner-hints"}
+	}
+	command := func(port string) []string { return d.command("127.0.0.1:" + port) }
+	agent := d.lab.NewAgent(name, command, append(flags, "--route="+d.name+"=/{key}")...)
+	return &instance{agent.Process, agent.Listen, agent.Admin}
+}
+
+func (d *deployment) command(address string, flags ...string) []string {
+	common := []string{d.site.programs[d.release], "-kind", d.name, "-run-dir", d.runDir, "-profiles", *profiles}
+	return slices.Concat(common, flags, []string{d.argument, address, d.site.database}, d.site.servers)
 }
 
 // awaitServing requests a path without a route, so that it does not depend on the other processes.
 func (d *deployment) awaitServing(p *instance) {
 	d.lab.Await(p.Name, func() error {
-		if err := send("GET", p.address, "", 0); err != statusError(http.StatusNotFound) {
+		if _, err := send("GET", p.address, "", 0); err != statusError(http.StatusNotFound) {
 			return fmt.Errorf("got %v, want status 404", err)
 		}
 		return nil
@@ -119,7 +171,21 @@ func (d *deployment) stop() {
 	}
 }
 
-func (d *deployment) anyAddress() string { return d.instances[rand.N(len(d.instances))].Load().address }
+func (d *deployment) anyAddress() string {
+	if d.balancer != nil {
+		return d.balancer.address
+	}
+	return d.instances[rand.N(len(d.instances))].Load().address
+}
+
+// send sends a request to a process or to the balancer.
+func (d *deployment) send(method, address, key string, items int) error {
+	header, err := send(method, address, key, items)
+	if err == nil && d.balancer != nil && address == d.balancer.address {
+		return d.balancer.countResponse(header)
+	}
+	return err
+}
 
 // residentBytes returns the memory of the largest process.
 func (d *deployment) residentBytes() (largest int) {
@@ -178,21 +244,21 @@ type statusError int
 
 func (e statusError) Error() string { return fmt.Sprint("status ", int(e)) }
 
-func send(method, address, key string, items int) error {
+func send(method, address, key string, items int) (http.Header, error) {
 	req, err := http.NewRequest(method, fmt.Sprintf("http://%s/%s?%d", address, key, items), nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer resp.Body.Close()
 	_, err = io.Copy(io.Discard, resp.Body)
 	if resp.StatusCode != http.StatusOK {
-		return statusError(resp.StatusCode)
+		return nil, statusError(resp.StatusCode)
 	}
-	return err
+	return resp.Header, err
 }
 
 // forEachKey calls visit for the keys below n, from a limited number of goroutines.

@@ -69,7 +69,7 @@ func burst(l *openLoop) {
 // BenchmarkEvents sends writes at a fixed rate through each event. Unlike those of a closed loop,
 // these callers do not slow down with the service. Run it with -benchtime 1x.
 func BenchmarkEvents(b *testing.B) {
-	s := newSite(b, slowSyncs)
+	s := newSite(b, slowSyncs, *lease, release070)
 	warmRate := s.closedRate(b, baseline, warmKeys)
 	coldRate := s.closedRate(b, berthUpdate, newKeys)
 	rate := warmRate * *openPercent / 100

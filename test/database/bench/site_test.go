@@ -37,8 +37,17 @@ const statelessSchema = `
 	CREATE TABLE documents (identity text COLLATE "C" PRIMARY KEY, value text);
 	CREATE TABLE counts (identity text COLLATE "C" PRIMARY KEY, count bigint, items text)`
 
-// baselineCommit is release 0.7.0.
-const baselineCommit = "b74ae19b"
+// release is an earlier version of berth, against which the application can be built.
+type release struct {
+	commit   string
+	module   string   // the directory of this module in that release
+	excluded []string // the application's files that it cannot build
+}
+
+var (
+	release070 = &release{"b74ae19b", "test/fence", []string{"current.go", "hints.go"}}
+	release090 = &release{"5da64c4f", "test/database", []string{"hints.go"}}
+)
 
 type syncSpeed int
 
@@ -52,13 +61,12 @@ type site struct {
 	database string
 	db       *sql.DB
 	servers  []string
-	// These are the paths of the application, built against this tree and against 0.7.0.
-	program, baselineProgram string
+	programs map[*release]string // the paths of the application; nil stands for this tree
 }
 
-func newSite(b *testing.B, speed syncSpeed) *site {
+func newSite(b testing.TB, speed syncSpeed, lease time.Duration, releases ...*release) *site {
 	s := &site{}
-	s.build(b) // first, because the builds need no slow disk
+	s.build(b, releases) // first, because the builds need no slow disk
 	if speed == slowSyncs {
 		runtime.LockOSThread() // for ever
 		delayer, err := slowdisk.Start()
@@ -67,7 +75,7 @@ func newSite(b *testing.B, speed syncSpeed) *site {
 		}
 		b.Cleanup(func() { _ = delayer.Kill() })
 	}
-	s.database = proctest.StartPostgres(b, "fsync=on", "max_connections=500")
+	s.database = proctest.StartPostgres(b, "fsync=on", "max_connections=900")
 	lab := proctest.New(b)
 	for _, server := range lab.NewServers(3, "--member-ttl="+lease.String()) {
 		lab.Must(server.StartOnThisThread())
@@ -83,20 +91,23 @@ func newSite(b *testing.B, speed syncSpeed) *site {
 	return s
 }
 
-func (s *site) build(b *testing.B) {
+func (s *site) build(b testing.TB, releases []*release) {
 	proctest.Binary(b)
-	s.program = proctest.RepoPath(".ci/cache/carts")
-	output(b, "go", "-C", "test/database", "build", "-buildvcs=false", "-o", s.program, "./bench/carts")
+	program := proctest.RepoPath(".ci/cache/carts")
+	output(b, "go", "-C", "test/database", "build", "-buildvcs=false", "-o", program, "./bench/carts")
+	s.programs = map[*release]string{nil: program}
 
-	files, _ := filepath.Glob(proctest.RepoPath("test/database/bench/carts/*.go")) // the pattern is valid
-	files = slices.DeleteFunc(files, func(path string) bool { return filepath.Base(path) == "current.go" })
-	module := filepath.Join(output(b, ".ci/scripts/earlier-source", baselineCommit), "test/fence") // this module, in that release
-	s.baselineProgram = s.program + "-baseline"
-	output(b, append([]string{"go", "-C", module, "build", "-o", s.baselineProgram}, files...)...)
+	for _, r := range releases {
+		files, _ := filepath.Glob(proctest.RepoPath("test/database/bench/carts/*.go")) // the pattern is valid
+		files = slices.DeleteFunc(files, func(path string) bool { return slices.Contains(r.excluded, filepath.Base(path)) })
+		module := filepath.Join(output(b, ".ci/scripts/earlier-source", r.commit), r.module)
+		s.programs[r] = program + "-" + r.commit
+		output(b, append([]string{"go", "-C", module, "build", "-o", s.programs[r]}, files...)...)
+	}
 }
 
 // output runs a command in the root of the repository.
-func output(b *testing.B, args ...string) string {
+func output(b testing.TB, args ...string) string {
 	cmd := exec.Command(args[0], args[1:]...)
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr = proctest.RepoPath("."), &stderr

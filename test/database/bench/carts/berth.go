@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/service"
@@ -15,7 +14,7 @@ func serveUpdate(p process) error {
 	if err != nil {
 		return err
 	}
-	return newService(p, carts, carts.Update).Run(context.Background())
+	return newService(p, lookupclient.Kind{}, carts, carts.Update).Run(context.Background())
 }
 
 func serveBatch(p process) error {
@@ -23,17 +22,17 @@ func serveBatch(p process) error {
 	if err != nil {
 		return err
 	}
-	return newService(p, carts, carts.Batch).Run(context.Background())
+	return newService(p, lookupclient.Kind{}, carts, carts.Batch).Run(context.Background())
 }
 
 // writeFunc is the method Update or Batch.
 type writeFunc func(context.Context, *lookupclient.Activation, func(*cart) error) (cart, error)
 
-func newService(p process, carts *lookupclient.State[cart], write writeFunc) *service.Service {
-	s := &service.Service{Listen: p.address, ShutdownDelay: time.Second}
+func newService(p process, limits lookupclient.Kind, carts *lookupclient.State[cart], write writeFunc) *service.Service {
+	s := &service.Service{Listen: p.address, AdminListen: *admin, ShutdownDelay: *delay}
 	s.Client.Servers = p.servers
 	s.Member.RunDir = *runDir
-	s.Host(*kind, carts.Kind(lookupclient.Kind{}))
+	s.Host(*kind, carts.Kind(limits))
 	s.Handle("POST /{key}", *kind, func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
 		c, err := write(r.Context(), a, func(c *cart) error { c.change(r); return nil })
 		respond(w, c, err)

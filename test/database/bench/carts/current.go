@@ -48,21 +48,31 @@ func serveOnce(p process) error {
 	return s.Run(ctx)
 }
 
-// serveProduction has the settings that docs/service.md recommends.
 func serveProduction(p process) error {
-	carts, err := sqlstate.OpenWith[cart](context.Background(), p.db, sqlstate.Options{GroupCommit: true})
+	s, err := newProductionService(p, lookupclient.Kind{})
 	if err != nil {
 		return err
 	}
+	return s.Run(context.Background())
+}
+
+const maxInFlight = 1000
+
+// newProductionService returns a service with the settings that docs/service.md recommends.
+func newProductionService(p process, limits lookupclient.Kind) (*service.Service, error) {
+	carts, err := sqlstate.OpenWith[cart](context.Background(), p.db, sqlstate.Options{GroupCommit: true})
+	if err != nil {
+		return nil, err
+	}
 	checks, err := sql.Open("pgx", p.database)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	checks.SetMaxOpenConns(1)
 	checks.SetConnMaxLifetime(5 * time.Second)
 
-	s := newService(p, carts, carts.Update)
-	s.MaxInFlight = 1000
+	s := newService(p, limits, carts, carts.Update)
+	s.MaxInFlight = maxInFlight
 	s.HealthCheck = func(ctx context.Context) error {
 		const probe = "UPDATE berth_state SET epoch = epoch WHERE false"
 		err := checks.PingContext(ctx)
@@ -73,5 +83,5 @@ func serveProduction(p process) error {
 		}
 		return err
 	}
-	return s.Run(context.Background())
+	return s, nil
 }

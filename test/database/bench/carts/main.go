@@ -3,7 +3,7 @@
 //	carts [FLAG]... VARIANT ADDRESS DATABASE [SERVER]...
 //
 // Each variant serves POST and GET at /KEY?ITEMS, and responds with the cart's count. Without
-// current.go, the program also builds against 0.7.0.
+// hints.go, the program also builds against 0.9.0, and without current.go too, against 0.7.0.
 package main
 
 import (
@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"runtime/pprof"
 	"strconv"
+	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 )
@@ -23,6 +24,8 @@ import (
 var (
 	kind     = flag.String("kind", "cart", "kind of the identities")
 	runDir   = flag.String("run-dir", "", "run directory of the member")
+	admin    = flag.String("admin", "", "address of a member's /readyz")
+	delay    = flag.Duration("delay", time.Second, "a member's ShutdownDelay")
 	profiles = flag.String("profiles", "", "directory for a CPU profile, which a graceful stop completes")
 )
 

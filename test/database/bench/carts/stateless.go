@@ -22,6 +22,7 @@ func serveStateless(p process, read, update statelessHandler) error {
 			respond(w, c, err)
 		})
 	}
+	mux.HandleFunc("GET /readyz", func(http.ResponseWriter, *http.Request) {})
 	stopping, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	server := &http.Server{Addr: p.address, Handler: mux}
