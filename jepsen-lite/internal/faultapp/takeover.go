@@ -187,7 +187,7 @@ func (t *takeover) runRound(orders []order) (left []order) {
 			left = append(left, orders[i])
 			continue
 		}
-		t.countArrival(orders[i], when)
+		t.arrivals[when]++
 		if when == afterWrites && senderWaited {
 			awaited = append(awaited, w)
 		}
@@ -200,11 +200,12 @@ func (t *takeover) runRound(orders []order) (left []order) {
 	return append(left, orders[len(held):]...)
 }
 
-func (t *takeover) countArrival(o order, when arrival) {
-	t.arrivals[when]++
+// noteRace records an order for repeatRaces. A statement that waits for the new owner's lock is no
+// race, because it takes effect only after the load.
+func (t *takeover) noteRace(o order, when arrival, answered bool) {
 	insideLoad := when == duringLoad && o.gate.after < t.surveyTakeover().load
-	isRace := when == afterWrites || when == duringWrite || insideLoad
-	if isRace && !slices.Contains(t.races, o) {
+	between := (insideLoad || when == duringWrite) && answered
+	if (when == afterWrites || between) && !slices.Contains(t.races, o) {
 		t.races = append(t.races, o)
 	}
 }
@@ -248,6 +249,7 @@ func (t *takeover) overtake(w *heldWrite, gate *holdproxy.Trap, o order) (when a
 	} else {
 		t.deliver(w, wait)
 	}
+	t.noteRace(o, when, w.Answered())
 	gate.Release()
 	t.poll(lockTime, func() bool { return acknowledged() || blocked() })
 	return when, senderWaited
