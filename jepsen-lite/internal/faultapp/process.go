@@ -21,8 +21,8 @@ import (
 // not find them all: an agent's service has its own, and so may the children of a wrapper.
 const markVariable = "FAULT_APP_PROCESS="
 
-// killTimeout is how long a process may take to exit after SIGKILL.
-const killTimeout = 10 * time.Second
+// killTimeout is how long a process may take to exit after SIGKILL, for which it needs CPU time.
+const killTimeout = time.Minute
 
 // processes starts the processes of a run, and makes sure that none outlives it.
 type processes struct {
