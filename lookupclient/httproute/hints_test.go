@@ -4,22 +4,23 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// hintFleet is processes with their own clients, of which only some have OwnerHints.
+// hintFleet is processes with their own clients, of which only some have OwnerHints, in virtual time.
 type hintFleet struct {
 	t       *testing.T
 	cluster *lookuptest.Cluster
-	servers map[string]*httptest.Server
+	network *raftnodetest.Network
 	names   map[string]string // of the processes, by their numbers
 }
 
@@ -30,24 +31,22 @@ func (f *hintFleet) start(name, owned string, hasHints bool) {
 		f.t.Fatal(err)
 	}
 	f.t.Cleanup(func() { _ = client.Close() })
-	router, mux := &httproute.Router{Client: client, OwnerHints: hasHints}, http.NewServeMux()
-	server := httptest.NewUnstartedServer(mux)
+	router := &httproute.Router{Client: client, Transport: transportOn(f.network, name), OwnerHints: hasHints}
 	identify := func(r *http.Request) placement.Identity {
 		return placement.Identity{Kind: r.PathValue("kind"), Key: r.PathValue("key")}
 	}
 	handler := router.Forward(identify)
 	if owned != "" {
 		router.Member = f.cluster.Join(lookupclient.MemberConfig{
-			Name: placement.MemberID(name), Address: server.Listener.Addr().String(), Kinds: map[string]lookupclient.Kind{owned: {}},
+			Name: placement.MemberID(name), Address: name + ":80", Kinds: map[string]lookupclient.Kind{owned: {}},
 		})
 		handler = router.Handler(identify, func(w http.ResponseWriter, r *http.Request, _ *lookupclient.Activation) {
 			respondAs(router, w, r)
 		})
 	}
+	mux := http.NewServeMux()
 	mux.Handle("/{kind}/{key}", handler)
-	server.Start()
-	f.t.Cleanup(server.Close)
-	f.servers[name] = server
+	serveOn(f.t, f.network, name, &http.Server{Handler: mux})
 	if hasHints { // even an error names the receiver
 		number := f.get(name, "/no kind/1").Get("Berth-Receiver")
 		if n, err := strconv.ParseInt(number, 10, 32); err != nil || n <= 0 || f.names[number] != "" {
@@ -87,13 +86,13 @@ func respondAs(router *httproute.Router, w http.ResponseWriter, r *http.Request)
 }
 
 func (f *hintFleet) get(name, path string) http.Header {
-	req, _ := http.NewRequestWithContext(f.t.Context(), http.MethodGet, f.servers[name].URL+path, nil)
+	req, _ := http.NewRequestWithContext(f.t.Context(), http.MethodGet, "http://"+name+":80"+path, nil)
 	req.Header = http.Header{"Berth-Receiver": {"7"}, "Berth-Owner": {"7"}, "Berth-Hint": {" 7"}}
 	if req.URL.RawQuery == "upgrade" {
 		req.Header.Set("Connection", "Upgrade")
 		req.Header.Set("Upgrade", "websocket")
 	}
-	resp, err := read(f.servers[name].Client().Do(req))
+	resp, err := read(transportOn(f.network, "user").RoundTrip(req))
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -113,9 +112,10 @@ func (f *hintFleet) describe(header http.Header) (text string) {
 	return text
 }
 
-func TestOwnerHints(t *testing.T) {
-	t.Parallel()
-	f := &hintFleet{t: t, servers: map[string]*httptest.Server{}, names: map[string]string{}}
+func TestOwnerHints(t *testing.T) { synctest.Test(t, testOwnerHints) }
+
+func testOwnerHints(t *testing.T) {
+	f := &hintFleet{t: t, network: raftnodetest.NewNetwork(), names: map[string]string{}}
 	f.cluster = lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
 	f.start("a", "hinted", true)
 	f.start("b", "other", true)

@@ -30,9 +30,8 @@ type soleMember struct {
 const soleWriteTimeout = time.Second
 
 func startSoleMember(t *testing.T, kind lookupclient.Kind, serve httproute.HandlerFunc) *soleMember {
-	cluster, host := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute}), raftnodetest.NewNetwork().Host("m")
-	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return host.Dial(ctx, address) }
-	m := &soleMember{transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	cluster, network := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute}), raftnodetest.NewNetwork()
+	m := &soleMember{transport: transportOn(network, "m")}
 	member := cluster.Join(lookupclient.MemberConfig{Name: "m", Address: "m:80", Kinds: map[string]lookupclient.Kind{"cart": kind}})
 	router := &httproute.Router{Client: cluster.Client(), Member: member, Transport: m.transport}
 
@@ -44,7 +43,21 @@ func startSoleMember(t *testing.T, kind lookupclient.Kind, serve httproute.Handl
 		m.received.Add(1)
 		mux.ServeHTTP(w, r)
 	})
-	listener, err := host.Listen("m:80")
+	serveOn(t, network, "m", server)
+	return m
+}
+
+// transportOn returns a transport of a host in virtual time.
+func transportOn(network *raftnodetest.Network, host string) *http.Transport {
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+		return network.Host(host).Dial(ctx, address)
+	}
+	return &http.Transport{DialContext: dial, DisableKeepAlives: true}
+}
+
+// serveOn runs a server at port 80 of a host, until the end of the test.
+func serveOn(t *testing.T, network *raftnodetest.Network, host string, server *http.Server) {
+	listener, err := network.Host(host).Listen(host + ":80")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +66,6 @@ func startSoleMember(t *testing.T, kind lookupclient.Kind, serve httproute.Handl
 		time.Sleep(time.Second) // the server closes its last connections
 		_ = server.Close()
 	})
-	return m
 }
 
 func (m *soleMember) post(path, body string) (response, error) {
