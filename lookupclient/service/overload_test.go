@@ -36,7 +36,11 @@ func (l *workLog) update(key string, change func(*keyWork)) {
 	l.keys[key] = k
 }
 
-func (l *workLog) countLoad(key string) { l.update(key, func(k *keyWork) { k.loads++ }) }
+// countLoad counts the parts of a page, such as 7.1 and 7.2, under the page's key.
+func (l *workLog) countLoad(key string) {
+	key, _, _ = strings.Cut(key, ".")
+	l.update(key, func(k *keyWork) { k.loads++ })
+}
 
 func (l *workLog) countResult(target, result string) {
 	target, _, _ = strings.Cut(target, "?")
@@ -79,7 +83,7 @@ func (f *fleet) flood(rate int, length time.Duration, nextPath func() string) {
 	requests.Wait()
 }
 
-// In each overload, a request needs one statement. The requests that fill both limits take 3s.
+// If the requests that fill both limits need one statement each, they take 3s.
 const (
 	capacity       = 20 // statements a second
 	overloadLength = 15 * time.Second
@@ -88,18 +92,22 @@ const (
 type overload struct {
 	name        string
 	connections int
+	statements  int // of one request
 	// prepare returns the source of the requests' paths.
 	prepare func(f *fleet) (nextPath func() string)
 }
 
 var overloads = []overload{
-	{"new keys", 4, func(f *fleet) func() string {
+	{"new keys", 4, 1, func(f *fleet) func() string {
 		return func() string { return f.newPath("notes") }
 	}},
-	{"running keys", 4, func(f *fleet) func() string {
+	{"running keys", 4, 1, func(f *fleet) func() string {
 		return queriesOf(append(f.placeOn("w1", 20), f.placeOn("w2", 21)...))
 	}},
-	{"one key", 1, func(f *fleet) func() string { return queriesOf(f.placeOn("w1", 1)) }},
+	{"one key", 1, 1, func(f *fleet) func() string { return queriesOf(f.placeOn("w1", 1)) }},
+	{"a handler that calls new keys in turn", 4, 2, func(f *fleet) func() string {
+		return func() string { return "/pages" + f.newPath("notes") + "?parts=2" }
+	}},
 }
 
 // queriesOf returns a function that names each note in turn, in a request that needs the database.
@@ -121,7 +129,7 @@ func TestOverloadWastesNoWork(t *testing.T) {
 				}
 				got, plain := x.measure(t, times, nil), x.measure(t, times, usePlainLimit)
 				t.Logf("with MaxInFlight: %+v; with a plain limit: %+v", got, plain)
-				atCapacity := capacity * int(overloadLength/time.Second)
+				atCapacity := capacity * int(overloadLength/time.Second) / x.statements
 				if want := max(plain.served, atCapacity) * 9 / 10; got.served < want {
 					t.Errorf("got %d served requests, want at least %d", got.served, want)
 				}
@@ -147,7 +155,7 @@ func (x overload) measure(t *testing.T, times int, configure func(*Service)) (w 
 		nextPath := x.prepare(f)
 		f.db.pool.Store(newPool(x.connections, time.Duration(x.connections)*time.Second/capacity))
 		f.work.reset()
-		f.flood(times*capacity, overloadLength, nextPath)
+		f.flood(times*capacity/x.statements, overloadLength, nextPath)
 		time.Sleep(5 * time.Second) // the last loads end
 		w = f.work.total()
 		f.db.pool.Store(nil)

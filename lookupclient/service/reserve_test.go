@@ -19,7 +19,7 @@ func TestMaxInFlight_ShedsOnlyTheCallOfAnOrdinaryHandler(t *testing.T) {
 		f := newFleet(t, true, "w2")
 		var lost, healthy string
 		var shedCalls atomic.Int64
-		servePage := func(ctx context.Context, router *httproute.Router) {
+		callBoth := func(ctx context.Context, router *httproute.Router) {
 			before := callNote(ctx, router, healthy)
 			err := callNote(ctx, router, lost)
 			after := callNote(ctx, router, healthy)
@@ -30,7 +30,7 @@ func TestMaxInFlight_ShedsOnlyTheCallOfAnOrdinaryHandler(t *testing.T) {
 		}
 		f.configure = func(s *Service) {
 			s.Handler = func(routes *http.ServeMux) http.Handler {
-				routes.HandleFunc("/page", func(_ http.ResponseWriter, req *http.Request) { servePage(req.Context(), s.Router()) })
+				routes.HandleFunc("/page", func(_ http.ResponseWriter, req *http.Request) { callBoth(req.Context(), s.Router()) })
 				return routes
 			}
 		}

@@ -83,30 +83,40 @@ func (w *Waiter) EndWait() {
 	})
 }
 
-// MayResolve reports whether the call may wait for the cluster to place its key.
-func (w *Waiter) MayResolve() bool { return w.mayWait(reserveAgainstNewKeys, w.othersOfKind) }
+// MayResolve reports whether the call may wait for the cluster to place its key. Once a request has
+// spared the reserve, all its calls may: refusing a handler's second call would waste the first one's load.
+func (w *Waiter) MayResolve() bool {
+	return w.decide(func(a *Admission) bool {
+		w.slot.mayResolve = w.slot.mayResolve || a.hasReserve(reserveAgainstNewKeys)
+		return w.slot.mayResolve || w.othersOfKind() <= a.free
+	})
+}
 
-// MayRetry reports whether the call may wait for an owner after a failed attempt.
-func (w *Waiter) MayRetry() bool { return w.mayWait(reserveAgainstRetries, w.othersOfKind) }
+// MayRetry reports whether the call may wait for an owner after a failed attempt. Each retry is checked,
+// because requests for a lost machine keep arriving while the first ones still dial.
+func (w *Waiter) MayRetry() bool {
+	return w.decide(func(a *Admission) bool { return a.hasReserve(reserveAgainstRetries) || w.othersOfKind() <= a.free })
+}
 
 // MayQueue reports whether the call may wait for a turn, behind ahead others.
 func (w *Waiter) MayQueue(ahead int) bool {
-	return w.mayWait(reserveAgainstRetries, func() int { return ahead })
+	return w.decide(func(a *Admission) bool { return a.hasReserve(reserveAgainstRetries) || ahead <= a.free })
 }
 
-// mayWait calls queueLength under the mutex.
-func (w *Waiter) mayWait(reserveDivisor int, queueLength func() int) bool {
+// decide calls mayWait under the mutex, unless the call takes no slot.
+func (w *Waiter) decide(mayWait func(*Admission) bool) bool {
 	if w == nil {
 		return true
 	}
 	a := w.slot.admission
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if w.slot.isReleased || a.waiting <= a.limit/2 {
-		return true
-	}
-	sparesReserve := a.free >= a.limit/reserveDivisor
-	return sparesReserve || queueLength() <= a.free
+	return w.slot.isReleased || mayWait(a)
+}
+
+// hasReserve reports whether a reserve is free, or is not needed. The caller holds mu.
+func (a *Admission) hasReserve(divisor int) bool {
+	return a.waiting <= a.limit/2 || a.free >= a.limit/divisor
 }
 
 // othersOfKind returns how many other requests wait for the call's kind. The caller holds the mutex.
