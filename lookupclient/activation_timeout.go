@@ -132,7 +132,7 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 		t.schedule(routing.StreamGrace)
 	case t.stage == stageCanceled:
 		t.stage = stageCut
-		go t.transfer.Cut()
+		go t.transfer.Cut(returnTime)
 		t.schedule(returnTime)
 	case t.stage == stageCut && t.transfer.IsFlowing(returnTime) && !a.hasQueuedRequests():
 		t.schedule(routing.StreamGrace) // a crash could lose data, and would help no other request

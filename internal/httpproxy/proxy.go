@@ -62,10 +62,3 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 		x.serveUpgrade()
 	}
 }
-
-// RestartWriteTimeout gives a response the server's whole WriteTimeout, which a [Proxy] has lifted.
-func RestartWriteTimeout(w http.ResponseWriter, in *http.Request) {
-	if server, ok := in.Context().Value(http.ServerContextKey).(*http.Server); ok && server.WriteTimeout > 0 {
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(server.WriteTimeout))
-	}
-}

@@ -105,7 +105,7 @@ func (c *streamScope) DependsOnClient(time.Duration) bool { return true }
 func (c *streamScope) MayContinue() bool                  { return c.stream.mayContinue() }
 func (c *streamScope) IsFlowing(time.Duration) bool       { return false }
 
-func (c *streamScope) Cut() {
+func (c *streamScope) Cut(time.Duration) {
 	c.stream.ended.Store(true)
 	c.stream.stopWaiting()
 }

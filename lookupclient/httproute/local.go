@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"net/http"
 	"time"
 
 	"github.com/berth/berth/internal/httpproxy"
@@ -24,7 +25,7 @@ type localAttempt struct {
 	waiter *route.Waiter // may be nil
 }
 
-// ownsLocally reports whether the request can skip the network on its way to p. f may be nil.
+// ownsLocally reports whether the request can reach p without the network. f may be nil.
 func (f *forwarding) ownsLocally(p lookupclient.Placement) bool {
 	// A read ahead may fill the trailers at any time, so only a copy of the request can pass them on.
 	if f == nil || f.handler == nil || len(f.in.Trailer) > 0 {
@@ -70,7 +71,11 @@ func (l *localAttempt) begin() {
 			httpproxy.CloseAfterResponse(l.w) // the read ahead may outlast the handler
 		}
 	}
-	httpproxy.RestartWriteTimeout(l.w, l.in) // the wait for the owner does not count
+	// The wait for the owner does not count toward the server's WriteTimeout.
+	ctx := l.in.Context()
+	if server, ok := ctx.Value(http.ServerContextKey).(*http.Server); ok && server.WriteTimeout > 0 {
+		route.SetWriteDeadline(ctx, l.w, time.Now().Add(server.WriteTimeout))
+	}
 }
 
 // plainErrorsBody gives a handler the errors of the server's own body, which a replayBuffer has wrapped.

@@ -30,8 +30,13 @@ func (x *exchange) MayContinue() bool {
 }
 
 // Cut implements [route.Transfer]. A handler that has not begun its response can still send one.
-func (x *exchange) Cut() {
+func (x *exchange) Cut(period time.Duration) {
 	x.mu.Lock()
+	// A download in a turn gets no more time, because it would crash its activation if a request waited.
+	isDownload := x.streamDone == nil && !x.events
+	if takesTurn := x.response.pace != nil; isDownload && !takesTurn {
+		x.writeTime = period / 2 // after a write has failed, the handler has the other half to return
+	}
 	upgraded := x.upgraded
 	x.mu.Unlock()
 	if upgraded != nil {
@@ -43,8 +48,7 @@ func (x *exchange) Cut() {
 
 // IsFlowing implements [route.Transfer].
 func (x *exchange) IsFlowing(period time.Duration) bool {
-	hasClient := x.in.Context().Err() == nil // net/http also cancels it if a write fails
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return hasClient && time.Since(x.writeBegan) < period
+	return time.Since(x.flowedAt) < period
 }

@@ -78,3 +78,36 @@ func TestHandlerTimeout_SlowClientBehindMiddleware(t *testing.T) {
 		}
 	}
 }
+
+// A client that reads more slowly than the handler writes still gets the whole download.
+func TestHandlerTimeout_SteadyDownloadBehindMiddleware(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, true)
+		f.configure = func(s *Service) {
+			s.OnArrival = hideWriter
+			s.Host("file", lookupclient.Kind{HandlerTimeout: smallTimeout, StopTimeout: smallStopTimeout})
+			s.Handle("/files/{key}", "file", serveEndlessDownload)
+		}
+		f.start("w1")
+		resp := must(f.users.Get("http://w1:80/files/1"))
+		defer resp.Body.Close()
+		for begin := time.Now(); time.Since(begin) < incidentLength; time.Sleep(500 * time.Millisecond) {
+			if _, err := io.CopyN(io.Discard, resp.Body, 1<<20); err != nil {
+				t.Fatalf("got %v after %v, want the download to continue", err, time.Since(begin))
+			}
+		}
+	})
+}
+
+func TestFirstRequest_WriteTimeoutBehindMiddleware(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, false)
+		f.configure = func(s *Service) { s.OnArrival, s.Server.WriteTimeout = hideWriter, time.Second }
+		f.start("w1")
+		f.db.pool.Store(newPool(1, 2*time.Second))
+		if got := f.send(http.MethodGet, f.newPath("notes"), nil); got != "200 0" {
+			t.Errorf("after a load that outlasts the timeout: got %q, want 200", got)
+		}
+		f.db.pool.Store(nil)
+	})
+}
