@@ -82,7 +82,7 @@ to each other's --peer-listen with mutual TLS.`
 	cli.GroupFlags(c,
 		cli.FlagGroup{Title: "Basics", Flags: "name listen upstream route config check"},
 		cli.FlagGroup{Title: "Cluster", Flags: "server context cluster timeout advertise label weight capacity"},
-		cli.FlagGroup{Title: "Keys", Flags: "pass create release idle-timeout created-idle-timeout"},
+		cli.FlagGroup{Title: "Keys", Flags: "pass create release idle-timeout created-idle-timeout owner-hints"},
 		cli.FlagGroup{Title: "Service", Flags: "health health-interval start-timeout response-timeout upstream-close max-connections run-dir"},
 		cli.FlagGroup{Title: "Hooks", Flags: "hooks hook-timeout max-hooks release-not-found alarms"},
 		cli.FlagGroup{Title: "Shutdown", Flags: "stop-timeout leave-timeout leave-rate linger shutdown-delay poll repeat-get-after"},
