@@ -141,6 +141,6 @@ export function drawHistory({ samples }, label) {
       h("div", { class: "x" }, h("span", {}, clock(first.time)), h("span", {}, clock(first.time + span))),
     ),
     h("ul", { class: "legend", "aria-label": "Members that have a share now" }, legend),
-    note(banded ? "A band spans a group from its emptiest member to its fullest." : "Each line is a member.", " The plot grows while this page is visible."),
+    note(banded ? "A band spans a group from its emptiest member to its fullest." : "Each line is a member.", " The plot counts placements, and grows while this page is visible."),
   );
 }

@@ -86,7 +86,7 @@ function draw({ kind, counts, loads, byLabel, rebalancer }, history, status, par
   const allRows = params.has("all") ? undefined : linkWith(params, { all: "1" });
 
   const totals = [counts && plural(counts.count, "placement"), plural(kind.members ?? 0, "live member"), `strategy ${kind.strategy}`];
-  const chart = byLabel ? labelChart(byLabel, label, loads, allRows) : memberChart(kind, loads, allRows);
+  const chart = byLabel ? labelChart(kind, byLabel, label, loads, allRows) : memberChart(kind, loads, allRows);
   const shares = card(
     byLabel ? ["Placements by ", userText(label)] : "Placements by member",
     loads.length > 0 ? chart : empty("No member hosts this kind."),
@@ -174,12 +174,13 @@ function memberChart(kind, loads, allRows) {
 }
 
 /**
+ * @param {Kind} kind
  * @param {Count} counts
  * @param {string} label
  * @param {MemberLoad[]} members
  * @param {string | undefined} allRows
  */
-function labelChart({ groups = [] }, label, members, allRows) {
+function labelChart(kind, { groups = [] }, label, members, allRows) {
   /** @type {Map<string, number>} */
   const sizes = new Map();
   for (const { member } of members) {
@@ -187,10 +188,12 @@ function labelChart({ groups = [] }, label, members, allRows) {
     sizes.set(value, (sizes.get(value) ?? 0) + 1);
   }
   const loads = groups.map((g) => ({ ...g, name: labelValue(g.labels, label) })).sort((a, b) => byName(a.name, b.name));
+  /** @param {string} value */
+  const groupLink = (value) => h("a", { href: href("members", { kind: kind.name, name: `${label}=${value}` }) }, userText(value));
   /** @type {import("../shares.js").Chart<Load>} */
   const chart = {
     label: "Shares",
-    name: [label, (l) => (l.name ? h("a", { href: href("members", { name: `${label}=${l.name}` }) }, userText(l.name)) : muted("none")), "who"],
+    name: [label, (l) => (l.name ? groupLink(l.name) : muted("none")), "who"],
     figures: [
       ["Owns", (l) => count(l.count), "number"],
       ["Members", (l) => count(sizes.get(l.name)), "number optional"],
