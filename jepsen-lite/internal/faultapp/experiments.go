@@ -64,6 +64,7 @@ func moveAndReturn(a *attempt) string {
 	requests := a.workload.requests()
 	for _, first := range requests {
 		owner, k := a.ownedKey()
+		a.read(k) // it may fill a cache
 		for _, to := range []*instance{owner.next, owner} {
 			a.move(k, to)
 			if first != a.workload.write {

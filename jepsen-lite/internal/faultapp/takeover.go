@@ -35,12 +35,12 @@ const (
 	duringLoad
 	duringWrite  // of a service without a load
 	whileWaiting // presumably for a lock of the old owner's transaction
-	afterAbort   // the database has closed the connection, as after a timeout of the transaction
 	notReached
+	aborted // the database has closed the connection before, as after a timeout of the transaction
 )
 
 var arrivalTexts = [notReached]string{
-	"after the new owner's writes", "during its load", "during its first write", "while it waited", "on a closed connection",
+	"after the new owner's writes", "during its load", "during its first write", "while it waited for a lock",
 }
 
 const (
@@ -59,6 +59,8 @@ type takeover struct {
 	arrivals  [notReached]int
 	rounds    int
 	responses int // the rounds in which the old owner has responded to an overtaken write
+	// lastAborted indicates that the database has aborted a write of the latest round.
+	lastAborted bool
 	// blockedAt has, for a held statement whose transaction has a lock, the number of the new owner's
 	// statement that waits for it.
 	blockedAt map[statement]int
@@ -119,17 +121,31 @@ func (t *takeover) gates() (gates []gate) {
 // runOrders runs rounds until each order was reached, or is reported as not tested.
 func (t *takeover) runOrders(orders []order) {
 	for idle := 0; len(orders) > 0 && !t.decided(); {
-		left := t.runRound(orders)
+		round := orders
+		if idle > 0 {
+			round = orders[:1] // the others may have used up the timeout of its transaction
+		}
+		left := slices.Concat(t.runRound(round), orders[len(round):])
 		if idle++; len(left) < len(orders) {
 			idle = 0
 		}
-		if idle == holdTriesMax {
+		abortedAlone := len(round) == 1 && t.lastAborted
+		if abortedAlone || idle == holdTriesMax {
 			missing := left[0].held
-			t.noteMissing(missing, "a write")
+			t.noteUnreached(missing, abortedAlone)
 			left, idle = slices.DeleteFunc(left, func(o order) bool { return o.held == missing }), 0
 		}
 		orders = left
 	}
+}
+
+func (t *takeover) noteUnreached(s statement, wasAborted bool) {
+	if !wasAborted {
+		t.noteMissing(s, "a write")
+		return
+	}
+	t.noteUntested(fmt.Sprintf("a late statement %d of a write, because the database closed its connection first: "+
+		"for the test, raise the timeout of idle transactions, or lower --lease", s.number))
 }
 
 // repeatPreempted gives each preempted order a round of its own, in which no load can precede it.
@@ -161,6 +177,7 @@ func (t *takeover) runRound(orders []order) (left []order) {
 	for _, o := range orders[:min(len(orders), ordersMax)] {
 		statements = append(statements, o.held)
 	}
+	t.lastAborted = false
 	old, keys := t.ownedKeys(len(statements))
 	held := t.holdAll(old, keys, statements)
 	if len(held) == 0 {
@@ -183,7 +200,8 @@ func (t *takeover) runRound(orders []order) (left []order) {
 		}
 		when, senderWaited := t.overtake(w, trap, orders[i])
 		t.startRead(w.key, old)
-		if when == notReached {
+		if when == notReached || when == aborted {
+			t.lastAborted = t.lastAborted || when == aborted
 			left = append(left, orders[i])
 			continue
 		}
@@ -245,7 +263,7 @@ func (t *takeover) overtake(w *heldWrite, gate *holdproxy.Trap, o order) (when a
 	}
 	senderWaited = !w.SenderLeft()
 	if w.DatabaseLeft() {
-		when = afterAbort
+		when = aborted
 	} else {
 		t.deliver(w, wait)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/berth/berth/internal/longtest"
@@ -44,6 +45,7 @@ var bugs = []struct {
 	{name: "commit-ignored", foundBy: "reset", harmlessIn: withoutCommit},
 	{name: "stale-cache", foundBy: "move"},
 	{name: "stale-in-writes", foundBy: "move"},
+	{name: "stale-reads", foundBy: "move"},
 	{name: "blank-copy", foundBy: "reset"},
 	{name: "read-during-load", foundBy: "reset"},
 }
@@ -92,6 +94,24 @@ func TestShapes(t *testing.T) {
 		for _, shape := range sampleOf(harmful, turn/2) {
 			run(shape, bug.name, func(r *rig, args []string) { r.wantVerdict(withFlags(args, "--faults", bug.foundBy), 8, "failed") })
 		}
+	}
+}
+
+// The manual's timeout of idle transactions is shorter than a takeover with many keys. A busy machine
+// can make it shorter than any takeover, so this is no part of the sample.
+func TestShapes_TransactionTimeout(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	d := startDatabases(t)
+	run := func(bug, timeout string, status int, verdict string) result {
+		r := d.newRig(t)
+		args := r.shape("transaction", bug)
+		args[slices.Index(args, "-database")+1] += "&idle_in_transaction_session_timeout=" + timeout
+		return r.wantVerdict(withFlags(args, "--faults", "freeze"), status, verdict)
+	}
+	run("check-then-write", "5s", 8, "failed")
+	if got := fmt.Sprint(run(correct, "1s", 0, "passed").NotTested); !strings.Contains(got, "timeout of idle transactions") {
+		t.Errorf("not tested: %s, want the statements that the database has aborted", got)
 	}
 }
 

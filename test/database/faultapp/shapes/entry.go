@@ -45,8 +45,9 @@ type entry struct {
 	loading atomic.Bool
 
 	mu          sync.Mutex
-	copy        *row  // nil unless the key is loaded
-	failedEpoch int64 // a write under this epoch has failed, and may still arrive
+	copy        *row    // nil unless the key is loaded
+	cached      *string // the last read's result, if no write has followed
+	failedEpoch int64   // a write under this epoch has failed, and may still arrive
 }
 
 func (e *entry) read(a *lookupclient.Activation) (items string, err error) {
@@ -55,9 +56,13 @@ func (e *entry) read(a *lookupclient.Activation) (items string, err error) {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if *bug == "stale-reads" && e.cached != nil {
+		return *e.cached, nil
+	}
 	if err := e.ensureLoaded(int64(a.Epoch)); err != nil {
 		return "", err
 	}
+	e.cached = new(e.copy.Items)
 	return e.copy.Items, nil
 }
 
@@ -72,6 +77,7 @@ func (e *entry) write(a *lookupclient.Activation, item string, acknowledge func(
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	epoch := int64(a.Epoch)
+	e.cached = nil
 	if *bug == "stale-in-writes" && e.copy != nil {
 		e.copy.Epoch = epoch
 	}

@@ -14,6 +14,7 @@
 //	commit-ignored     it ignores the error of a write's COMMIT
 //	stale-cache        it keeps its copy when the epoch changes
 //	stale-in-writes    only a read notices that the epoch has changed
+//	stale-reads        only a write at the same instance clears a cache of reads
 //	blank-copy         a failed load leaves an empty copy
 //	read-during-load   a read does not wait for the load, and shows an empty copy
 package main
