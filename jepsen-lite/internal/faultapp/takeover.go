@@ -87,7 +87,11 @@ func (t *takeover) runEachOrder() {
 		t.runOrders(orders[len(orders)-1:])
 	}
 	if t.arrivals[afterWrites] == 0 {
-		t.fail(errors.New("no write of the old owner arrived after a write of the new owner"))
+		why := "no write of the old owner arrived after a write of the new owner"
+		if t.lastAborted {
+			why += ", " + becauseAborted
+		}
+		t.fail(errors.New(why))
 	}
 
 	orders = nil
@@ -144,9 +148,11 @@ func (t *takeover) noteUnreached(s statement, wasAborted bool) {
 		t.noteMissing(s, "a write")
 		return
 	}
-	t.noteUntested(fmt.Sprintf("a late statement %d of a write, because the database closed its connection first: "+
-		"for the test, raise the timeout of idle transactions, or lower --lease", s.number))
+	t.noteUntested(fmt.Sprintf("a late statement %d of a write, %s", s.number, becauseAborted))
 }
+
+const becauseAborted = "because the database closed its connection first: " +
+	"for the test, raise the timeout of idle transactions, or lower --lease"
 
 // repeatPreempted gives each preempted order a round of its own, in which no load can precede it.
 func (t *takeover) repeatPreempted() {

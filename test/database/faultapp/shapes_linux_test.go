@@ -103,15 +103,18 @@ func TestShapes_TransactionTimeout(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	d := startDatabases(t)
-	run := func(bug, timeout string, status int, verdict string) result {
-		r := d.newRig(t)
+	withTimeout := func(r *rig, bug, timeout string) []string {
 		args := r.shape("transaction", bug)
 		args[slices.Index(args, "-database")+1] += "&idle_in_transaction_session_timeout=" + timeout
-		return r.wantVerdict(withFlags(args, "--faults", "freeze"), status, verdict)
+		return withFlags(args, "--faults", "freeze")
 	}
-	run("check-then-write", "5s", 8, "failed")
-	if got := fmt.Sprint(run(correct, "1s", 0, "passed").NotTested); !strings.Contains(got, "timeout of idle transactions") {
-		t.Errorf("not tested: %s, want the statements that the database has aborted", got)
+	r := d.newRig(t)
+	r.wantVerdict(withTimeout(r, "check-then-write", "5s"), 8, "failed")
+
+	r = d.newRig(t)
+	got := r.run(withTimeout(r, correct, "1s")...)
+	if got.Verdict != "inconclusive" || !strings.Contains(got.Why, "timeout of idle transactions") {
+		t.Errorf("got %+v, want the reason why the database has aborted each write", got)
 	}
 }
 
