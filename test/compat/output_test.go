@@ -19,6 +19,16 @@ import (
 // the clusters of the other checks.
 var outputTurn sync.Mutex
 
+const noteBreaksScripts = "0.9.0 printed a note at a list's limit, which broke scripts that merge both streams behind ssh"
+
+// droppedNotes are the notes of a release that the tree no longer prints with JSON output.
+var droppedNotes = []tolerated{
+	{"0 list --limit 2 (stderr): $ has type object", noteBreaksScripts},
+	{"0 list --limit 2 (stderr): $.note has type string", noteBreaksScripts},
+	{"0 list --limit 2 --page ${.nextPageToken} (stderr): $ has type object", noteBreaksScripts},
+	{"0 list --limit 2 --page ${.nextPageToken} (stderr): $.note has type string", noteBreaksScripts},
+}
+
 // checkOutput runs the same command lines with both versions, and compares exit statuses, error
 // reasons, JSON fields and metrics. It also runs each version's client against the other's servers.
 func checkOutput(t *testing.T, release, tree *version) {
@@ -43,6 +53,9 @@ func checkOutput(t *testing.T, release, tree *version) {
 	runs.Wait()
 	if !passed[0] {
 		return // there is nothing to compare with
+	}
+	for _, d := range droppedNotes {
+		delete(online[0], d.fact)
 	}
 	for i := 1; i < len(pairs); i++ {
 		if online[i] != nil { // else the run has failed
