@@ -31,13 +31,17 @@ type webSocket struct {
 	net.Conn
 	restarting func() bool
 
-	mu      sync.Mutex // held during a write
-	written frameScanner
+	mu           sync.Mutex // held during a write
+	written      frameScanner
+	hasAnnounced bool // nothing may follow the close frame, not even that of an outer wrapper
 }
 
 func (c *webSocket) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.hasAnnounced {
+		return 0, net.ErrClosed
+	}
 	n, err := c.Conn.Write(p)
 	c.written.scan(p[:n])
 	return n, err
@@ -63,7 +67,7 @@ func (c *webSocket) announceRestart() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.written.mayClose() {
-		c.written.closed = true
+		c.written.closed, c.hasAnnounced = true, true
 		_, _ = c.Conn.Write([]byte(restartFrame))
 	}
 }

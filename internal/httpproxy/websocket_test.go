@@ -54,3 +54,18 @@ func TestWithRestartCode_ClientDoesNotRead(t *testing.T) {
 		}
 	})
 }
+
+// An owner that relays a WebSocket wraps the connection twice, and both wrappers may close it at once.
+func TestWithRestartCode_TwoWrappersSendOneCode(t *testing.T) {
+	restarting := func() bool { return true }
+	client, server := net.Pipe()
+	inner := WithRestartCode(server, webSocketRequest, restarting)
+	outer := WithRestartCode(inner, webSocketRequest, restarting)
+	go func() {
+		_ = CloseWrite(inner) // it sends the code, and leaves a pipe open
+		_ = outer.Close()
+	}()
+	if got, err := io.ReadAll(client); string(got) != restartFrame || err != nil {
+		t.Errorf("got %q, %v; want one close frame", got, err)
+	}
+}
