@@ -10,7 +10,7 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
-	"github.com/berth/berth/raftnode/internal/access"
+	"github.com/berth/berth/raftnode/internal/api/access"
 )
 
 // security holds a server's certificates, and identifies its callers and peers by theirs.

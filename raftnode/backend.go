@@ -5,10 +5,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/berth/berth/raftnode/internal/diagnosis"
+	"github.com/berth/berth/raftnode/internal/api/diagnosis"
+	"github.com/berth/berth/raftnode/internal/api/serving"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/leader"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
-	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )

@@ -17,9 +17,9 @@ import (
 	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/bootstrap"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
+	"github.com/berth/berth/raftnode/internal/peers/bootstrap"
 	"github.com/berth/berth/raftnode/internal/port"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/lease"
 )
 

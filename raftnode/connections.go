@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/berth/berth/internal/throttle"
-	"github.com/berth/berth/raftnode/internal/connlimit"
+	"github.com/berth/berth/raftnode/internal/api/connlimit"
 	"github.com/berth/berth/raftnode/internal/port"
 )
 

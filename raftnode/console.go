@@ -3,7 +3,7 @@ package raftnode
 import (
 	"net/http"
 
-	"github.com/berth/berth/raftnode/internal/console"
+	"github.com/berth/berth/raftnode/internal/httpapi/console"
 	"github.com/berth/berth/snapshot"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/role"
-	"github.com/berth/berth/raftnode/internal/diagnosis"
-	"github.com/berth/berth/raftnode/internal/peerv1"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
+	"github.com/berth/berth/raftnode/internal/api/diagnosis"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
+	"github.com/berth/berth/raftnode/internal/peers/peerv1"
 	"github.com/berth/berth/snapshot"
 )
 

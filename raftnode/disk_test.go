@@ -21,8 +21,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/consensus/storage"
 	"github.com/berth/berth/raftnode/internal/nodetest"
-	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 

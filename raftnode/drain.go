@@ -16,8 +16,8 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/access"
-	"github.com/berth/berth/raftnode/internal/connlimit"
+	"github.com/berth/berth/raftnode/internal/api/access"
+	"github.com/berth/berth/raftnode/internal/api/connlimit"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/berth/berth/raftnode/internal/bootstrap"
+	"github.com/berth/berth/raftnode/internal/peers/bootstrap"
 )
 
 // The reasons why a server fails to start or stops by itself. All but ErrReopen are wrapped in a

@@ -8,7 +8,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/snapshot"
 )
 

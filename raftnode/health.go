@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/raftnode/internal/bootstrap"
-	"github.com/berth/berth/raftnode/internal/serving"
+	"github.com/berth/berth/raftnode/internal/api/serving"
+	"github.com/berth/berth/raftnode/internal/peers/bootstrap"
 )
 
 // serveLivez succeeds as long as the process runs. It never depends on other servers, because

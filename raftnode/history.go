@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 
 	"github.com/berth/berth/internal/throttle"
-	"github.com/berth/berth/raftnode/internal/stoplog"
+	"github.com/berth/berth/raftnode/internal/api/stoplog"
 )
 
 // historyMiBMax limits Config.HistoryMiB, because one call may read all files.

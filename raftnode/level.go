@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/raftnode/internal/bootstrap"
-	"github.com/berth/berth/raftnode/internal/levels"
+	"github.com/berth/berth/raftnode/internal/peers/bootstrap"
+	"github.com/berth/berth/raftnode/internal/peers/levels"
 )
 
 // loadFoundingLevel passes on the feature level of the version with which this server formed its

@@ -1,11 +1,11 @@
 package raftnode
 
 import (
-	"github.com/berth/berth/raftnode/internal/bootstrap"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
+	"github.com/berth/berth/raftnode/internal/consensus/storage"
 	"github.com/berth/berth/raftnode/internal/leader"
-	"github.com/berth/berth/raftnode/internal/peer"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
-	"github.com/berth/berth/raftnode/internal/storage"
+	"github.com/berth/berth/raftnode/internal/peers/bootstrap"
+	"github.com/berth/berth/raftnode/internal/peers/peer"
 )
 
 // localServer exposes a Node's identity and Raft group to the internal packages, without adding to

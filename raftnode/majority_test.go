@@ -17,8 +17,8 @@ import (
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/nodetest"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 

@@ -3,7 +3,7 @@ package raftnode
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/berth/berth/raftnode/internal/rebalance"
+	"github.com/berth/berth/raftnode/internal/leader/rebalance"
 )
 
 // rebalancerCollector reports the rebalancer's state. It reports nothing on a follower, or in a

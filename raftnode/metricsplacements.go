@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/berth/berth/raftnode/internal/diagnosis"
-	"github.com/berth/berth/raftnode/internal/kindload"
+	"github.com/berth/berth/raftnode/internal/api/diagnosis"
+	"github.com/berth/berth/raftnode/internal/api/kindload"
 )
 
 const (

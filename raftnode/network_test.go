@@ -21,7 +21,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
-	"github.com/berth/berth/raftnode/internal/grouptest"
+	"github.com/berth/berth/raftnode/internal/consensus/grouptest"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/raftnode/internal/storage"
+	"github.com/berth/berth/raftnode/internal/consensus/storage"
 	"github.com/berth/berth/snapshot"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/consensus/storage"
 	"github.com/berth/berth/raftnode/internal/nodetest"
-	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )

@@ -16,9 +16,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/internal/port"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 

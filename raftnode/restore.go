@@ -11,8 +11,8 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/bootstrap"
-	"github.com/berth/berth/raftnode/internal/storage"
+	"github.com/berth/berth/raftnode/internal/consensus/storage"
+	"github.com/berth/berth/raftnode/internal/peers/bootstrap"
 	"github.com/berth/berth/snapshot"
 )
 

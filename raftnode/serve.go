@@ -19,11 +19,11 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/access"
+	"github.com/berth/berth/raftnode/internal/api/access"
+	"github.com/berth/berth/raftnode/internal/api/requestlimit"
 	"github.com/berth/berth/raftnode/internal/httpapi"
-	"github.com/berth/berth/raftnode/internal/peer"
-	"github.com/berth/berth/raftnode/internal/peerv1"
-	"github.com/berth/berth/raftnode/internal/requestlimit"
+	"github.com/berth/berth/raftnode/internal/peers/peer"
+	"github.com/berth/berth/raftnode/internal/peers/peerv1"
 )
 
 // Limits of the public ports.

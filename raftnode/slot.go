@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/membership"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
+	"github.com/berth/berth/raftnode/internal/peers/membership"
 )
 
 // Name returns the server's name. With [Config.Slot], it comes from the data directory.

@@ -233,7 +233,7 @@ func TestBerth_SurvivesPowerLoss(t *testing.T) {
 // placements.
 func TestBerth_LosesDataWithoutSync(t *testing.T) {
 	longtest.Skip(t)
-	const dir = "../../raftnode/internal/storage/"
+	const dir = "../../raftnode/internal/consensus/storage/"
 	var files overlay.Files
 	must(t, files.Patch(dir+"bolt.go", "&bbolt.Options{\n", "&bbolt.Options{\n\t\tNoSync: true,\n"))
 	must(t, files.Patch(dir+"log.go", "BoltOptions: options", "BoltOptions: options, NoSync: true"))

@@ -29,7 +29,7 @@ func alarmServerMutants() []Mutant {
 		{
 			Name: "alarm-deleted-on-send", About: "the leader deletes an alarm when it sends the order", Checkers: checkers,
 			Package: "raftnode/internal/api", Test: "TestAlarms_ListAndClear", Gap: gap,
-			patches: []patch{{"raftnode/internal/memberstream/orders.go", "	case orders.Alarm:\n", `	case orders.Alarm:
+			patches: []patch{{"raftnode/internal/api/memberstream/orders.go", "	case orders.Alarm:\n", `	case orders.Alarm:
 		defer func() {
 			for _, o := range msg.GetAlarmOrders().Orders {
 				m.alarms.handleReports([]*apiv1.AlarmReport{{Type: apiv1.AlarmReport_END, Held: o.Held, Version: o.Version}})

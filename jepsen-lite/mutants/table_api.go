@@ -9,12 +9,12 @@ func apiMutants() []Mutant {
 		},
 		{
 			Name: "pipeline-serves-pending", About: "a pipeline serves a lookup under the read lease although the owner has not confirmed (H3)", Checkers: append([]string{"owner"}, staleRead...),
-			patches: []patch{{"raftnode/internal/pipeline/receiver.go", "found[i].Entry.Phase != placement.Settled {", "found[i].Owner == nil {"}},
+			patches: []patch{{"raftnode/internal/api/pipeline/receiver.go", "found[i].Entry.Phase != placement.Settled {", "found[i].Owner == nil {"}},
 		},
 		{
 			Name: "revealed-early", About: "a member's release is acknowledged before all servers see it (S7)", Checkers: staleRead,
 			Package: "raftnode", Test: "TestReadLease_ReleaseWaitsForHolders",
-			patches: []patch{{"raftnode/internal/memberstream/reports.go", "raftgroup.Complete(m.Group.View(), removed)", "true"}},
+			patches: []patch{{"raftnode/internal/api/memberstream/reports.go", "raftgroup.Complete(m.Group.View(), removed)", "true"}},
 			Gap:     "in the simulation, a member never passes that acknowledgment on to a client",
 		},
 		{
@@ -41,28 +41,28 @@ func apiMutants() []Mutant {
 		},
 		{
 			Name: "watch-skips", About: "a resumed watch skips the events of the next index", Checkers: wrongEvents,
-			patches: []patch{{"raftnode/internal/events/read.go", "return k != nil && k.Index > index //", "return k != nil && k.Index > index+1 //"}},
+			patches: []patch{{"raftnode/internal/consensus/events/read.go", "return k != nil && k.Index > index //", "return k != nil && k.Index > index+1 //"}},
 		},
 		{
 			Name: "watch-repeats", About: "a resumed watch repeats the events of the index that it resumes from", Checkers: wrongEvents,
-			patches: []patch{{"raftnode/internal/events/read.go", "return k != nil && k.Index > index //", "return k != nil && k.Index >= index //"}},
+			patches: []patch{{"raftnode/internal/consensus/events/read.go", "return k != nil && k.Index > index //", "return k != nil && k.Index >= index //"}},
 		},
 		{
 			Name: "watch-drops", About: "the event ring holds sixteen events, and watchers are not notified when it overflows", Checkers: wrongEvents,
 			patches: []patch{
-				{"raftnode/internal/events/ring.go", "EventsMax = 1 << 16", "EventsMax = 1 << 4"},
-				{"raftnode/internal/events/ring.go", "slabEvents = 64", "slabEvents = 16"}, // it must divide EventsMax
-				{"raftnode/internal/events/read.go", "index >= ext.after\n", "true\n"},
-				{"raftnode/internal/watch/watcher.go", "	if !ok {\n		return 0, w.reset(ctx, apiv1.WatchReset_BEHIND)\n	}\n	for i",
+				{"raftnode/internal/consensus/events/ring.go", "EventsMax = 1 << 16", "EventsMax = 1 << 4"},
+				{"raftnode/internal/consensus/events/ring.go", "slabEvents = 64", "slabEvents = 16"}, // it must divide EventsMax
+				{"raftnode/internal/consensus/events/read.go", "index >= ext.after\n", "true\n"},
+				{"raftnode/internal/api/watch/watcher.go", "	if !ok {\n		return 0, w.reset(ctx, apiv1.WatchReset_BEHIND)\n	}\n	for i",
 					"	if !ok {\n		after, _ := w.ring.Span()\n		w.at, _ = w.ring.After(after)\n		return 1, nil\n	}\n	for i"},
 			},
 		},
 		{
 			Name: "watch-reorders", About: "a resumed watch gets the events that it missed in reverse order", Checkers: wrongEvents,
 			patches: []patch{
-				{"raftnode/internal/watch/watcher.go", "	lost     bool ", "	again  bool\n	lost     bool "},
-				{"raftnode/internal/watch/service.go", "		w.at, w.index = at, index\n", "		w.at, w.index, w.again = at, index, true\n"},
-				{"raftnode/internal/watch/watcher.go", "	for i := range n {\n		if err := w.emit(w.at", "	again := w.again\n	w.again = again && n == 0\n	for i := range n {\n		if again {\n			i = n - 1 - i\n		}\n		if err := w.emit(w.at"},
+				{"raftnode/internal/api/watch/watcher.go", "	lost     bool ", "	again  bool\n	lost     bool "},
+				{"raftnode/internal/api/watch/service.go", "		w.at, w.index = at, index\n", "		w.at, w.index, w.again = at, index, true\n"},
+				{"raftnode/internal/api/watch/watcher.go", "	for i := range n {\n		if err := w.emit(w.at", "	again := w.again\n	w.again = again && n == 0\n	for i := range n {\n		if again {\n			i = n - 1 - i\n		}\n		if err := w.emit(w.at"},
 			},
 		},
 	}

@@ -30,7 +30,7 @@ func libraryMutants() []Mutant {
 		},
 		{
 			Name: "commit-of-old-terms", About: "hashicorp/raft commits an entry of an earlier term by counting replicas", Checkers: lostCommit,
-			Package: "raftnode/internal/raftgroup", Test: "TestRaft_CommitsOnlyOwnTerm",
+			Package: "raftnode/internal/consensus/raftgroup", Test: "TestRaft_CommitsOnlyOwnTerm",
 			raft: []patch{{"commitment.go", "quorumMatchIndex > c.commitIndex && quorumMatchIndex >= c.startIndex", "quorumMatchIndex > c.commitIndex"}},
 			Gap:  "it needs three successive leaders, the first and third being the same server, each partitioned at just the right time",
 		},

@@ -6,7 +6,7 @@ func lookupMutants() []Mutant {
 		{
 			Name: "probe-always-succeeds", About: "a term probe succeeds without a majority (P3)",
 			Scenario: "split-brain", Checkers: staleRead,
-			patches: []patch{{"raftnode/internal/termprobe/tally.go", "return t.missing <= 0", "return true"}},
+			patches: []patch{{"raftnode/internal/consensus/termprobe/tally.go", "return t.missing <= 0", "return true"}},
 		},
 		{
 			Name: "batch-reads-local-view", About: "a batch of lookups reads the server's own state, without a read index (P1)",

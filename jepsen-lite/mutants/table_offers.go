@@ -3,7 +3,7 @@ package mutants
 // offerMutants returns the mutants that break the rules of offers.
 func offerMutants() []Mutant {
 	const tracker, offers = "raftnode/internal/leader/offer/tracker.go", "raftnode/internal/leader/offer"
-	const tenureLog, groups = "raftnode/internal/raftgroup/tenurelog.go", "raftnode/internal/raftgroup"
+	const tenureLog, groups = "raftnode/internal/consensus/raftgroup/tenurelog.go", "raftnode/internal/consensus/raftgroup"
 	const propose = "raftnode/internal/leader/offer/propose.go"
 	const overtaken = "another placement has to start and end between an offer and its commit"
 	return []Mutant{
@@ -44,7 +44,7 @@ func offerMutants() []Mutant {
 		},
 		{
 			Name: "offer-survives-eviction", About: "a remove, block or move leaves the offer of its identity open (O4)", Checkers: []string{"evictions"},
-			patches: []patch{{"raftnode/internal/serving/leader.go", "offer.Subject(c.Body); ok { // O4", "offer.Subject(nil); ok {"}},
+			patches: []patch{{"raftnode/internal/api/serving/leader.go", "offer.Subject(c.Body); ok { // O4", "offer.Subject(nil); ok {"}},
 		},
 		{
 			Name: "offer-not-checked", About: "an offer is accepted although its owner is no longer eligible (O3)", Checkers: []string{"draining", "blocks"},

@@ -25,13 +25,13 @@ func TestPlanOf_StallFrequency(t *testing.T) {
 // Only berth's own code stalls, not its dependencies or test support.
 func TestIsProductCode(t *testing.T) {
 	for function, want := range map[string]bool{
-		"github.com/berth/berth/raftnode.(*Node).group":                                true,
-		"github.com/berth/berth/raftnode/internal/raftgroup.(*Group).WhileLeads.func1": true,
-		"github.com/berth/berth/raftnode/raftnodetest.(*Network).Cut":                  false,
-		"github.com/berth/berth/jepsen-lite/sim.(*world).takes":                        false,
-		"github.com/berth/berth/lookupclient.(*Client).Lookup":                         true,
-		"github.com/hashicorp/raft.(*Raft).Leader":                                            false,
-		"google.golang.org/grpc/internal/transport.(*http2Client).Close":                      false,
+		"github.com/berth/berth/raftnode.(*Node).group":                                          true,
+		"github.com/berth/berth/raftnode/internal/consensus/raftgroup.(*Group).WhileLeads.func1": true,
+		"github.com/berth/berth/raftnode/raftnodetest.(*Network).Cut":                            false,
+		"github.com/berth/berth/jepsen-lite/sim.(*world).takes":                                  false,
+		"github.com/berth/berth/lookupclient.(*Client).Lookup":                                   true,
+		"github.com/hashicorp/raft.(*Raft).Leader":                                                      false,
+		"google.golang.org/grpc/internal/transport.(*http2Client).Close":                                false,
 		"": false,
 	} {
 		pauses := false

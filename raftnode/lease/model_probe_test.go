@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/internal/longtest"
-	"github.com/berth/berth/raftnode/internal/termprobe"
+	"github.com/berth/berth/raftnode/internal/consensus/termprobe"
 )
 
 // This file checks the rules of docs/internals/leases.md#term-probes. Unlike the other models, it has

@@ -12,7 +12,7 @@ var layers = []string{
 	"placement", "snapshot", "fsm", "raftnode/lease",
 	"lookupclient/apiv1", "internal", "placement/placementtest",
 	"raftnode/internal", "raftnode", "lookupclient/internal", "lookupclient",
-	"raftnode/raftnodetest", "raftnode/internal/grouptest", "raftnode/internal/nodetest", "lookupclient/lookuptest",
+	"raftnode/raftnodetest", "raftnode/internal/consensus/grouptest", "raftnode/internal/nodetest", "lookupclient/lookuptest",
 	"lookupclient/service/servicetest",
 	"internal/localcluster", "internal/proctest", "jepsen-lite", "cmd", "test",
 }

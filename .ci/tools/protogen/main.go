@@ -47,15 +47,15 @@ type plugin struct {
 var (
 	messages = plugin{tool: "protoc-gen-go", options: "module=" + module}
 	services = plugin{tool: "protoc-gen-go-grpc", options: "module=" + module}
-	gateway  = plugin{tool: "protoc-gen-grpc-gateway", options: "module=" + module + ",standalone=true", dir: "raftnode/internal/gateway", edit: renamePackage("gateway")}
-	openAPI  = plugin{tool: "protoc-gen-openapiv3", dir: "raftnode/internal/gateway", edit: completeOpenAPI}
+	gateway  = plugin{tool: "protoc-gen-grpc-gateway", options: "module=" + module + ",standalone=true", dir: "raftnode/internal/httpapi/gateway", edit: renamePackage("gateway")}
+	openAPI  = plugin{tool: "protoc-gen-openapiv3", dir: "raftnode/internal/httpapi/gateway", edit: completeOpenAPI}
 	grains   = plugin{tool: "protoc-gen-go-grain", options: "module=" + module, home: "lookupclient/protoactor"}
 )
 
 var jobs = []job{
 	{"snapshot/snapshotpb/snapshot.proto", []plugin{messages}},
 	{"fsm/commandpb/command.proto", []plugin{messages}},
-	{"raftnode/internal/peerv1/peer.proto", []plugin{messages, services}},
+	{"raftnode/internal/peers/peerv1/peer.proto", []plugin{messages, services}},
 	{"lookupclient/apiv1/berth.proto", []plugin{messages, services, gateway, openAPI}},
 	{"lookupclient/protoactor/example/counter/counter.proto", []plugin{messages, grains}},
 }

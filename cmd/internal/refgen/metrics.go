@@ -17,7 +17,7 @@ var metricSections = []struct {
 	title, introduction string
 	dirs                []string
 }{
-	{"Servers", "A server has these at `/metrics` on its HTTP port.", []string{"raftnode", "raftnode/internal/diagnosis"}},
+	{"Servers", "A server has these at `/metrics` on its HTTP port.", []string{"raftnode", "raftnode/internal/api/diagnosis"}},
 	{"The agent", "The [agent](agent.md) has these at `/metrics` on `--admin-listen`.", []string{"cmd/internal/agent"}},
 	{"Clients and members", "The [Go client](go-client.md) reports these to the OpenTelemetry provider in `Config.MeterProvider`. Durations and the\n" +
 		"lease are in seconds. No label holds a key. Package `prommetrics` serves them under Prometheus names, such as\n" +

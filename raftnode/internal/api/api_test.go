@@ -15,9 +15,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/api/serving"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/leader"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
-	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 

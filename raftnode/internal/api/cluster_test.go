@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 )
 
 // A leader that does not know yet that it was deposed reports its own term, not the later one that

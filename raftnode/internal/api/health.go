@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/peers/peerv1"
 )
 
 // This file decides whether the cluster has problems. If it has none, every server passes /readyz and

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
 )
 
 // History returns the events of an identity that this server retains, including every write

@@ -8,10 +8,10 @@ import (
 
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/forward"
-	"github.com/berth/berth/raftnode/internal/requestlimit"
-	"github.com/berth/berth/raftnode/internal/serving"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/forward"
+	"github.com/berth/berth/raftnode/internal/api/requestlimit"
+	"github.com/berth/berth/raftnode/internal/api/serving"
 )
 
 // Unary is the unary interceptor of the public port. It rejects callers that expect another

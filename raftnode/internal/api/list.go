@@ -9,10 +9,10 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/access"
-	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/forward"
-	"github.com/berth/berth/raftnode/internal/serving"
+	"github.com/berth/berth/raftnode/internal/api/access"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/forward"
+	"github.com/berth/berth/raftnode/internal/api/serving"
 	"github.com/berth/berth/snapshot"
 )
 

@@ -6,9 +6,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/pipeline"
-	"github.com/berth/berth/raftnode/internal/serving"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/pipeline"
+	"github.com/berth/berth/raftnode/internal/api/serving"
 )
 
 // lockBatch serves a pipeline's batch of AcquireLock or ReleaseLock calls. It handles only the common

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/pipeline"
-	"github.com/berth/berth/raftnode/internal/read"
-	"github.com/berth/berth/raftnode/internal/serving"
+	"github.com/berth/berth/raftnode/internal/api/pipeline"
+	"github.com/berth/berth/raftnode/internal/api/serving"
+	"github.com/berth/berth/raftnode/internal/peers/read"
 	"github.com/berth/berth/snapshot"
 )
 

@@ -14,11 +14,11 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/memberstream"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
-	"github.com/berth/berth/raftnode/internal/serving"
-	"github.com/berth/berth/raftnode/internal/waitgraph"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/memberstream"
+	"github.com/berth/berth/raftnode/internal/api/serving"
+	"github.com/berth/berth/raftnode/internal/api/waitgraph"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 )
 
 // memberService implements the Members service.

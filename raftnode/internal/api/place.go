@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
 	"github.com/berth/berth/snapshot"
 )
 

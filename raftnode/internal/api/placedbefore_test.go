@@ -5,7 +5,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/events"
+	"github.com/berth/berth/raftnode/internal/consensus/events"
 	"github.com/berth/berth/snapshot"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
 )
 
 // retryTooFewMembers is the retry hint of TOO_FEW_MEMBERS.

@@ -9,11 +9,11 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/admission"
+	"github.com/berth/berth/raftnode/internal/api/admission"
+	"github.com/berth/berth/raftnode/internal/api/serving"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/leader"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
-	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 

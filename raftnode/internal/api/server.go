@@ -7,11 +7,11 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/admission"
-	"github.com/berth/berth/raftnode/internal/requestlimit"
-	"github.com/berth/berth/raftnode/internal/serving"
-	"github.com/berth/berth/raftnode/internal/stoplog"
-	"github.com/berth/berth/raftnode/internal/watch"
+	"github.com/berth/berth/raftnode/internal/api/admission"
+	"github.com/berth/berth/raftnode/internal/api/requestlimit"
+	"github.com/berth/berth/raftnode/internal/api/serving"
+	"github.com/berth/berth/raftnode/internal/api/stoplog"
+	"github.com/berth/berth/raftnode/internal/api/watch"
 )
 
 // Server implements the Placements service of one server, and registers the other services.

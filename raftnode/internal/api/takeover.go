@@ -7,9 +7,9 @@ import (
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/serving"
 	"github.com/berth/berth/raftnode/internal/leader"
-	"github.com/berth/berth/raftnode/internal/serving"
 )
 
 const (

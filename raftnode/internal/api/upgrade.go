@@ -6,9 +6,9 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/levels"
-	"github.com/berth/berth/raftnode/internal/serving"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/serving"
+	"github.com/berth/berth/raftnode/internal/peers/levels"
 )
 
 // FinalizeUpgrade raises the cluster to the highest feature level that any server supports.

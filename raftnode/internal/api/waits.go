@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/waitgraph"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/waitgraph"
 )
 
 // ReportWaits records the calls that wait on a member, and returns those that it must reject to end

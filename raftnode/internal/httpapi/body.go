@@ -12,7 +12,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/berth/berth/raftnode/internal/requestlimit"
+	"github.com/berth/berth/raftnode/internal/api/requestlimit"
 )
 
 const (

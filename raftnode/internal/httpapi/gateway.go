@@ -18,8 +18,8 @@ import (
 
 	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/gateway"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
+	"github.com/berth/berth/raftnode/internal/httpapi/gateway"
 )
 
 // jsonAPI translates HTTP requests into the gRPC calls that berth.proto binds them to.

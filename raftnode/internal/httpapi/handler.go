@@ -22,9 +22,9 @@ import (
 
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/access"
-	"github.com/berth/berth/raftnode/internal/gateway"
-	"github.com/berth/berth/raftnode/internal/requestlimit"
+	"github.com/berth/berth/raftnode/internal/api/access"
+	"github.com/berth/berth/raftnode/internal/api/requestlimit"
+	"github.com/berth/berth/raftnode/internal/httpapi/gateway"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/gateway"
+	"github.com/berth/berth/raftnode/internal/httpapi/gateway"
 )
 
 type object = map[string]any

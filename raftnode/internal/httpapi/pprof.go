@@ -3,7 +3,7 @@ package httpapi
 import (
 	"net/http"
 
-	"github.com/berth/berth/raftnode/internal/access"
+	"github.com/berth/berth/raftnode/internal/api/access"
 )
 
 // servePprof serves the Go profiler to admins.

@@ -12,13 +12,13 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/leader/alarms"
 	"github.com/berth/berth/raftnode/internal/leader/displaced"
 	"github.com/berth/berth/raftnode/internal/leader/isolation"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )

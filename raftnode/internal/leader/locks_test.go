@@ -8,7 +8,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 )
 
 func (s *state) open(ttl time.Duration) placement.SessionID {

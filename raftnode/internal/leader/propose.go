@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
 )
 
 // The driver proposes only through its offer tracker, so that no command of its own overtakes an offer.

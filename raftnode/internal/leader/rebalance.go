@@ -10,7 +10,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader/offer"
-	"github.com/berth/berth/raftnode/internal/rebalance"
+	"github.com/berth/berth/raftnode/internal/leader/rebalance"
 	"github.com/berth/berth/raftnode/lease"
 )
 

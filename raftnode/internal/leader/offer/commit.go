@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 )
 
 // commit is a set of offers that one goroutine commits together.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 )
 
 // Subject returns the identity that a command places, removes, blocks or moves. Such a command must

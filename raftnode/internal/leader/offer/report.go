@@ -5,7 +5,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/raftgroup"
+	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 )
 
 // Report proposes a member's reports, and returns their outcomes. Each must be a valid
