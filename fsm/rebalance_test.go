@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
 )

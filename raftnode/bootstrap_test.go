@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"

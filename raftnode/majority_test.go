@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/nodetest"

@@ -16,7 +16,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/cli"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"

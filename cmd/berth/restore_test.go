@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/freeport"
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
 )

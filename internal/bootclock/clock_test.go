@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 )
 
 // machine simulates the three clocks of a kernel.

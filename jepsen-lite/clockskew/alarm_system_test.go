@@ -11,7 +11,7 @@ import (
 
 	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

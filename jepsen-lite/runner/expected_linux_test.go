@@ -3,7 +3,7 @@ package runner
 import (
 	"testing"
 
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )

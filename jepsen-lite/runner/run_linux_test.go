@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/scratch"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/nemesis"

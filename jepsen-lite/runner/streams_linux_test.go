@@ -3,7 +3,7 @@ package runner
 import (
 	"testing"
 
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 )
 
 // Streams end when their chats move. The faults of the scenario take too long for this test.

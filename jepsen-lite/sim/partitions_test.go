@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/judge"
 	"github.com/berth/berth/jepsen-lite/rundir"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/scratch"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/internal/underrace"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/replay"

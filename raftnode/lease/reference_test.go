@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 )
 
 // plain is a reference implementation of a tenure's table, without caching.

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/placement"
 )
 

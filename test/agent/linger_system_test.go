@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/net/websocket"
 
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/placement"
 )
 

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/sqlstate"

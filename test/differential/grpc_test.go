@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/internal/proctest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/grpcroute"
 	"github.com/berth/berth/placement"

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/proctest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

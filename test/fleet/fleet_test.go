@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/berth/berth/internal/slowdisk"
+	"github.com/berth/berth/internal/testing/slowdisk"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/placement"

@@ -3,7 +3,7 @@ package main
 import (
 	"runtime"
 
-	"github.com/berth/berth/internal/slowdisk"
+	"github.com/berth/berth/internal/testing/slowdisk"
 )
 
 // withSlowDisk calls f. The processes that f starts on its own goroutine have slow syncs.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/berth/berth/internal/slowdisk"
+	"github.com/berth/berth/internal/testing/slowdisk"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 )
 
 // stopFlags are the flags that decide a stop. A timeout is zero if it is not set.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/keys"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/idlist"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 )
 
 func csvText(t *testing.T, fill func(*output.Records)) string {

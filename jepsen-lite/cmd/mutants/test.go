@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/jepsen-lite/mutants"
 	"github.com/berth/berth/jepsen-lite/procs"
 )

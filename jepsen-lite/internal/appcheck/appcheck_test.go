@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/jepsen-lite/history"
 )
 

@@ -6,8 +6,8 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/berth/berth/internal/longtest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/placement"
 )
 

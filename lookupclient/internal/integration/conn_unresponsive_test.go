@@ -14,7 +14,7 @@ import (
 
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

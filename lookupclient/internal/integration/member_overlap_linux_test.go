@@ -20,9 +20,9 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/freeport"
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/internal/proctest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/lookupclient"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/internal/cputime"
+	"github.com/berth/berth/internal/testing/cputime"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
 )

@@ -16,7 +16,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/berth/berth/internal/proctest"
-	"github.com/berth/berth/internal/slowdisk"
+	"github.com/berth/berth/internal/testing/slowdisk"
 )
 
 var (

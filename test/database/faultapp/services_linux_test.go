@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/internal/proctest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 )
 
 var runs = flag.Int("runs", 1, "runs of each service")

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/cputime"
+	"github.com/berth/berth/internal/testing/cputime"
 )
 
 // After a disk stall, thousands of callers time out together. Lease renewals need the same mutex,

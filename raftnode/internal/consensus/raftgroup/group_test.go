@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/consensus/grouptest"
 	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"

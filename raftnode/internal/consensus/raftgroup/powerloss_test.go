@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/berth/berth/internal/longtest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/consensus/grouptest"
 	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"

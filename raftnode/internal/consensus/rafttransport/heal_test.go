@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/raftnode/internal/consensus/grouptest"
 	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/consensus/rafttransport"

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 )
 
 // volatileFile simulates a file on a disk that can lose power. Each unsynced sector independently

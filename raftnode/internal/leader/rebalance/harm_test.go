@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
-	"github.com/berth/berth/internal/testseed"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
 )
 
 // workloads is the number of seeds, from zero, through which the tests rotate. A replay is

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/internal/longtest"
+	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/placement"
 )
 
