@@ -11,8 +11,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/internal/freeport"
-	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/internal/underrace"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/berth/berth/internal/localcluster"
+	"github.com/berth/berth/cmd/internal/localcluster"
 )
 
 // TestReadme_Session runs the commands of the README's terminal session and compares their output

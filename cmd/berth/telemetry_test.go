@@ -24,9 +24,9 @@ import (
 	tracev1 "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc"
 
+	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/cmd/internal/telemetry"
 	"github.com/berth/berth/internal/freeport"
-	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

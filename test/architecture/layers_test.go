@@ -14,7 +14,7 @@ var layers = []string{
 	"raftnode/internal", "raftnode", "lookupclient/internal", "lookupclient",
 	"raftnode/raftnodetest", "raftnode/internal/consensus/grouptest", "raftnode/internal/nodetest", "lookupclient/lookuptest",
 	"lookupclient/service/servicetest",
-	"internal/localcluster", "internal/proctest", "jepsen-lite", "cmd", "test",
+	"internal/proctest", "jepsen-lite", "cmd", "test",
 }
 
 // serverLayers must not be linked into an application.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/berth/berth/cmd/internal/backupdir"
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/snapshot"

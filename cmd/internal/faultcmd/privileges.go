@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/berth/berth/internal/localcluster"
+	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 	"github.com/berth/berth/jepsen-lite/runner"

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/internal/child"
-	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/jepsen-lite/runner"
 )
 

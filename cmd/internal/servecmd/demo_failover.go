@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/berth/berth/internal/localcluster"
+	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

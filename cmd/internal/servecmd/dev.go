@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/cmd/internal/telemetry"
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/localcluster"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 )
