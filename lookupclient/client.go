@@ -231,7 +231,10 @@ func (c *Client) LookupAll(ctx context.Context, ids []placement.Identity) ([]Res
 		begin, done := time.Now(), len(results)
 		resp, err := c.api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: identities(part)})
 		for i, r := range resp.GetResults() {
-			results = append(results, Result{Placement: c.addToCache(placementOf(r.Placement, resp.Read)), Err: itemError(part[i], r.Error)})
+			results = append(results, Result{
+				Placement: c.addToCache(placementOf(r.Placement, resp.Read)),
+				Err:       itemError(part[i], r.Error),
+			})
 		}
 		if h := c.conn.config.Hooks.Lookup; h != nil {
 			eachResult(len(part), results[done:], err, func(r Result) { h(r.Placement, r.Err, time.Since(begin)) })
@@ -303,7 +306,13 @@ func (c *Client) PlaceWith(ctx context.Context, id placement.Identity, o PlaceOp
 	x := placeCalls.Get().(*placeCall)
 	x.call = call{method: apiv1.Placements_Place_FullMethodName, args: &x.req, reply: &x.resp, scratch: &x.placement}
 	x.retry = apiv1.Retry{}
-	x.req = apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &x.retry, Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep}
+	x.req = apiv1.PlaceRequest{
+		Kind:  id.Kind,
+		Key:   id.Key,
+		Retry: &x.retry,
+		Near:  nearMessage(cmp.Or(o.Near, c.locality.configured)),
+		Keep:  o.Keep,
+	}
 	workpool.NotePlacing(ctx, id)
 	if err = c.conn.invoke(ctx, &x.call); err == nil {
 		p, created = c.addToCache(placementOf(x.resp.Placement, x.resp.Read)), x.resp.Created
@@ -357,7 +366,13 @@ func (c *Client) PlaceAllWith(ctx context.Context, ids []placement.Identity, o P
 // placeBatch places ids in one call. It retries the identities that the server rejected because the
 // request's known index was too old; nothing was applied for those.
 func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity, o PlaceOptions) (results []Result, err error) {
-	req, resp := &apiv1.BatchPlaceRequest{Identities: identities(ids), Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep, Compact: true}, &apiv1.BatchPlaceResponse{}
+	req := &apiv1.BatchPlaceRequest{
+		Identities: identities(ids),
+		Near:       nearMessage(cmp.Or(o.Near, c.locality.configured)),
+		Keep:       o.Keep,
+		Compact:    true,
+	}
+	resp := &apiv1.BatchPlaceResponse{}
 	workpool.NotePlacing(ctx, ids...)
 	err = c.conn.invokeOwned(ctx, apiv1.Placements_BatchPlace_FullMethodName, req, resp)
 	if err != nil {

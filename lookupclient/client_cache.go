@@ -88,7 +88,9 @@ func (r *lookupCache) usable(ctx context.Context) bool {
 }
 
 // fetchOnce calls fetch, or waits for a fetch among flights.
-func (r *lookupCache) fetchOnce(ctx context.Context, id placement.Identity, flights *cache.FlightGroup[Placement], fetch fetchFunc) (Placement, error) {
+func (r *lookupCache) fetchOnce(
+	ctx context.Context, id placement.Identity, flights *cache.FlightGroup[Placement], fetch fetchFunc,
+) (Placement, error) {
 	r.start()
 	if _, ok := ctx.Deadline(); !ok {
 		timeout := r.client.conn.config.Timeout
@@ -120,7 +122,13 @@ func (r *lookupCache) get(id placement.Identity) (Placement, bool) {
 
 func cachedPlacement(e cache.Entry) Placement {
 	return Placement{
-		Identity: e.Identity, Phase: placement.Settled, Member: e.Member, Address: e.Address, Epoch: e.Epoch, Draining: e.Draining, Index: e.Index,
+		Identity:    e.Identity,
+		Phase:       placement.Settled,
+		Member:      e.Member,
+		Address:     e.Address,
+		Epoch:       e.Epoch,
+		Draining:    e.Draining,
+		Index:       e.Index,
 		Incarnation: e.Incarnation,
 	}.asCached()
 }

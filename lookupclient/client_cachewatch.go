@@ -22,7 +22,9 @@ const (
 // invalidatingEvents are the events that invalidate the cached placements of an identity or a
 // member. REMOVED is not needed: only settled placements are cached, and those become UNSETTLED
 // first.
-var invalidatingEvents = []apiv1.Event_Type{apiv1.Event_UNSETTLED, apiv1.Event_STOPPING, apiv1.Event_MEMBER_LEFT, apiv1.Event_MEMBER_EXPIRED}
+var invalidatingEvents = []apiv1.Event_Type{
+	apiv1.Event_UNSETTLED, apiv1.Event_STOPPING, apiv1.Event_MEMBER_LEFT, apiv1.Event_MEMBER_EXPIRED,
+}
 
 // cacheWatcher watches the cluster and deletes ended placements from a cache.
 type cacheWatcher struct {
@@ -100,7 +102,12 @@ func (w *cacheWatcher) watch(ctx context.Context) error {
 	idle := time.AfterFunc(watchIdleTimeout, func() { cancel(errWatchIdle) })
 	defer idle.Stop()
 	var end error
-	x := &watcher{client: w.client, config: WatchConfig{Types: invalidatingEvents, Since: w.position}, position: w.position, endsByMember: true}
+	x := &watcher{
+		client:       w.client,
+		config:       WatchConfig{Types: invalidatingEvents, Since: w.position},
+		position:     w.position,
+		endsByMember: true,
+	}
 	x.onEvent = func(e *apiv1.Event) {
 		idle.Reset(watchIdleTimeout) // the events of a single index can take long to arrive
 		w.invalidate(e)

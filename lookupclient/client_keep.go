@@ -54,7 +54,10 @@ func (c *Client) Kept(ctx context.Context, kind string) (list []KeptIdentity, er
 			n := k.Near
 			list = append(list, KeptIdentity{
 				Placement: placementOf(k.Placement, resp.Read), Since: k.Since.AsTime(), WaitsFor: k.WaitsFor,
-				Near: placement.Near{Member: placement.MemberID(n.GetMember()), Label: placement.Label{Name: n.GetLabel(), Value: n.GetValue()}},
+				Near: placement.Near{
+					Member: placement.MemberID(n.GetMember()),
+					Label:  placement.Label{Name: n.GetLabel(), Value: n.GetValue()},
+				},
 			})
 		}
 		req.PageToken = resp.NextPageToken

@@ -105,7 +105,7 @@ func (c *Client) pollContext(ctx context.Context) (context.Context, context.Canc
 // earlier call reported, or empty if there was none.
 func markOutcomeUnknown(err error, what, waitsFor string) error {
 	var e *Error
-	if waitsFor == "" || !errors.As(err, &e) || !e.isUnavailable() && !errors.Is(e, ErrOverloaded) {
+	if waitsFor == "" || !errors.As(err, &e) || (!e.isUnavailable() && !errors.Is(e, ErrOverloaded)) {
 		return err
 	}
 	unknown := *e

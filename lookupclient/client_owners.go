@@ -37,8 +37,8 @@ func (o ownerChecker) Ended(ctx context.Context, targets []routing.Target) (ende
 		}
 		for i, r := range resp.Results {
 			reason := apiv1.Reason(r.Error.GetReason())
-			if reason == apiv1.ReasonNotPlaced || reason == apiv1.ReasonUnsettled ||
-				r.Error == nil && c.addToCache(placementOf(r.Placement, resp.Read)).Epoch != part[i].Epoch {
+			noOwner := reason == apiv1.ReasonNotPlaced || reason == apiv1.ReasonUnsettled
+			if noOwner || (r.Error == nil && c.addToCache(placementOf(r.Placement, resp.Read)).Epoch != part[i].Epoch) {
 				ended = append(ended, part[i])
 			}
 		}
@@ -52,7 +52,9 @@ const incarnationsPage = 100
 
 // Absent takes a member that has left gracefully as present: it may have left after it responded.
 func (o ownerChecker) Absent(ctx context.Context, t routing.Target) bool {
-	resp, err := apiv1.NewMembersClient(o.client.conn).ListMembers(ctx, &apiv1.ListMembersRequest{Name: string(t.Member), PageSize: incarnationsPage})
+	resp, err := apiv1.NewMembersClient(o.client.conn).ListMembers(ctx, &apiv1.ListMembersRequest{
+		Name: string(t.Member), PageSize: incarnationsPage,
+	})
 	if t.LastKnown || errors.Is(err, ErrUnavailable) { // the client may have missed the member's end
 		return !slices.Contains(resp.GetConnectedAddresses(), t.Address)
 	}

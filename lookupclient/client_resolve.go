@@ -113,7 +113,12 @@ func isInterruption(ctx context.Context, err error) bool {
 
 // lastingExclusions start the explanations of members that are present and cannot take an identity.
 // A retry would repeat a failed activation, or queue callers in front of a full cluster.
-var lastingExclusions = []string{placement.FailureActivation.String(), placement.FailureTimeout.String(), placement.FailureCrash.String(), "is full"}
+var lastingExclusions = []string{
+	placement.FailureActivation.String(),
+	placement.FailureTimeout.String(),
+	placement.FailureCrash.String(),
+	"is full",
+}
 
 // lacksMembers reports whether err means that a kind's members are absent or leaving.
 func lacksMembers(err error) bool {
@@ -182,11 +187,16 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, x *resoluti
 }
 
 // lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled. permit may be nil.
-func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own placement.Epoch, permit *overload.Permit) (p Placement, created bool, err error) {
+func (c *Client) lookUpOrPlace(
+	ctx context.Context, id placement.Identity, own placement.Epoch, permit *overload.Permit,
+) (p Placement, created bool, err error) {
 	workpool.NotePlacing(ctx, id)
 	ctx = withoutMetadata(ctx)
 	for {
-		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, LookupFirst: true, CreatedEpoch: uint64(own)}, &apiv1.PlaceResponse{}
+		req := &apiv1.PlaceRequest{
+			Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, LookupFirst: true, CreatedEpoch: uint64(own),
+		}
+		resp := &apiv1.PlaceResponse{}
 		req.Near = nearMessage(c.locality.near(ctx, id.Kind))
 		rpc := &call{method: apiv1.Placements_Place_FullMethodName, args: req, reply: resp, permit: permit}
 		if err = c.conn.invoke(ctx, rpc); err == nil {
@@ -197,7 +207,8 @@ func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own p
 		// The caller needs an owner now, whatever became of an earlier placement or attempt.
 		var e *Error
 		forgotten := errors.As(err, &e) && e.Metadata[rpcinfo.ForgottenKey] != ""
-		if !forgotten && !errors.Is(err, ErrFenced) || ctx.Err() != nil {
+		placeAgain := forgotten || errors.Is(err, ErrFenced)
+		if !placeAgain || ctx.Err() != nil {
 			return Placement{}, false, err
 		}
 	}

@@ -154,7 +154,8 @@ func (c Config) Validate() error {
 		errs = append(errs, fmt.Errorf("config: Attempts %d: must be between 0 and %d", c.Attempts, AttemptsMax))
 	}
 	if c.HedgeAfter > timeoutMax {
-		errs = append(errs, fmt.Errorf("config: HedgeAfter %v: must be at most %v, or negative to disable hedging", c.HedgeAfter, timeoutMax))
+		errs = append(errs, fmt.Errorf("config: HedgeAfter %v: must be at most %v, or negative to disable hedging",
+			c.HedgeAfter, timeoutMax))
 	}
 	if c.Cache < 0 || c.Cache > CacheMax {
 		errs = append(errs, fmt.Errorf("config: Cache %d: must be between 0 and %d", c.Cache, CacheMax))

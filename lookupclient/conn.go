@@ -118,7 +118,12 @@ func (c *Conn) freshIndex(ctx context.Context, now time.Time) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply := &apiv1.BatchLookupResponse{}
-	if _, err := c.attempt(ctx, &call{method: apiv1.Placements_BatchLookup_FullMethodName, args: &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE}, reply: reply}); err == nil {
+	rpc := &call{
+		method: apiv1.Placements_BatchLookup_FullMethodName,
+		args:   &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE},
+		reply:  reply,
+	}
+	if _, err := c.attempt(ctx, rpc); err == nil {
 		c.observeIndex(reply)
 	}
 	return c.knownIndex()

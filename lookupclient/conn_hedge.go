@@ -166,7 +166,8 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 	c.cluster.Prober.Probe(slow)
 	x.second = balancer.Route{Servers: c.cluster.Servers, PreferNear: true, Avoid: slow}
 	x.secondResult.reply = x.replyType.New().Interface()
-	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, &call{method: x.rpc.method, args: x.rpc.args, reply: x.secondResult.reply, last: x.rpc.last}, &x.second)
+	hedge := &call{method: x.rpc.method, args: x.rpc.args, reply: x.secondResult.reply, last: x.rpc.last}
+	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, hedge, &x.second)
 }
 
 // maybeRefund refunds a hedge that was sent at begin, if it has won quickly against a silent server.
@@ -191,7 +192,8 @@ func (x *hedgedCall) lookUpInstead(ctx context.Context, place *apiv1.PlaceReques
 	defer x.maybeRefund(slow, time.Now())
 	x.second = balancer.Route{Servers: c.cluster.Servers, PreferNear: true, Avoid: slow}
 	req, found := &apiv1.LookupRequest{Kind: place.Kind, Key: place.Key}, &apiv1.LookupResponse{}
-	header, err := c.invokeOnce(ctx, &call{method: apiv1.Placements_Lookup_FullMethodName, args: req, reply: found, last: x.rpc.last}, &x.second)
+	lookup := &call{method: apiv1.Placements_Lookup_FullMethodName, args: req, reply: found, last: x.rpc.last}
+	header, err := c.invokeOnce(ctx, lookup, &x.second)
 	if err != nil {
 		return
 	}

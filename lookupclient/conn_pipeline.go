@@ -39,7 +39,9 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc 
 		return firstAttempt{}
 	}
 	// A pipeline has no headers for one call: neither the caller's metadata nor a trace context.
-	if md, _ := metadata.FromOutgoingContext(ctx); len(md) > 0 || c.tracing != nil && trace.SpanFromContext(ctx).IsRecording() {
+	md, _ := metadata.FromOutgoingContext(ctx)
+	needsHeaders := len(md) > 0 || (c.tracing != nil && trace.SpanFromContext(ctx).IsRecording())
+	if needsHeaders {
 		return firstAttempt{}
 	}
 	first, address := firstAttempt{started: now}, ""

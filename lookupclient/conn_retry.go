@@ -336,7 +336,8 @@ func (e *Error) interrupted(ctx context.Context) bool {
 // on an outdated, corrupt or faulty server did not get that far.
 func (e *Error) conclusive() bool {
 	switch e.Reason {
-	case apiv1.ReasonInternal, apiv1.ReasonCorrupt, apiv1.ReasonUnsupportedVersion, apiv1.ReasonUnauthenticated, apiv1.ReasonPermissionDenied:
+	case apiv1.ReasonInternal, apiv1.ReasonCorrupt, apiv1.ReasonUnsupportedVersion,
+		apiv1.ReasonUnauthenticated, apiv1.ReasonPermissionDenied:
 		return false
 	}
 	return !e.isUnavailable() && !errors.Is(e, ErrOverloaded) && !errors.Is(e, ErrClusterMismatch)

@@ -237,9 +237,15 @@ func toError(err error, isWrite bool) *Error {
 // codeReasons has the reasons for errors that carry none. ResourceExhausted then comes from gRPC
 // itself, on either side: the message is too large.
 var codeReasons = map[codes.Code]apiv1.Reason{
-	codes.Unavailable: apiv1.ReasonUnreachable, codes.DeadlineExceeded: apiv1.ReasonUnreachable, codes.Canceled: apiv1.ReasonUnreachable,
-	codes.InvalidArgument: apiv1.ReasonInvalidArgument, codes.OutOfRange: apiv1.ReasonInvalidArgument, codes.ResourceExhausted: apiv1.ReasonInvalidArgument,
-	codes.Unauthenticated: apiv1.ReasonUnauthenticated, codes.PermissionDenied: apiv1.ReasonPermissionDenied, codes.Unimplemented: apiv1.ReasonUnsupportedVersion,
+	codes.Unavailable:       apiv1.ReasonUnreachable,
+	codes.DeadlineExceeded:  apiv1.ReasonUnreachable,
+	codes.Canceled:          apiv1.ReasonUnreachable,
+	codes.InvalidArgument:   apiv1.ReasonInvalidArgument,
+	codes.OutOfRange:        apiv1.ReasonInvalidArgument,
+	codes.ResourceExhausted: apiv1.ReasonInvalidArgument,
+	codes.Unauthenticated:   apiv1.ReasonUnauthenticated,
+	codes.PermissionDenied:  apiv1.ReasonPermissionDenied,
+	codes.Unimplemented:     apiv1.ReasonUnsupportedVersion,
 }
 
 // itemError returns the error of one item in a batch.

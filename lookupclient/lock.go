@@ -104,7 +104,7 @@ func mayHaveClaimed(err error) bool {
 		// after success or a foreign error, assume a claim; a closed client sent nothing
 		return !errors.Is(err, ErrClosed)
 	}
-	return isUnknown(e) || errors.Is(e, ErrLockLost) || e.conclusive() && e.Attempts > 1
+	return isUnknown(e) || errors.Is(e, ErrLockLost) || (e.conclusive() && e.Attempts > 1)
 }
 
 // register records that the session is acquiring l. It fails if the session already has a claim to
@@ -160,8 +160,13 @@ func (s *Session) requestLock(ctx context.Context, l *Lock, o LockOptions, wait 
 	}
 	for {
 		req := &apiv1.AcquireLockRequest{
-			Name: l.Name, Session: uint64(s.id), Mode: apiv1.LockMode_Name(o.Mode), Permits: o.Permits, Delay: durationpb.New(o.Delay), Stay: wait,
-			Retry: &apiv1.Retry{RequestId: l.requestID},
+			Name:    l.Name,
+			Session: uint64(s.id),
+			Mode:    apiv1.LockMode_Name(o.Mode),
+			Permits: o.Permits,
+			Delay:   durationpb.New(o.Delay),
+			Stay:    wait,
+			Retry:   &apiv1.Retry{RequestId: l.requestID},
 		}
 		call := s.newAcquireContext(ctx, waitPerCall+margin)
 		if l.requestID != "" { // otherwise the connection sets both
@@ -249,7 +254,8 @@ func (l *Lock) sendRelease(ctx context.Context) (done bool, err error) {
 	done = err == nil || errors.Is(err, ErrLockLost) || errors.Is(err, ErrLockNotFound)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.releasePending, l.cancelUnknown = !done, l.cancelUnknown || !done && l.Token == 0
+	l.releasePending = !done
+	l.cancelUnknown = l.cancelUnknown || (!done && l.Token == 0)
 	if done && !l.cancelUnknown && s.claims[l.Name] == l {
 		delete(s.claims, l.Name)
 	}
@@ -305,7 +311,8 @@ func (l *Lock) Release(ctx context.Context) error {
 	if done && err != nil && (errors.Is(before, ErrReleased) || errors.Is(before, ErrClosed)) {
 		return &Error{Reason: apiv1.ReasonLockLost, Message: fmt.Sprintf("lock %.80q was already released: %v", l.Name, before), err: err}
 	}
-	if errors.Is(err, ErrLockNotFound) || err == nil && errors.Is(before, ErrLockLost) {
+	lostBeforeRelease := errors.Is(err, ErrLockNotFound) || (err == nil && errors.Is(before, ErrLockLost))
+	if lostBeforeRelease {
 		return &Error{Reason: apiv1.ReasonLockLost, Message: fmt.Sprintf("lock %.80q was lost before it was released", l.Name), err: err}
 	}
 	return err

@@ -60,7 +60,11 @@ func (c *Client) OpenSession(ctx context.Context, config SessionConfig) (*Sessio
 		config.Now = BootClock
 	}
 	requestedAt := config.Now() // read the clock before sending
-	resp, err := apiv1.NewSessionsClient(c.conn).OpenSession(ctx, &apiv1.OpenSessionRequest{Ttl: durationpb.New(config.TTL), Holder: config.Holder, Owner: config.Owner})
+	resp, err := apiv1.NewSessionsClient(c.conn).OpenSession(ctx, &apiv1.OpenSessionRequest{
+		Ttl:    durationpb.New(config.TTL),
+		Holder: config.Holder,
+		Owner:  config.Owner,
+	})
 	if err != nil {
 		return nil, err
 	}

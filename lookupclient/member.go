@@ -361,7 +361,8 @@ func (c *Client) replaceWildcard(ctx context.Context, config *MemberConfig) {
 		servers = nil // the machine's DNS and routes say nothing about them
 	}
 	if address := advertise.ReplaceWildcard(ctx, config.Address, servers); address != config.Address {
-		c.conn.config.Logger.Warn("callers cannot dial the member's wildcard address, so it was replaced; set the address if the replacement is wrong",
+		c.conn.config.Logger.Warn(
+			"callers cannot dial the member's wildcard address, so it was replaced; set the address if the replacement is wrong",
 			"member", config.Name, "address", config.Address, "replacement", address)
 		config.Address = address
 	}

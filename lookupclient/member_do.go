@@ -60,7 +60,12 @@ func (e *PanicError) Error() string { return safetext.Line(fmt.Sprintf("panic: %
 // The error matches ErrGone or ErrBusy only if the handler was not started, so a retry is safe. If
 // the handler itself returns one of them, for example from a nested [Client.Reach], Do hides that
 // from [errors.Is].
-func (m *Member) Do(ctx context.Context, id placement.Identity, epoch placement.Epoch, handler func(ctx context.Context, a *Activation) error) (err error) {
+func (m *Member) Do(
+	ctx context.Context,
+	id placement.Identity,
+	epoch placement.Epoch,
+	handler func(ctx context.Context, a *Activation) error,
+) (err error) {
 	a, err := m.activationFor(ctx, id, epoch)
 	if err != nil {
 		return err
@@ -77,7 +82,12 @@ func (m *Member) Do(ctx context.Context, id placement.Identity, epoch placement.
 //
 // A subscriber takes no turn of a [Kind.Serial] kind, so it runs concurrently with other handlers.
 // It must use the activation's state only inside [Activation.Do].
-func (m *Member) Subscribe(ctx context.Context, id placement.Identity, epoch placement.Epoch, handler func(ctx context.Context, a *Activation) error) error {
+func (m *Member) Subscribe(
+	ctx context.Context,
+	id placement.Identity,
+	epoch placement.Epoch,
+	handler func(ctx context.Context, a *Activation) error,
+) error {
 	a, err := m.activationFor(ctx, id, epoch)
 	if err != nil {
 		return err
@@ -389,7 +399,9 @@ var errPlacementEnded = errors.New("the placement has ended")
 
 // activatePlacement returns the activation for a placement that names this member, and starts it if
 // necessary. See waiter for requestEpoch. proof may be nil.
-func (m *Member) activatePlacement(ctx context.Context, p Placement, requestEpoch placement.Epoch, proof *leaderLookup) (*Activation, error) {
+func (m *Member) activatePlacement(
+	ctx context.Context, p Placement, requestEpoch placement.Epoch, proof *leaderLookup,
+) (*Activation, error) {
 	w := make(chan activationResult, 1)
 	m.post(func() { m.table.activateOnDemand(p, waiter{w, requestEpoch}, proof) })
 	select {

@@ -25,7 +25,8 @@ func (m *Member) newDialer(stopped func() bool) *leaderdial.Dialer {
 			return e.Reason, e
 		},
 		IsFinal: func(err error) bool {
-			return errors.Is(err, ErrInvalid) || errors.Is(err, ErrMemberBlocked) || errors.Is(err, ErrLimit) || m.mayNotJoin(err) || isForeign(err)
+			return errors.Is(err, ErrInvalid) || errors.Is(err, ErrMemberBlocked) || errors.Is(err, ErrLimit) ||
+				m.mayNotJoin(err) || isForeign(err)
 		},
 	}
 }
@@ -82,8 +83,15 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 		l.join = &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: l.m.client.conn.knownIndex()}
 	}
 	return &apiv1.FromMember{Message: &apiv1.FromMember_Join{Join: &apiv1.Join{
-		Member: &apiv1.Member{Name: string(d.ID), Address: d.Address, Kinds: d.Kinds, Labels: c.Labels, Weight: c.Weight, Capacity: c.Capacity},
-		Retry:  &apiv1.Retry{RequestId: l.join.RequestId, KnownIndex: l.join.KnownIndex, Again: again},
+		Member: &apiv1.Member{
+			Name:     string(d.ID),
+			Address:  d.Address,
+			Kinds:    d.Kinds,
+			Labels:   c.Labels,
+			Weight:   c.Weight,
+			Capacity: c.Capacity,
+		},
+		Retry: &apiv1.Retry{RequestId: l.join.RequestId, KnownIndex: l.join.KnownIndex, Again: again},
 
 		MaxActivating: activating, IdleTimeoutMs: idleMs, ReportsStarts: true, AlarmKinds: l.alarms.kinds,
 	}}}
@@ -97,7 +105,8 @@ func (l *memberLoop) handleSearchResult(s *leaderdial.Stream, err error, inc *le
 		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e) || isForeign(e)) {
 			// No server will ever accept this member. If the cluster was replaced, the member's
 			// activations mean nothing to the new one.
-			l.m.client.conn.config.Logger.Warn("member is stopping permanently", "member", l.m.config.Name, "held", l.table.counts().held, "error", err)
+			l.m.client.conn.config.Logger.Warn("member is stopping permanently",
+				"member", l.m.config.Name, "held", l.table.counts().held, "error", err)
 			l.m.cancel(err)
 			return
 		}
@@ -164,7 +173,8 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 		return false // the resumed incarnation has ended in the meantime
 	}
 	if s.Relayed {
-		l.m.client.conn.warnings.warn("member cannot reach the leader at its advertised address, and uses a relay", "", "member", l.m.config.Name, "leader", s.Server, "relay", s.Address)
+		l.m.client.conn.warnings.warn("member cannot reach the leader at its advertised address, and uses a relay", "",
+			"member", l.m.config.Name, "leader", s.Server, "relay", s.Address)
 	}
 	l.stream, l.ttl = s, ttl
 	l.successor = ""

@@ -181,5 +181,10 @@ func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
 	k.AlarmTimeout = cmp.Or(k.AlarmTimeout, defaultAlarmTimeout)
 	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
 	k.DeactivateTimeout = cmp.Or(k.DeactivateTimeout, k.StopTimeout)
-	return &hostedKind{Kind: k, table: t, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating, Workers: t.host.tasks}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
+	return &hostedKind{
+		Kind:  k,
+		table: t,
+		pool:  workpool.Pool{Kind: name, Limit: k.MaxActivating, Workers: t.host.tasks},
+		stops: stopQueue{reserved: map[*Activation]time.Time{}},
+	}
 }

@@ -30,13 +30,22 @@ func (c *clientMetrics) observeMember(m *Member) error {
 	}
 	b := &instruments{meter: c.meter}
 	shared := kindMetrics{
-		activations: b.upDownCounter("berth.member.activations", "{activation}", "Activations that are confirmed and have not finished stopping. Attributes: member, kind."),
-		subscribers: b.upDownCounter("berth.member.subscribers", "{subscriber}", "Running handlers of Member.Subscribe. Attributes: member, kind."),
-		starts:      b.counter("berth.member.starts", "{activation}", "Activations that were confirmed, or whose Activate failed. Attributes: member, kind, outcome (ok or error)."),
-		stops:       b.counter("berth.member.stops", "{activation}", "Confirmed activations that have stopped. Attributes: member, kind, cause (requested, leaving, idle, evicted, stopped, crashed, lease_lost, not_owner or closed)."),
-		queue:       b.durations("berth.member.queue.duration", "Time that a request waited for its activation to admit or reject it. Attributes: member, kind, outcome (ok, busy or gone)."),
-		handlers:    b.durations("berth.member.handler.duration", "Duration of handlers, except subscribers. Attributes: member, kind, outcome (ok, error or panic)."),
-		member:      attrMember.String(string(m.config.Name)),
+		activations: b.upDownCounter("berth.member.activations", "{activation}",
+			"Activations that are confirmed and have not finished stopping. Attributes: member, kind."),
+		subscribers: b.upDownCounter("berth.member.subscribers", "{subscriber}",
+			"Running handlers of Member.Subscribe. Attributes: member, kind."),
+		starts: b.counter("berth.member.starts", "{activation}",
+			"Activations that were confirmed, or whose Activate failed. "+
+				"Attributes: member, kind, outcome (ok or error)."),
+		stops: b.counter("berth.member.stops", "{activation}",
+			"Confirmed activations that have stopped. Attributes: member, kind, "+
+				"cause (requested, leaving, idle, evicted, stopped, crashed, lease_lost, not_owner or closed)."),
+		queue: b.durations("berth.member.queue.duration",
+			"Time that a request waited for its activation to admit or reject it. "+
+				"Attributes: member, kind, outcome (ok, busy or gone)."),
+		handlers: b.durations("berth.member.handler.duration",
+			"Duration of handlers, except subscribers. Attributes: member, kind, outcome (ok, error or panic)."),
+		member: attrMember.String(string(m.config.Name)),
 	}
 	for name, hosted := range m.table.kinds {
 		k := shared
@@ -48,7 +57,8 @@ func (c *clientMetrics) observeMember(m *Member) error {
 		hosted.metrics = &k
 	}
 	lease, err := c.meter.Float64ObservableGauge("berth.member.lease.remaining", metric.WithUnit("s"),
-		metric.WithDescription("Time left on the member's lease. A healthy member has about three quarters of its TTL or more. Attributes: member."))
+		metric.WithDescription("Time left on the member's lease. "+
+			"A healthy member has about three quarters of its TTL or more. Attributes: member."))
 	if err := errors.Join(b.err, err); err != nil {
 		return err
 	}

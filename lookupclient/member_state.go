@@ -85,7 +85,8 @@ func (l *memberLoop) onLeaseExpired() {
 	id, held := l.incarnation.Incarnation(), l.table.counts().held
 	l.endIncarnation(ErrLeaseLost)
 	l.notifyLeaseLost(id, true)
-	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
+	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations",
+		"member", l.m.config.Name, "incarnation", id, "held", held)
 	l.closeStream()
 	l.connect()
 }
@@ -296,7 +297,9 @@ func (l *memberLoop) sendDeclarations() {
 		if now := time.Now(); l.stream != nil && !now.Before(d.nextSend) && !l.table.mayStillRun(d.incarnation, l.ttl) {
 			d.sendsLeft--
 			d.nextSend = now.Add(declareInterval)
-			l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_DeclareStopped{DeclareStopped: &apiv1.DeclareStopped{Incarnation: uint64(d.incarnation)}}})
+			l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_DeclareStopped{
+				DeclareStopped: &apiv1.DeclareStopped{Incarnation: uint64(d.incarnation)},
+			}})
 		}
 	}
 }

@@ -117,7 +117,8 @@ func (b *batch[T]) call(c *batchedChange[T], v *T) {
 	defer func() {
 		if c.panicked = recover(); c.panicked != nil { // the repeated panic lacks this stack
 			a := b.activation
-			a.host().logger().Error("change panicked", "identity", a.Identity.String(), "error", c.panicked, stackKey, string(debug.Stack()))
+			a.host().logger().Error("change panicked",
+				"identity", a.Identity.String(), "error", c.panicked, stackKey, string(debug.Stack()))
 			c.err = errChangeNoReturn
 		}
 	}()

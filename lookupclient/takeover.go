@@ -82,7 +82,11 @@ func newRunRecorder(c *Conn, path string) (runRecorder, error) {
 	}
 	dir, err := runrecord.Open(path, c.config.Logger)
 	if err != nil {
-		return runRecorder{}, &Error{Reason: apiv1.ReasonInvalidArgument, Message: fmt.Sprintf("invalid RunDir %.200q: %v", path, err), err: err}
+		return runRecorder{}, &Error{
+			Reason:  apiv1.ReasonInvalidArgument,
+			Message: fmt.Sprintf("invalid RunDir %.200q: %v", path, err),
+			err:     err,
+		}
 	}
 	return runRecorder{dir: dir}, nil
 }

@@ -31,7 +31,9 @@ func newTracing(p trace.TracerProvider) *tracing {
 		return nil
 	}
 	return &tracing{tracer: p.Tracer(scope), attempts: otelgrpc.NewClientHandler(
-		otelgrpc.WithTracerProvider(p), otelgrpc.WithPropagators(propagation.TraceContext{}), otelgrpc.WithMeterProvider(noop.NewMeterProvider()),
+		otelgrpc.WithTracerProvider(p),
+		otelgrpc.WithPropagators(propagation.TraceContext{}),
+		otelgrpc.WithMeterProvider(noop.NewMeterProvider()),
 		otelgrpc.WithFilter(func(i *stats.RPCTagInfo) bool { return apiv1.Traced(i.FullMethodName) }),
 	)}
 }
@@ -46,7 +48,8 @@ func (t *tracing) dialOptions() []grpc.DialOption {
 
 // call runs do in a span, which is the parent of the spans of its attempts.
 func (t *tracing) call(ctx context.Context, method string, request, response any, do func(context.Context) error) error {
-	ctx, span := t.tracer.Start(ctx, "berth."+method[strings.LastIndexByte(method, '/')+1:], trace.WithAttributes(apiv1.RequestAttributes(request)...))
+	name := "berth." + method[strings.LastIndexByte(method, '/')+1:]
+	ctx, span := t.tracer.Start(ctx, name, trace.WithAttributes(apiv1.RequestAttributes(request)...))
 	defer span.End()
 	err := do(ctx)
 	if err == nil {

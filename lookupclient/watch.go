@@ -114,7 +114,13 @@ func (w *watcher) run(ctx context.Context) {
 // request returns the request for the next stream. It requests a snapshot instead of compacted
 // events only once no server has those events.
 func (w *watcher) request() *apiv1.WatchRequest {
-	req := &apiv1.WatchRequest{Kind: w.config.Kind, Prefix: w.config.Prefix, Member: string(w.config.Member), Types: w.config.Types, EndsByMember: w.endsByMember}
+	req := &apiv1.WatchRequest{
+		Kind:         w.config.Kind,
+		Prefix:       w.config.Prefix,
+		Member:       string(w.config.Member),
+		Types:        w.config.Types,
+		EndsByMember: w.endsByMember,
+	}
 	if w.position == nil || w.inSnapshot {
 		req.Snapshot = w.config.Snapshot || w.inSnapshot
 		return req
@@ -190,10 +196,11 @@ func (w *watcher) waitToRetry(ctx context.Context, err error) error {
 	switch {
 	case !errors.As(err, &e): // io.EOF: the server closed the stream
 	case e.Reason == apiv1.ReasonIndexCompacted:
-		if w.historyLost() || !w.config.Snapshot && e.Metadata["generation"] != "" {
+		restored := e.Metadata["generation"] != ""
+		if w.historyLost() || (restored && !w.config.Snapshot) {
 			return err
 		}
-		w.compacted, w.restored = w.compacted+1, e.Metadata["generation"] != ""
+		w.compacted, w.restored = w.compacted+1, restored
 	case !e.isUnavailable() && !errors.Is(e, ErrOverloaded):
 		return err
 	}

@@ -13,7 +13,8 @@ func CheckIgnored(request, response any) error {
 	if field == "" {
 		return nil
 	}
-	return Status(ReasonUnsupportedVersion, "the leader is too old for "+field+" and has ignored it; the rest of the request was applied", nil, 0).Err()
+	message := "the leader is too old for " + field + " and has ignored it; the rest of the request was applied"
+	return Status(ReasonUnsupportedVersion, message, nil, 0).Err()
 }
 
 func ignoredField(request, response any) string {

@@ -127,7 +127,7 @@ func (s *Storage) waitForLock(ctx context.Context, key string) (free bool, err e
 	if closed := s.abandonLater(ctx, session); closed && ctx.Err() == nil {
 		return false, errClosed
 	}
-	if errors.Is(err, lookupclient.ErrLockHeld) || errors.Is(err, lookupclient.ErrLockLost) && ctx.Err() == nil {
+	if errors.Is(err, lookupclient.ErrLockHeld) || (errors.Is(err, lookupclient.ErrLockLost) && ctx.Err() == nil) {
 		return false, nil // the wait timed out
 	}
 	if call.Err() != nil && ctx.Err() == nil {

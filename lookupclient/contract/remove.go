@@ -112,13 +112,18 @@ func (b *removeMemberOp) renewBar(ctx context.Context, by uint64) (done bool, er
 // claimBar queues an exclusive claim to the member's lock without waiting for it.
 func (b *removeMemberOp) claimBar(ctx context.Context) error {
 	if b.session == 0 {
-		resp, err := b.sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{Ttl: durationpb.New(placement.MemberBarredMin), Holder: holderBarring + string(b.member)})
+		resp, err := b.sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{
+			Ttl:    durationpb.New(placement.MemberBarredMin),
+			Holder: holderBarring + string(b.member),
+		})
 		if err != nil {
 			return err
 		}
 		b.session = resp.Session.GetId()
 	}
-	_, err := b.locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: b.name, Session: b.session, Mode: apiv1.LockMode_EXCLUSIVE, Stay: true})
+	_, err := b.locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{
+		Name: b.name, Session: b.session, Mode: apiv1.LockMode_EXCLUSIVE, Stay: true,
+	})
 	return err
 }
 

@@ -195,13 +195,19 @@ func (s *Storage) checkHeld(ctx context.Context, key string, c claim) error {
 // releaseUnused closes a session unless it has stored an activation. It first writes a release
 // record, and the oldest record decides the race with a concurrent Store.
 func (s *Storage) releaseUnused(ctx context.Context, key string, session uint64) error {
-	_, err := s.locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: s.config.recordName(key, placement.StoredActivation{}), Session: session})
+	_, err := s.locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{
+		Name:    s.config.recordName(key, placement.StoredActivation{}),
+		Session: session,
+	})
 	if err != nil {
 		return err
 	}
 	r, ok, err := s.oldestRecord(ctx, key)
-	if err != nil || ok && r.session == session && !r.isRelease() {
+	if err != nil {
 		return err
+	}
+	if inUse := ok && r.session == session && !r.isRelease(); inUse {
+		return nil
 	}
 	return s.closeSession(ctx, session)
 }

@@ -24,12 +24,16 @@ type PgxBeginner[Tx any] interface {
 type commandTag interface{ RowsAffected() int64 }
 
 // ClaimPgx is [ClaimSQL] for the native interface of github.com/jackc/pgx.
-func ClaimPgx[Tx PgxTx[Tag], Tag commandTag](ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, load func(tx Tx) error) error {
+func ClaimPgx[Tx PgxTx[Tag], Tag commandTag](
+	ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, load func(tx Tx) error,
+) error {
 	return WritePgx(ctx, db, resource, token, load)
 }
 
 // WritePgx is [WriteSQL] for the native interface of github.com/jackc/pgx.
-func WritePgx[Tx PgxTx[Tag], Tag commandTag](ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, write func(tx Tx) error) error {
+func WritePgx[Tx PgxTx[Tag], Tag commandTag](
+	ctx context.Context, db PgxBeginner[Tx], resource string, token placement.Epoch, write func(tx Tx) error,
+) error {
 	rejected := outcome.Begin(ctx)
 	tx, err := db.Begin(ctx)
 	if err == nil {

@@ -51,7 +51,10 @@ func Redis(ctx context.Context, eval Eval, resource string, token placement.Epoc
 	if token == 0 {
 		return nil, ErrNoToken
 	}
-	reply, err := evalInOrder(ctx, eval, FenceLua+OrderLua+"\ndo\n"+s.Text+"\nend\nreturn redis.status_reply('OK')", append([]string{resource}, s.Keys...), append([]any{RedisToken(token)}, s.Args...))
+	script := FenceLua + OrderLua + "\ndo\n" + s.Text + "\nend\nreturn redis.status_reply('OK')"
+	keys := append([]string{resource}, s.Keys...)
+	args := append([]any{RedisToken(token)}, s.Args...)
+	reply, err := evalInOrder(ctx, eval, script, keys, args)
 	if err == nil {
 		return reply, nil
 	}

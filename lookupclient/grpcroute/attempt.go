@@ -132,7 +132,9 @@ func (a *attempt) invoke(ctx context.Context, method string, args, reply any, op
 }
 
 // open opens a stream with ctx. opening limits only the wait for its acceptance.
-func (a *attempt) open(ctx, opening context.Context, desc *grpc.StreamDesc, method string, options []grpc.CallOption) (grpc.ClientStream, error) {
+func (a *attempt) open(
+	ctx, opening context.Context, desc *grpc.StreamDesc, method string, options []grpc.CallOption,
+) (grpc.ClientStream, error) {
 	ctx = a.begin(ctx)
 	defer a.owners.Waits.End(&a.wait)
 	stop := context.AfterFunc(opening, a.cancel)

@@ -78,7 +78,7 @@ func (c ownerConn) reach(ctx context.Context, try func(ctx context.Context, a *a
 		result = try(ctx, a)
 		a.reportResponse(result)
 		switch code := status.Code(result); {
-		case result == nil || a.sent && !a.rejected():
+		case result == nil || (a.sent && !a.rejected()):
 			return nil
 		case code == codes.Unavailable, a.aborted.Load():
 			return fmt.Errorf("%w: %w", lookupclient.ErrGone, result)
@@ -99,7 +99,9 @@ func (c ownerConn) Invoke(ctx context.Context, method string, args, reply any, o
 	return c.reach(ctx, func(ctx context.Context, a *attempt) error { return a.invoke(ctx, method, args, reply, options) })
 }
 
-func (c ownerConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (stream grpc.ClientStream, err error) {
+func (c ownerConn) NewStream(
+	ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption,
+) (stream grpc.ClientStream, err error) {
 	err = c.reach(ctx, func(opening context.Context, a *attempt) (err error) {
 		stream, err = a.open(ctx, opening, desc, method, options) // it outlives the context of Reach
 		return err

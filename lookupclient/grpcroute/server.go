@@ -37,7 +37,8 @@ func Activation(ctx context.Context) (*lookupclient.Activation, error) {
 	if a, ok := ctx.Value(activationKey{}).(*lookupclient.Activation); ok {
 		return a, nil
 	}
-	return nil, status.Error(codes.FailedPrecondition, "the call has no activation: it must be sent through a grpcroute.Router to a server with its interceptors")
+	return nil, status.Error(codes.FailedPrecondition,
+		"the call has no activation: it must be sent through a grpcroute.Router to a server with its interceptors")
 }
 
 // UnaryInterceptor runs each routed call inside [lookupclient.Member.Do]. It rejects the call
@@ -103,7 +104,12 @@ func isRouted(ctx context.Context) bool {
 
 // serve runs the handler of a routed call inside the activation. mark indicates that the sender
 // wants the response marked as the owner's. stream is nil for a unary call.
-func serve(ctx context.Context, m *lookupclient.Member, stream *serverStream, handler func(ctx context.Context, a *lookupclient.Activation, mark bool) error) error {
+func serve(
+	ctx context.Context,
+	m *lookupclient.Member,
+	stream *serverStream,
+	handler func(ctx context.Context, a *lookupclient.Activation, mark bool) error,
+) error {
 	md, _ := metadata.FromIncomingContext(ctx) // a copy
 	to, err := route.Parse(md[keyRoute])
 	if err != nil {

@@ -209,7 +209,8 @@ func (r *replayReader) read(p []byte) (int, error) {
 	}
 	n := b.readSource(p)
 	b.raiseLimit(len(b.retained) + n)
-	if b.overflow || b.current == r && n > 0 && len(b.retained)+n > b.limit {
+	exceedsLimit := b.current == r && n > 0 && len(b.retained)+n > b.limit
+	if b.overflow || exceedsLimit {
 		b.overflow, b.retained = true, nil
 		b.memory.release()
 	} else {

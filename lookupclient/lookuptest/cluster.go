@@ -59,7 +59,13 @@ func Start(t testing.TB, c Config) *Cluster {
 	}
 	// Start the clock an hour ago so that instants are small and positive. Add preserves the
 	// monotonic clock reading.
-	x := &Cluster{t: t, begin: time.Now().Add(-time.Hour), members: map[string]*lookupclient.Member{}, cut: map[[2]string]bool{}, paused: map[string]bool{}}
+	x := &Cluster{
+		t:       t,
+		begin:   time.Now().Add(-time.Hour),
+		members: map[string]*lookupclient.Member{},
+		cut:     map[[2]string]bool{},
+		paused:  map[string]bool{},
+	}
 	x.servers = raftnodetest.NewCluster(t, c.Servers, func(config *raftnode.Config) {
 		config.Seams.Now = func() lease.Instant { return lease.Instant(x.Now()) }
 		config.MemberTTL = c.MemberTTL

@@ -88,7 +88,8 @@ func isReplaceable(producer cluster.ContextProducer) bool {
 func NewContext(c *cluster.Cluster) cluster.Context {
 	p, ok := c.Config.ClusterProvider.(*provider)
 	if !ok {
-		panic(fmt.Errorf("protoactor.NewContext: the provider of cluster %q is %T, and not that of WithBerth", c.Config.Name, c.Config.ClusterProvider))
+		panic(fmt.Errorf("protoactor.NewContext: the provider of cluster %q is %T, and not that of WithBerth",
+			c.Config.Name, c.Config.ClusterProvider))
 	}
 	return p.lookup.newContext(c)
 }

@@ -78,7 +78,14 @@ func (c *clusterContext[F]) begin(identity, kind string, message any, options []
 			l.requests.end()
 		}
 	}()
-	r = &request{lookup: l, identity: identity, message: message, sender: call.Context, deadline: time.Now().Add(call.Timeout), awaitsMember: true}
+	r = &request{
+		lookup:       l,
+		identity:     identity,
+		message:      message,
+		sender:       call.Context,
+		deadline:     time.Now().Add(call.Timeout),
+		awaitsMember: true,
+	}
 	err = r.start(kind)
 	sent = err == nil
 	return r, err

@@ -122,7 +122,11 @@ func (f *fanout) send(request *cluster.DeliverBatchRequest) {
 	}
 	for address, group := range groups {
 		f.lookup.cluster.ActorSystem.Root.Send(actor.NewPID(address, cluster.PubSubDeliveryName),
-			&cluster.DeliverBatchRequest{Subscribers: &cluster.Subscribers{Subscribers: group}, PubSubBatch: request.PubSubBatch, Topic: request.Topic})
+			&cluster.DeliverBatchRequest{
+				Subscribers: &cluster.Subscribers{Subscribers: group},
+				PubSubBatch: request.PubSubBatch,
+				Topic:       request.Topic,
+			})
 	}
 }
 

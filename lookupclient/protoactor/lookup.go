@@ -125,7 +125,9 @@ func (l *lookup) resolveSuccessor(ctx context.Context, old lookupclient.Placemen
 func (l *lookup) pidOf(p lookupclient.Placement, identity string) *actor.PID {
 	pid := actor.NewPID(p.Address, processName(p.Identity, p.Epoch))
 	if isHashed(p.Identity.Key) {
-		l.cluster.ActorSystem.Root.Send(pid, &cluster.ActivationRequest{ClusterIdentity: &cluster.ClusterIdentity{Identity: escapeKey(identity)}})
+		l.cluster.ActorSystem.Root.Send(pid, &cluster.ActivationRequest{
+			ClusterIdentity: &cluster.ClusterIdentity{Identity: escapeKey(identity)},
+		})
 	}
 	return pid
 }

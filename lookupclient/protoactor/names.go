@@ -34,7 +34,9 @@ func memberName(address string) placement.MemberID {
 // hashedName returns a valid kind or member name that resembles text, and ends in a hash of unique.
 func hashedName(text, unique string) string {
 	words := strings.FieldsFunc(text, func(r rune) bool {
-		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9')
+		isLetter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
+		isDigit := '0' <= r && r <= '9'
+		return !isLetter && !isDigit
 	})
 	readable, sum := strings.Join(words, "-"), sha256.Sum256([]byte(unique))
 	return strings.TrimPrefix(readable[:min(len(readable), 39)]+"-"+hex.EncodeToString(sum[:12]), "-")

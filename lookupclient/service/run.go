@@ -75,7 +75,8 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 	router := s.Router()
 	defer router.Member.Close()
 	if usesTLS(config) && router.Scheme == "http" {
-		config.Logger.Warn("the cluster has TLS, but this process reaches the others without it, and cannot work with any that have PeerListen; set PeerListen on all")
+		config.Logger.Warn("the cluster has TLS, but this process reaches the others without it, " +
+			"and cannot work with any that have PeerListen; set PeerListen on all")
 	}
 
 	health.member.Store(router.Member) // the ports already queue connections
@@ -90,7 +91,8 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 	if s.PeerListen == "" {
 		config.Logger.Info("serving", "member", string(memberConfig.Name), "url", peerURL)
 	} else {
-		config.Logger.Info("serving", "member", string(memberConfig.Name), "listen", ports.public.listener.Addr().String(), "peer_url", peerURL)
+		config.Logger.Info("serving",
+			"member", string(memberConfig.Name), "listen", ports.public.listener.Addr().String(), "peer_url", peerURL)
 	}
 
 	var delay time.Duration // after a failure, the process cannot be relied on to forward

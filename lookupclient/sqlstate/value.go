@@ -53,7 +53,8 @@ func decode[T any](column sql.NullString, schemaMax int) (T, error) {
 	}
 	schema, text := splitSchema(column.String)
 	if schema > schemaMax {
-		return zero, fmt.Errorf("%w: it has schema %d, and this release has %d: run a release with that schema", ErrValue, schema, schemaMax)
+		return zero, fmt.Errorf("%w: it has schema %d, and this release has %d: run a release with that schema",
+			ErrValue, schema, schemaMax)
 	}
 	if n := len(text); n > ValueBytesMax {
 		return zero, fmt.Errorf("%w: it has %d bytes of JSON, at most %d are allowed", ErrValue, n, ValueBytesMax)

@@ -130,5 +130,5 @@ func isHangUp(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, 
 
 func isTimeout(err error) bool {
 	e, isNet := errors.AsType[net.Error](err)
-	return isNet && e.Timeout() || errors.Is(err, context.DeadlineExceeded)
+	return (isNet && e.Timeout()) || errors.Is(err, context.DeadlineExceeded)
 }

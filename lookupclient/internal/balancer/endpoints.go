@@ -171,7 +171,8 @@ func (e *EndpointSet) finishRefresh(ok, wasDue bool) (again bool) {
 	}
 	e.nextRefresh.Store(int64(time.Since(e.start) + e.interval*3/4 + rand.N(e.interval/2)))
 	again = ok && e.refreshDue && !e.closed
-	e.refreshDue = e.refreshDue || wasDue && !ok
+	stillDue := wasDue && !ok // no server responded
+	e.refreshDue = e.refreshDue || stillDue
 	e.refreshing = again
 	return again
 }

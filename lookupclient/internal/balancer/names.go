@@ -30,7 +30,7 @@ func (e *EndpointSet) HasNames() bool {
 func (e *EndpointSet) Resolve() <-chan struct{} {
 	e.servers.mu.Lock()
 	defer e.servers.mu.Unlock()
-	if e.closed || e.resolving || e.resolved != nil && time.Since(e.resolvedAt) < resolveMin || !e.HasNames() {
+	if e.closed || e.resolving || (e.resolved != nil && time.Since(e.resolvedAt) < resolveMin) || !e.HasNames() {
 		return e.resolved
 	}
 	done := make(chan struct{})

@@ -92,7 +92,9 @@ func (d *Dialer) dialOne(member, search context.Context, r route, turns *semapho
 }
 
 // exchangeInTurn calls exchange when s has the slot. It keeps the slot if the result ends the attempt.
-func (d *Dialer) exchangeInTurn(search context.Context, s *Stream, r route, sender *senderSlot, turns *semaphore.Weighted, first *apiv1.FromMember) dialResult {
+func (d *Dialer) exchangeInTurn(
+	search context.Context, s *Stream, r route, sender *senderSlot, turns *semaphore.Weighted, first *apiv1.FromMember,
+) dialResult {
 	if err := sender.acquire(search, s); err != nil {
 		return d.fail(s, r, status.FromContextError(err).Err())
 	}

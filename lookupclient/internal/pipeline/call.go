@@ -209,7 +209,14 @@ func (c *Call) copyResponse(response any) bool {
 		if ok {
 			req, granted := c.request.(*apiv1.AcquireLockRequest), c.batch.Granted
 			ttl := durationpb.New(time.Duration(granted.TtlsNanos[c.index]))
-			*to = apiv1.AcquireLockResponse{Name: req.Name, Session: req.Session, Token: granted.Tokens[c.index], Held: true, Ttl: ttl, Read: c.batch.Read}
+			*to = apiv1.AcquireLockResponse{
+				Name:    req.Name,
+				Session: req.Session,
+				Token:   granted.Tokens[c.index],
+				Held:    true,
+				Ttl:     ttl,
+				Read:    c.batch.Read,
+			}
 		}
 		return ok
 	case inReleased:

@@ -186,7 +186,7 @@ func (s *stream) sweep() {
 		for _, c := range g.calls {
 			switch {
 			case c == nil || c.slowAt.IsZero():
-			case !now.Before(c.slowAt) || c.polled && c.ctx.Err() != nil:
+			case !now.Before(c.slowAt) || (c.polled && c.ctx.Err() != nil):
 				c.slowAt = time.Time{}
 				c.events <- false
 			default:

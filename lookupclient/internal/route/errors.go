@@ -30,7 +30,7 @@ type notHandledError struct{ cause error }
 func (e notHandledError) Error() string      { return ErrNotHandled.Error() + ": " + e.cause.Error() }
 func (e notHandledError) As(target any) bool { return errors.As(e.cause, target) }
 func (e notHandledError) Is(target error) bool {
-	return target == ErrNotHandled || target != ErrOutcomeUnknown && errors.Is(e.cause, target)
+	return target == ErrNotHandled || (target != ErrOutcomeUnknown && errors.Is(e.cause, target))
 }
 
 // OutcomeUnknown returns the error of a request that may have reached the owner.
