@@ -86,7 +86,8 @@ var reasons = []ReasonInfo{
 		"The cluster has reached its limit of placements, kept identities, members, kinds, blocks, moves, sessions or lock claims. " +
 			"Nothing was changed.",
 		"The error names the limit. See berth status, berth member list, berth block list and berth lock list.",
-		"Remove what is no longer needed. For more placements or alarms, start the servers with a larger --max-placements or --max-alarms. " +
+		"Remove what is no longer needed. " +
+			"For more placements or alarms, start the servers with a larger --max-placements or --max-alarms. " +
 			"The other limits are fixed."},
 	{ReasonOutcomeUnknown, codes.Unknown, true,
 		"The change was proposed, but its result did not arrive. A connection or the leader was lost during the call. " +
