@@ -60,7 +60,9 @@ func checkBlocksAtIndex(list []*history.Timed[history.Watch], blocked map[string
 		}
 		for _, name := range []string{w.V.Identity, w.V.Member} {
 			if since, ok := blocked[name]; ok {
-				f.violation(name, w.At, w.At, nil, "stream %d: %s has been blocked since index %d, but the stream has %s on %s", w.V.Stream, name, since, describeEvent(&w.V), w.V.Member)
+				f.violation(name, w.At, w.At, nil,
+					"stream %d: %s has been blocked since index %d, but the stream has %s on %s",
+					w.V.Stream, name, since, describeEvent(&w.V), w.V.Member)
 			}
 		}
 	}
@@ -73,7 +75,8 @@ func checkBlocksAtIndex(list []*history.Timed[history.Watch], blocked map[string
 			delete(blocked, blockSubject(&w.V))
 		case replay.RetryThrottled:
 			if i == 0 || list[i-1].V.Type != replay.BlockAdded || list[i-1].V.Identity != w.V.Identity {
-				f.violation(w.V.Identity, w.At, w.At, nil, "stream %d: no block_added event directly precedes %s", w.V.Stream, describeEvent(&w.V))
+				f.violation(w.V.Identity, w.At, w.At, nil,
+					"stream %d: no block_added event directly precedes %s", w.V.Stream, describeEvent(&w.V))
 			}
 		}
 	}
@@ -114,7 +117,7 @@ func checkBlocksInResults(h *history.History, f *findings) {
 		from, to := on.Answer.Read.Index, uint64(math.MaxUint64)
 		for j := range h.Ops {
 			off := &h.Ops[j]
-			if off.F != history.Unblock || off.Subject != on.Subject || off.Outcome == history.OutcomeOK && off.End < on.Begin {
+			if off.F != history.Unblock || off.Subject != on.Subject || (off.Outcome == history.OutcomeOK && off.End < on.Begin) {
 				continue
 			}
 			to = 0
@@ -125,7 +128,9 @@ func checkBlocksInResults(h *history.History, f *findings) {
 		}
 		for _, x := range of[on.Subject] {
 			if x.index > from && x.index <= to {
-				f.violation(on.Subject, on.Begin, x.op.End, opNumbers(on, x.op), "%s was blocked at index %d, but %s was placed on %s at index %d", on.Subject, from, x.op.Identity, x.op.Answer.Member, x.index)
+				f.violation(on.Subject, on.Begin, x.op.End, opNumbers(on, x.op),
+					"%s was blocked at index %d, but %s was placed on %s at index %d",
+					on.Subject, from, x.op.Identity, x.op.Answer.Member, x.index)
 			}
 		}
 	}

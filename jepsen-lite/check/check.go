@@ -125,7 +125,8 @@ func Run(h *history.History, o Options) *Results {
 		o.Search = 30 * time.Second
 	}
 	// Expect the deliberate violation only if a checker that should detect it is selected.
-	broken := h.Run.ExpectedToFail && (len(o.Only) == 0 || slices.ContainsFunc(h.Run.Breaks, func(name string) bool { return slices.Contains(o.Only, name) }))
+	selected := func(name string) bool { return slices.Contains(o.Only, name) }
+	broken := h.Run.ExpectedToFail && (len(o.Only) == 0 || slices.ContainsFunc(h.Run.Breaks, selected))
 	r := &Results{ExpectedToFail: broken, Ops: len(h.Ops), Last: h.Last, Valid: True, Faults: countFaults(h)}
 	for i := range h.Ops {
 		switch h.Ops[i].Outcome {
@@ -178,7 +179,7 @@ func (r *Results) onlyExpectedViolations(breaks []string) bool {
 		if !expected && (c.Valid == False || c.Valid == Unknown) {
 			return false
 		}
-		broke = broke || expected && c.Valid == False
+		broke = broke || (expected && c.Valid == False)
 	}
 	return broke
 }

@@ -30,7 +30,8 @@ func checkUpdates(h *history.History, _ *Options, f *findings) {
 			f.violation(name, before.at, w.At, nil, "lost update: %s (epoch %d) wrote %d over the %d that %s (epoch %d) had written",
 				w.V.Writer, w.V.Token, value, before.value, before.write.Writer, before.write.Token)
 		case value > before.value+1:
-			f.violation(name, before.at, w.At, nil, "%s (epoch %d) wrote %d, but the counter was at %d", w.V.Writer, w.V.Token, value, before.value)
+			f.violation(name, before.at, w.At, nil,
+				"%s (epoch %d) wrote %d, but the counter was at %d", w.V.Writer, w.V.Token, value, before.value)
 		}
 		last[name] = update{w.At, value, w.V}
 	}
@@ -56,7 +57,8 @@ func checkCountsInResponses(h *history.History, f *findings) {
 		}
 		c := count{x.V.Identity, value, x.V.Epoch}
 		if at, isStored := storedAt[c]; !isStored || at > x.At {
-			f.violation(c.counter, x.V.From, x.At, nil, "%s (epoch %d) responded with %.40q before it was stored, or twice", x.V.Member, c.epoch, value)
+			f.violation(c.counter, x.V.From, x.At, nil,
+				"%s (epoch %d) responded with %.40q before it was stored, or twice", x.V.Member, c.epoch, value)
 		}
 		delete(storedAt, c)
 	}

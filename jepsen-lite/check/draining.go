@@ -46,6 +46,8 @@ func (s *segment) checkDrain(began *history.Watch, rest []*history.Watch, f *fin
 		}
 	}
 	if given != nil {
-		f.violation(began.Member, s.from, s.to, nil, "stream %d: %s has been %s since index %d, but the stream has %s", s.stream, began.Member, exclusion.state, began.Index, describeEvent(given))
+		f.violation(began.Member, s.from, s.to, nil,
+			"stream %d: %s has been %s since index %d, but the stream has %s",
+			s.stream, began.Member, exclusion.state, began.Index, describeEvent(given))
 	}
 }

@@ -31,7 +31,10 @@ func checkDurable(h *history.History, _ *Options, f *findings) {
 				ends = append(ends, op)
 			}
 			e, _, ok := observation(op)
-			if ok && e != 0 && !op.Final && (newest == nil || e > newest.Answer.Epoch || e == newest.Answer.Epoch && op.Answer.Created) {
+			if !ok || e == 0 || op.Final {
+				continue
+			}
+			if newest == nil || e > newest.Answer.Epoch || (e == newest.Answer.Epoch && op.Answer.Created) {
 				newest = op
 			}
 		}
@@ -54,12 +57,16 @@ func checkDurable(h *history.History, _ *Options, f *findings) {
 			// If the call created the placement, its member was healthy at that time, so earlier
 			// disruptions are no excuse. If the call only observed it, an earlier disruption may
 			// still have ended it.
-			disrupted := slices.ContainsFunc(disruptions[a.Member], func(at int64) bool { return (at >= newest.Begin || !a.Created) && at < op.End })
+			disrupted := slices.ContainsFunc(disruptions[a.Member], func(at int64) bool {
+				return (at >= newest.Begin || !a.Created) && at < op.End
+			})
 			excused := (released && left < op.End) || ended || disrupted
 			if absent && (excused || lostLeaseBeforeHold(h, newest, op.End)) {
 				continue
 			}
-			f.violation(name, newest.Begin, op.End, opNumbers(newest, op), "lost placement: %s was acknowledged at %s, but the final read on %s returned %s", describeResult(newest), formatTime(newest.End), servedBy(op), describeResult(op))
+			f.violation(name, newest.Begin, op.End, opNumbers(newest, op),
+				"lost placement: %s was acknowledged at %s, but the final read on %s returned %s",
+				describeResult(newest), formatTime(newest.End), servedBy(op), describeResult(op))
 		}
 	}
 	if h.End == nil || len(h.FinalServers()) == 0 || len(names) == 0 {
@@ -98,7 +105,7 @@ func cannotHaveEnded(op, placed *history.Op) bool {
 	}
 	switch epoch := op.Answer.Epoch; op.F {
 	case history.Remove:
-		return op.End < placed.Begin || epoch != 0 && epoch < placed.Answer.Epoch
+		return op.End < placed.Begin || (epoch != 0 && epoch < placed.Answer.Epoch)
 	case history.Move:
 		return op.End < placed.Begin || epoch <= placed.Answer.Epoch
 	}

@@ -26,7 +26,8 @@ func checkEvictions(h *history.History, o *Options, f *findings) {
 			}
 			versions = versions[next:]
 			if v := versions[0]; v.Epoch < e.Epoch {
-				f.violation(name, 0, h.Last, nil, "%s was removed, blocked or moved at index %d, but an earlier activation on %s (epoch %d) settled at index %d",
+				f.violation(name, 0, h.Last, nil,
+					"%s was removed, blocked or moved at index %d, but an earlier activation on %s (epoch %d) settled at index %d",
 					name, e.Index, v.Member, v.Epoch, v.From)
 			}
 		}

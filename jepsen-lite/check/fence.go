@@ -23,7 +23,8 @@ func checkFence(h *history.History, _ *Options, f *findings) {
 			continue
 		}
 		if before := highest[w.V.Resource]; before.write != nil && w.V.Token < before.write.Token {
-			f.violation(w.V.Resource, before.at, w.At, nil, "the resource accepted a write by %s with stale token %d after a write by %s with token %d",
+			f.violation(w.V.Resource, before.at, w.At, nil,
+				"the resource accepted a write by %s with stale token %d after a write by %s with token %d",
 				w.V.Writer, w.V.Token, before.write.Writer, before.write.Token)
 			continue
 		}
@@ -84,5 +85,6 @@ func (t *tokenRegistry) observe(ts int64, op *history.Op, number uint64, of, hol
 		}
 	}
 	whose := fmt.Sprintf("%s for %s", before.holder, before.resource)
-	t.f.violation(of, min(before.at, ts), max(before.at, ts), both, "token %d was issued twice: to %s, and to %s for %s", number, whose, holder, of)
+	t.f.violation(of, min(before.at, ts), max(before.at, ts), both,
+		"token %d was issued twice: to %s, and to %s for %s", number, whose, holder, of)
 }

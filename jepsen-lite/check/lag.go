@@ -28,7 +28,8 @@ func describeLag(h *history.History, from, to int64) string {
 	if longest < lagMax && 100*total <= lagPercentMax*(to-from) {
 		return ""
 	}
-	return fmt.Sprintf("the machine held up the test for %s of %s, and for up to %s at a time", formatTime(total), formatTime(to-from), formatTime(longest))
+	return fmt.Sprintf("the machine held up the test for %s of %s, and for up to %s at a time",
+		formatTime(total), formatTime(to-from), formatTime(longest))
 }
 
 // timingViolation records the violation of a guarantee that assumes a responsive machine. If the

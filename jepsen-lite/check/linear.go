@@ -130,7 +130,9 @@ func identityPartition(name string, list []*history.Op, fault int64, report func
 		// The client library retries. A Place that found an existing placement may therefore have
 		// created that one, or an earlier one, in an attempt whose response was lost.
 		found := op.F == history.Place && op.Outcome == history.OutcomeOK && !op.Answer.Created
-		if found || op.F == history.Move && op.Outcome == history.OutcomeOK || op.F == history.Move && mayHaveApplied(op) || op.F == history.Place && mayHaveSettled(op) {
+		mayHaveMoved := op.F == history.Move && (op.Outcome == history.OutcomeOK || mayHaveApplied(op))
+		mayHavePlaced := op.F == history.Place && mayHaveSettled(op)
+		if found || mayHaveMoved || mayHavePlaced {
 			end := int64(history.Never)
 			if found {
 				end = op.End
@@ -203,7 +205,9 @@ func checkLinearizable(h *history.History, o *Options, f *findings) {
 	var parts []Partition
 	for _, name := range names {
 		p := identityPartition(name, by[name], fault, func(s *epochInfo) {
-			f.violation(name, s.first.Begin, s.first.End, opNumbers(s.first), "epoch %d has no creator: no call that could have placed it was invoked before it was read at %s", s.epoch, formatTime(s.end))
+			f.violation(name, s.first.Begin, s.first.End, opNumbers(s.first),
+				"epoch %d has no creator: no call that could have placed it was invoked before it was read at %s",
+				s.epoch, formatTime(s.end))
 		})
 		if len(p.Ops) > 0 {
 			parts = append(parts, p)
@@ -229,7 +233,8 @@ func checkPartitions(parts []Partition, o *Options, f *findings) {
 		f.checked += len(parts[i].Ops)
 		switch r {
 		case porcupine.Unknown:
-			f.unknown("the linearizability search over the %d operations on %s timed out after %v", len(parts[i].Ops), parts[i].Name, o.Search)
+			f.unknown("the linearizability search over the %d operations on %s timed out after %v",
+				len(parts[i].Ops), parts[i].Name, o.Search)
 		case porcupine.Illegal:
 			reportNonLinearizable(parts[i], o.Search, f)
 		}
@@ -252,7 +257,8 @@ func reportNonLinearizable(p Partition, within time.Duration, f *findings) {
 	slices.SortFunc(list, func(a, b *history.Op) int { return cmp.Compare(a.Begin, b.Begin) })
 	var lines []string
 	for _, op := range list[:min(len(list), describedOpsMax)] {
-		lines = append(lines, fmt.Sprintf("%s by %s from %s to %s: %s", op.F, op.Client, formatTime(op.Begin), formatTime(op.End), describeResult(op)))
+		lines = append(lines, fmt.Sprintf("%s by %s from %s to %s: %s",
+			op.F, op.Client, formatTime(op.Begin), formatTime(op.End), describeResult(op)))
 	}
 	f.violation(p.Name, from, to, seen, "%d operations are not linearizable: %s", len(seen), strings.Join(lines, "; "))
 }
@@ -300,7 +306,7 @@ func shrink(p Partition, deadline time.Time) []porcupine.Operation {
 		seen := epochsReadBy(list, ts)
 		for _, x := range list {
 			switch {
-			case x.Call > ts || x.Return > ts && (isRead(x.Input) || createsUnread(x.Input, seen)):
+			case x.Call > ts || (x.Return > ts && (isRead(x.Input) || createsUnread(x.Input, seen))):
 				continue
 			case x.Return > ts:
 				x.Return = history.Never

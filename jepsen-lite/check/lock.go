@@ -56,7 +56,9 @@ func checkLockHolds(name string, list []*history.Hold, permits int, f *findings)
 			before = newest
 		}
 		if before != nil && b.Epoch < before.Epoch {
-			f.violation(name, before.From, b.To, nil, "token decreased: %s held the lock from %s with token %d, after %s with token %d", b.Member, formatTime(b.From), b.Epoch, before.Member, before.Epoch)
+			f.violation(name, before.From, b.To, nil,
+				"token decreased: %s held the lock from %s with token %d, after %s with token %d",
+				b.Member, formatTime(b.From), b.Epoch, before.Member, before.Epoch)
 		}
 		if newest == nil || b.Epoch > newest.Epoch {
 			newest = b
@@ -72,11 +74,13 @@ func checkLockHolds(name string, list []*history.Hold, permits int, f *findings)
 			}
 		}
 		for _, a := range running {
-			if others[a.Epoch] == nil || a.Mode == history.Shared && b.Mode == history.Shared ||
-				a.Mode == history.Semaphore && b.Mode == history.Semaphore && len(others) < permits {
+			bothShared := a.Mode == history.Shared && b.Mode == history.Shared
+			permitFree := a.Mode == history.Semaphore && b.Mode == history.Semaphore && len(others) < permits
+			if others[a.Epoch] == nil || bothShared || permitFree {
 				continue
 			}
-			f.violation(name, a.From, min(a.To, b.To), nil, "conflicting holders: %s (token %d) held the lock from %s to %s, and %s (token %d) from %s",
+			f.violation(name, a.From, min(a.To, b.To), nil,
+				"conflicting holders: %s (token %d) held the lock from %s to %s, and %s (token %d) from %s",
 				a.Member, a.Epoch, formatTime(a.From), formatTime(a.To), b.Member, b.Epoch, formatTime(b.From))
 			break
 		}
@@ -115,7 +119,8 @@ func lockModel(permits int) porcupine.Model {
 			has := slices.Contains(held, word)
 			switch a.kind {
 			case lockAcquire:
-				fits := len(held) == 0 || a.mode == mode && (mode == history.Shared || mode == history.Semaphore && len(held) < permits)
+				admitsAnother := mode == history.Shared || (mode == history.Semaphore && len(held) < permits)
+				fits := len(held) == 0 || (a.mode == mode && admitsAnother)
 				return fits && !has, encodeLockState(a.mode, append(held, word))
 			case lockRelease:
 				return has, encodeLockState(mode, slices.DeleteFunc(held, func(w string) bool { return w == word }))

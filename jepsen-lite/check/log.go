@@ -46,7 +46,9 @@ func checkLog(h *history.History, o *Options, f *findings) {
 		}
 		f.checked++
 		if what := logMismatch(t, op, index); what != "" {
-			f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op), "%s of %s returned %s at index %d, but the log has %s", op.F, op.Identity+op.Lock, describeResult(op), index, what)
+			f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op),
+				"%s of %s returned %s at index %d, but the log has %s",
+				op.F, op.Identity+op.Lock, describeResult(op), index, what)
 		}
 	}
 	if ended {
@@ -57,9 +59,12 @@ func checkLog(h *history.History, o *Options, f *findings) {
 		f.checked++
 		switch want, ok := t.DigestAt(d.V.Index); {
 		case ok && want != d.V.Digest:
-			f.violation(d.V.Server, d.At, d.At, nil, "%s has digest %s at index %d, but replaying the log gives %s", d.V.Server, d.V.Digest, d.V.Index, want)
+			f.violation(d.V.Server, d.At, d.At, nil,
+				"%s has digest %s at index %d, but replaying the log gives %s",
+				d.V.Server, d.V.Digest, d.V.Index, want)
 		case !ok && d.V.Index >= t.First && d.V.Index <= t.Last:
-			f.violation(d.V.Server, d.At, d.At, nil, "%s applied a command at index %d, but the log has no command there", d.V.Server, d.V.Index)
+			f.violation(d.V.Server, d.At, d.At, nil,
+				"%s applied a command at index %d, but the log has no command there", d.V.Server, d.V.Index)
 		}
 	}
 }
@@ -97,7 +102,9 @@ func checkUnreportedGrants(h *history.History, t *replay.Timeline, f *findings) 
 		case unknown[by] > 0:
 			unknown[by]--
 		default:
-			f.violation(c.Lock, list[0].Begin, list[len(list)-1].End, opNumbers(list...), "session %d was granted %s at index %d with token %d, but no call reported that", c.Session, c.Lock, c.Held, token)
+			f.violation(c.Lock, list[0].Begin, list[len(list)-1].End, opNumbers(list...),
+				"session %d was granted %s at index %d with token %d, but no call reported that",
+				c.Session, c.Lock, c.Held, token)
 		}
 	}
 }
@@ -109,12 +116,14 @@ func logMismatch(t *replay.Timeline, op *history.Op, index uint64) string {
 	case history.Place, history.Lookup, history.Move:
 		v := t.At(op.Identity, index)
 		epoch, absent, informative := a.Epoch, a.Phase == history.Absent, a.Phase == history.Settled || a.Phase == history.Absent
+		sameOwner := v.Member == a.Member && (a.Incarnation == 0 || v.Incarnation == a.Incarnation)
 		switch {
 		case !informative:
 		case absent && v.Phase == placement.Absent:
-		case !absent && v.Phase == placement.Settled && v.Epoch == epoch && v.Member == a.Member && (a.Incarnation == 0 || v.Incarnation == a.Incarnation):
+		case !absent && v.Phase == placement.Settled && v.Epoch == epoch && sameOwner:
 		case v.Phase == placement.Settled || v.Phase == placement.Pending:
-			return v.Phase.String() + " on " + v.Member + ", incarnation " + formatUint(v.Incarnation) + ", under epoch " + formatUint(v.Epoch)
+			return v.Phase.String() + " on " + v.Member +
+				", incarnation " + formatUint(v.Incarnation) + ", under epoch " + formatUint(v.Epoch)
 		default:
 			return v.Phase.String()
 		}
@@ -172,7 +181,9 @@ func checkRequests(h *history.History, o *Options, f *findings) {
 		if !unnamed {
 			for _, c := range o.Log.Requests[request] {
 				if placedIdentities[c.Placed] && attempts[replay.CallOf(request)] == nil {
-					f.violation(c.Placed, 0, h.Last, nil, "%s was placed at index %d by request %s, which no client sent", c.Placed, c.Index, request)
+					f.violation(c.Placed, 0, h.Last, nil,
+						"%s was placed at index %d by request %s, which no client sent",
+						c.Placed, c.Index, request)
 				}
 			}
 		}
@@ -190,30 +201,42 @@ func checkRequests(h *history.History, o *Options, f *findings) {
 		f.checked++
 		last := slices.MaxFunc(list, func(a, b *history.Op) int { return cmp.Compare(a.End, b.End) })
 		if first, second, ok := appliedTwice(applied); ok {
-			f.violation(list[0].Identity+list[0].Lock, list[0].Begin, last.End, opNumbers(list...), "request %s was applied twice, at indexes %d and %d", request, first, second)
+			f.violation(list[0].Identity+list[0].Lock, list[0].Begin, last.End, opNumbers(list...),
+				"request %s was applied twice, at indexes %d and %d", request, first, second)
 		}
-		if epoch := list[0].Epoch; epoch != 0 && len(applied) > 0 && applied[0].Asked != epoch && (list[0].F == history.Remove || list[0].F == history.Move) {
-			f.violation(list[0].Identity, list[0].Begin, last.End, opNumbers(list...), "%s named epoch %d, but at index %d it affected epoch %d", list[0].F, epoch, applied[0].Index, applied[0].Asked)
+		endsPlacement := list[0].F == history.Remove || list[0].F == history.Move
+		if epoch := list[0].Epoch; endsPlacement && epoch != 0 && len(applied) > 0 && applied[0].Asked != epoch {
+			f.violation(list[0].Identity, list[0].Begin, last.End, opNumbers(list...),
+				"%s named epoch %d, but at index %d it affected epoch %d",
+				list[0].F, epoch, applied[0].Index, applied[0].Asked)
 		}
 		for _, op := range list {
 			if i := slices.IndexFunc(applied, func(c replay.Carried) bool { return appliedAfterResult(op, c.Index) }); i >= 0 {
-				f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op), "%s had already returned when its request %s was applied at index %d", op.F, request, applied[i].Index)
+				f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op),
+					"%s had already returned when its request %s was applied at index %d",
+					op.F, request, applied[i].Index)
 			}
 		}
 		if i := slices.IndexFunc(list, func(op *history.Op) bool {
 			return op.Outcome == history.OutcomeOK && (op.Answer.Created || op.Answer.Changed)
 		}); i >= 0 && len(applied) == 0 {
 			op := list[i]
-			f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op), "%s was acknowledged, but its request %s is not in the log", op.F, request)
+			f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op),
+				"%s was acknowledged, but its request %s is not in the log", op.F, request)
 		}
 		refused := !slices.ContainsFunc(list, func(op *history.Op) bool { return op.Outcome == history.OutcomeOK || mayHaveApplied(op) })
 		if refused && len(applied) > 0 {
-			f.violation(list[0].Identity+list[0].Lock, list[0].Begin, last.End, opNumbers(list...), "request %s was rejected with %s, but was applied at index %d", request, last.Answer.Reason, applied[0].Index)
+			f.violation(list[0].Identity+list[0].Lock, list[0].Begin, last.End, opNumbers(list...),
+				"request %s was rejected with %s, but was applied at index %d",
+				request, last.Answer.Reason, applied[0].Index)
 		}
-		if list[0].F == history.Place && !slices.ContainsFunc(list, func(op *history.Op) bool { return op.Outcome == history.OutcomeOK || mayHaveSettled(op) }) {
+		mayHavePlaced := func(op *history.Op) bool { return op.Outcome == history.OutcomeOK || mayHaveSettled(op) }
+		if list[0].F == history.Place && !slices.ContainsFunc(list, mayHavePlaced) {
 			for _, c := range applied {
 				if index := o.Log.Settled(c); index != 0 {
-					f.violation(c.Placed, list[0].Begin, last.End, opNumbers(list...), "place was rejected with %s, but the placement that it made at index %d settled at index %d", last.Answer.Reason, c.Index, index)
+					f.violation(c.Placed, list[0].Begin, last.End, opNumbers(list...),
+						"place was rejected with %s, but the placement that it made at index %d settled at index %d",
+						last.Answer.Reason, c.Index, index)
 				}
 			}
 		}
@@ -235,5 +258,6 @@ func appliedTwice(applied []replay.Carried) (first, second uint64, ok bool) {
 // appliedAfterResult reports whether op's result rules out that its request had been applied at
 // index. If the log has it there anyway, a delayed attempt was applied after the call returned.
 func appliedAfterResult(op *history.Op, index uint64) bool {
-	return foundNothing(op) || op.Outcome == history.OutcomeOK && op.Answer.Read != nil && index > op.Answer.Read.Index
+	answeredEarlier := op.Outcome == history.OutcomeOK && op.Answer.Read != nil && index > op.Answer.Read.Index
+	return foundNothing(op) || answeredEarlier
 }

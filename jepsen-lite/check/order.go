@@ -88,14 +88,15 @@ func (v epochList) after(epoch uint64) int {
 // committed later. seenAt decides that: it has a log index at which each epoch was settled.
 func (v epochList) absentAt(index uint64, low int, seenAt map[uint64]uint64) (position int, known bool) {
 	// An epoch's offset is a log index only in the first generation, which has no base offset.
-	if len(v) > 0 && placement.Epoch(v[len(v)-1]).Generation() != 0 || index >= placement.GenerationIndexes {
+	laterGeneration := len(v) > 0 && placement.Epoch(v[len(v)-1]).Generation() != 0
+	if laterGeneration || index >= placement.GenerationIndexes {
 		return 0, false
 	}
 	position = v.after(uint64(placement.MakeEpoch(0, index, placement.BatchCommandsMax-1)))
 	if position == 0 {
 		return 0, true
 	}
-	if at, seen := seenAt[v[position/2-1]]; at > index || !seen && low <= position-2 {
+	if at, seen := seenAt[v[position/2-1]]; at > index || (!seen && low <= position-2) {
 		position -= 2
 	}
 	return position, true
@@ -108,7 +109,7 @@ func (v epochList) earliestPosition(op *history.Op, low int, seenAt map[uint64]u
 		if foundNothing(op) && op.Epoch != 0 { // the named placement has ended
 			return max(low, v.after(op.Epoch)), true, true
 		}
-		if op.Outcome != history.OutcomeOK || op.Answer.Epoch == 0 && op.Epoch != 0 {
+		if op.Outcome != history.OutcomeOK || (op.Answer.Epoch == 0 && op.Epoch != 0) {
 			return 0, false, true
 		}
 		if op.Answer.Epoch == 0 { // the identity was absent at some point
@@ -178,12 +179,16 @@ func checkIdentityOrder(name string, list []*history.Op, f *findings) {
 	for _, op := range list { // sorted by Begin
 		if op.F == history.Place && op.Outcome == history.OutcomeOK && op.Answer.Created {
 			if other := made[op.Answer.Epoch]; other != nil {
-				f.violation(name, other.Begin, op.End, opNumbers(other, op), "%s and %s both reported creating the placement with epoch %d", other.Client, op.Client, op.Answer.Epoch)
+				f.violation(name, other.Begin, op.End, opNumbers(other, op),
+					"%s and %s both reported creating the placement with epoch %d",
+					other.Client, op.Client, op.Answer.Epoch)
 			}
 			made[op.Answer.Epoch] = op
 		}
-		if e, _, informative := observation(op); informative && op.F == history.Move && op.To != "" && op.Answer.Member != op.To && first[e].End < op.Begin {
-			f.violation(name, first[e].Begin, op.End, opNumbers(first[e], op), "a move to %s was acknowledged, but the identity is still %s", op.To, describeResult(op))
+		missedTarget := op.F == history.Move && op.To != "" && op.Answer.Member != op.To
+		if e, _, informative := observation(op); informative && missedTarget && first[e].End < op.Begin {
+			f.violation(name, first[e].Begin, op.End, opNumbers(first[e], op),
+				"a move to %s was acknowledged, but the identity is still %s", op.To, describeResult(op))
 		}
 		for len(done) > 0 && done[0].op.End < op.Begin {
 			if p := heap.Pop(&done).(positionedOp); p.position > low.position {
@@ -196,7 +201,8 @@ func checkIdentityOrder(name string, list []*history.Op, f *findings) {
 		}
 		f.checked++
 		if !ok && low.op != nil {
-			f.violation(name, low.op.Begin, op.End, opNumbers(low.op, op), "stale result: %s completed at %s with %s, but a later %s, invoked at %s, returned %s",
+			f.violation(name, low.op.Begin, op.End, opNumbers(low.op, op),
+				"stale result: %s completed at %s with %s, but a later %s, invoked at %s, returned %s",
 				low.op.F, formatTime(low.op.End), describeResult(low.op), op.F, formatTime(op.Begin), describeResult(op))
 			continue
 		}

@@ -16,14 +16,16 @@ var partialReasons = map[history.F][]string{
 
 // mayHaveApplied reports whether op did not succeed but may still have changed the state.
 func mayHaveApplied(op *history.Op) bool {
-	return op.Outcome == history.OutcomeUnknown || op.Outcome == history.OutcomeFail && slices.Contains(partialReasons[op.F], op.Answer.Reason)
+	failedPartway := op.Outcome == history.OutcomeFail && slices.Contains(partialReasons[op.F], op.Answer.Reason)
+	return op.Outcome == history.OutcomeUnknown || failedPartway
 }
 
 // mayHaveSettled reports whether a Place did not succeed but may still have led to a settled
 // placement: it did not settle in time, or has ended since. A Place that was rejected for lack of a
 // member, or by a block, cannot have had an owner.
 func mayHaveSettled(op *history.Op) bool {
-	return op.Outcome == history.OutcomeUnknown || op.Outcome == history.OutcomeFail && (op.Answer.Reason == "UNSETTLED" || op.Answer.Reason == "EPOCH_MISMATCH")
+	lateOrEnded := op.Answer.Reason == "UNSETTLED" || op.Answer.Reason == "EPOCH_MISMATCH"
+	return op.Outcome == history.OutcomeUnknown || (op.Outcome == history.OutcomeFail && lateOrEnded)
 }
 
 // foundNothing reports whether op is a Remove that found nothing to remove. The history records
@@ -34,7 +36,11 @@ func foundNothing(op *history.Op) bool {
 
 // mayHaveEnded reports whether op may have ended a placement of its identity.
 func mayHaveEnded(op *history.Op) bool {
-	return (op.F == history.Remove || op.F == history.Move || op.F == history.Free) && (op.Outcome == history.OutcomeOK && !foundNothing(op) || mayHaveApplied(op))
+	if op.F != history.Remove && op.F != history.Move && op.F != history.Free {
+		return false
+	}
+	applied := op.Outcome == history.OutcomeOK && !foundNothing(op)
+	return applied || mayHaveApplied(op)
 }
 
 // checkAnswers verifies that no result reports a bug in berth or an invalid request. The workloads
@@ -48,7 +54,8 @@ func checkAnswers(h *history.History, _ *Options, f *findings) {
 		op := &h.Ops[i]
 		f.checked++
 		if slices.Contains(never, op.Answer.Reason) {
-			f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op), "%s returned the unexpected error %s: %s", op.F, op.Answer.Reason, op.Answer.Message)
+			f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op),
+				"%s returned the unexpected error %s: %s", op.F, op.Answer.Reason, op.Answer.Message)
 		}
 	}
 }

@@ -20,13 +20,16 @@ func checkOwner(h *history.History, _ *Options, f *findings) {
 		var newest *history.Hold // the hold with the highest epoch so far
 		for _, b := range list {
 			if newest != nil && b.Epoch < newest.Epoch {
-				f.violation(name, newest.From, b.To, nil, "epoch decreased: %s owned the identity from %s with epoch %d, after %s with epoch %d", b.Member, formatTime(b.From), b.Epoch, newest.Member, newest.Epoch)
+				f.violation(name, newest.From, b.To, nil,
+					"epoch decreased: %s owned the identity from %s with epoch %d, after %s with epoch %d",
+					b.Member, formatTime(b.From), b.Epoch, newest.Member, newest.Epoch)
 			} else {
 				newest = b
 			}
 		}
 		forEachOverlap(list, f, func(a, b *history.Hold) bool {
-			f.violation(name, a.From, min(a.To, b.To), nil, "two owners: %s (epoch %d) owned the identity from %s to %s, and %s (epoch %d) from %s",
+			f.violation(name, a.From, min(a.To, b.To), nil,
+				"two owners: %s (epoch %d) owned the identity from %s to %s, and %s (epoch %d) from %s",
 				a.Member, a.Epoch, formatTime(a.From), formatTime(a.To), b.Member, b.Epoch, formatTime(b.From))
 			return true
 		})
@@ -46,7 +49,9 @@ func holdsBy(h *history.History, of func(*history.Hold) string) func(yield func(
 	return func(yield func(string, []*history.Hold) bool) {
 		for _, name := range slices.Sorted(maps.Keys(by)) {
 			list := by[name]
-			slices.SortStableFunc(list, func(a, b *history.Hold) int { return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To)) })
+			slices.SortStableFunc(list, func(a, b *history.Hold) int {
+				return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To))
+			})
 			if !yield(name, list) {
 				return
 			}

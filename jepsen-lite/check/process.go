@@ -67,9 +67,13 @@ func checkUsage(h *history.History, f *findings) {
 		for _, x := range []struct {
 			what             string
 			had, has, within int
-		}{{"goroutines", most.Goroutines, u.V.Goroutines, goroutines}, {"file descriptors", most.Descriptors, u.V.Descriptors, descriptors}} {
+		}{
+			{"goroutines", most.Goroutines, u.V.Goroutines, goroutines},
+			{"file descriptors", most.Descriptors, u.V.Descriptors, descriptors},
+		} {
 			if x.within > 0 && x.has > x.had+x.within {
-				f.violation(u.V.Server, u.At, u.At, nil, "%s ended with %d %s; no server started with more than %d, and the allowed growth is %d",
+				f.violation(u.V.Server, u.At, u.At, nil,
+					"%s ended with %d %s; no server started with more than %d, and the allowed growth is %d",
 					u.V.Server, x.has, x.what, x.had, x.within)
 			}
 		}

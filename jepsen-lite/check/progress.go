@@ -168,7 +168,9 @@ func checkRecovery(h *history.History, healed, bound int64, f *findings) {
 		case !seen:
 			f.timingViolation(h, g.server, begin, h.Last, "no %s after all faults had healed", g)
 		case end > begin+bound:
-			f.timingViolation(h, g.server, begin, end, "the first %s came %s after healing; the limit is %s", g, formatTime(end-begin), formatTime(bound))
+			f.timingViolation(h, g.server, begin, end,
+				"the first %s came %s after healing; the limit is %s",
+				g, formatTime(end-begin), formatTime(bound))
 		}
 	}
 }
@@ -226,7 +228,8 @@ func (x *goalSet) observeOnDemand(h *history.History, healed int64) {
 	}
 	for i := range h.Holds { // one activation can have several consecutive holds
 		b := &h.Holds[i].V
-		if of := epochKey(b.Identity, b.Epoch); !asked[b.Identity] && !history.IsCounter(b.Identity) && !history.IsChat(b.Identity) && !known[of] {
+		onDemand := !asked[b.Identity] && !history.IsCounter(b.Identity) && !history.IsChat(b.Identity)
+		if of := epochKey(b.Identity, b.Epoch); onDemand && !known[of] {
 			known[of] = true
 			if b.From >= healed {
 				x.reached(goal{f: onDemandActivation}, b.From)
@@ -249,7 +252,9 @@ func checkOwnersActive(h *history.History, f *findings) {
 		if epoch, absent, informative := observation(op); op.Final && informative && !absent {
 			f.checked++
 			if last[epochKey(op.Identity, epoch)] < op.Begin {
-				f.violation(op.Identity, op.Begin, op.End, opNumbers(op), "the final read shows it settled on %s under epoch %d, but that member is not running it", op.Answer.Member, epoch)
+				f.violation(op.Identity, op.Begin, op.End, opNumbers(op),
+					"the final read shows it settled on %s under epoch %d, but that member is not running it",
+					op.Answer.Member, epoch)
 			}
 		}
 	}
@@ -272,7 +277,9 @@ func checkGaps(h *history.History, bound int64, f *findings) {
 	for i := 1; i < len(times); i++ {
 		f.checked++
 		if gap := times[i] - times[i-1]; gap > bound {
-			f.timingViolation(h, "", times[i-1], times[i], "no change was acknowledged for %s although there was no disruptive fault; the limit is %s", formatTime(gap), formatTime(bound))
+			f.timingViolation(h, "", times[i-1], times[i],
+				"no change was acknowledged for %s although there was no disruptive fault; the limit is %s",
+				formatTime(gap), formatTime(bound))
 		}
 	}
 }

@@ -21,9 +21,13 @@ func checkRecoveries(h *history.History, _ *Options, f *findings) {
 			switch at, ok := served[id]; {
 			case ok && at-r.At <= limit:
 			case ok:
-				f.timingViolation(h, id, r.At, at, "it was served only %s after %s; the limit is %s%s", formatTime(at-r.At), r.V.After, formatTime(limit), describeBlock(h, id, r.At+limit))
+				f.timingViolation(h, id, r.At, at,
+					"it was served only %s after %s; the limit is %s%s",
+					formatTime(at-r.At), r.V.After, formatTime(limit), describeBlock(h, id, r.At+limit))
 			case h.Last-r.At >= limit:
-				f.timingViolation(h, id, r.At, h.Last, "it was not served in the %s after %s; the limit is %s%s", formatTime(h.Last-r.At), r.V.After, formatTime(limit), describeBlock(h, id, r.At+limit))
+				f.timingViolation(h, id, r.At, h.Last,
+					"it was not served in the %s after %s; the limit is %s%s",
+					formatTime(h.Last-r.At), r.V.After, formatTime(limit), describeBlock(h, id, r.At+limit))
 			default:
 				f.unknown("the run ended only %s after %s, before %s was served", formatTime(h.Last-r.At), r.V.After, id)
 			}

@@ -27,8 +27,11 @@ func checkReplicas(h *history.History, _ *Options, f *findings) {
 		}
 		shared = shared || before.V.Server != d.V.Server
 		if before.V.Digest != d.V.Digest {
-			f.violation(d.V.Server, before.At, d.At, nil, "replicas diverged at index %d: %s has digest %s%s, but %s has %s%s", d.V.Index,
-				before.V.Server, before.V.Digest, recomputedSuffix(before), d.V.Server, d.V.Digest, recomputedSuffix(d)).Others = []string{before.V.Server}
+			f.violation(d.V.Server, before.At, d.At, nil,
+				"replicas diverged at index %d: %s has digest %s%s, but %s has %s%s",
+				d.V.Index,
+				before.V.Server, before.V.Digest, recomputedSuffix(before),
+				d.V.Server, d.V.Digest, recomputedSuffix(d)).Others = []string{before.V.Server}
 		}
 	}
 	if h.End == nil || len(h.FinalServers()) == 0 {
@@ -64,7 +67,8 @@ func checkTerms(h *history.History, _ *Options, f *findings) {
 		if before == nil {
 			leaders[s.V.Term] = s
 		} else if before.V.Name != s.V.Name {
-			f.violation(s.V.Name, before.At, s.At, nil, "term %d has two leaders, %s and %s", s.V.Term, before.V.Name, s.V.Name).Others = []string{before.V.Name}
+			f.violation(s.V.Name, before.At, s.At, nil,
+				"term %d has two leaders, %s and %s", s.V.Term, before.V.Name, s.V.Name).Others = []string{before.V.Name}
 		}
 	}
 }
@@ -93,7 +97,7 @@ func checkPositions(h *history.History, o *Options, f *findings) {
 	slices.SortStableFunc(list, func(a, b position) int { return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Term, b.Term)) })
 	for i := 1; i < len(list); i++ {
 		a, b := list[i-1], list[i]
-		if a.Term == b.Term || a.Term < b.Term && a.Index < b.Index {
+		if a.Term == b.Term || (a.Term < b.Term && a.Index < b.Index) {
 			continue
 		}
 		server, from, to := "", h.Last, int64(0)
@@ -102,7 +106,9 @@ func checkPositions(h *history.History, o *Options, f *findings) {
 				server, from, to = op.Answer.Read.Server, min(from, op.Begin), max(to, op.End)
 			}
 		}
-		f.violation(server, from, max(from, to), opNumbers(a.op, b.op), "index %d has term %d according to %s, but index %d has term %d according to %s", a.Index, a.Term, a.by, b.Index, b.Term, b.by)
+		f.violation(server, from, max(from, to), opNumbers(a.op, b.op),
+			"index %d has term %d according to %s, but index %d has term %d according to %s",
+			a.Index, a.Term, a.by, b.Index, b.Term, b.by)
 	}
 }
 
@@ -126,7 +132,8 @@ func checkExport(h *history.History, _ *Options, f *findings) {
 		f.checked++
 		index := op.Answer.Read.Index
 		if before := acked.before(op.Begin); before != nil && isLinearizable(op) && before.Answer.Read.Index > index {
-			f.violation(op.Answer.Read.Server, before.Begin, op.End, opNumbers(before, op), "stale export: %s was acknowledged at index %d before the export was requested, but the export has index %d",
+			f.violation(op.Answer.Read.Server, before.Begin, op.End, opNumbers(before, op),
+				"stale export: %s was acknowledged at index %d before the export was requested, but the export has index %d",
 				before.F, before.Answer.Read.Index, index)
 		}
 		other, seen := first[index]
@@ -135,7 +142,8 @@ func checkExport(h *history.History, _ *Options, f *findings) {
 			continue
 		}
 		if a, b := &other.op.Answer, &op.Answer; a.Hash != b.Hash || a.Digest != b.Digest {
-			f.violation(b.Read.Server, other.op.Begin, op.End, opNumbers(other.op, op), "two exports at index %d differ: %s has digest %s and hash %s, but %s has digest %s and hash %s",
+			f.violation(b.Read.Server, other.op.Begin, op.End, opNumbers(other.op, op),
+				"two exports at index %d differ: %s has digest %s and hash %s, but %s has digest %s and hash %s",
 				index, a.Read.Server, a.Digest, a.Hash, b.Read.Server, b.Digest, b.Hash)
 		}
 	}

@@ -28,7 +28,8 @@ func checkRestore(h *history.History, _ *Options, f *findings) {
 			f.violation("", from, r.At, opNumbers(saved, op), format, args...)
 		}
 		if len(x.Differs) > 0 {
-			report(nil, "the cluster restored from index %d differs from the saved state in %d places: %s", x.Index, len(x.Differs), strings.Join(x.Differs, "; "))
+			report(nil, "the cluster restored from index %d differs from the saved state in %d places: %s",
+				x.Index, len(x.Differs), strings.Join(x.Differs, "; "))
 		}
 		if x.To <= x.From {
 			report(nil, "the generation did not increase: the saved state has %d, and the restored cluster has %d", x.From, x.To)
@@ -50,7 +51,9 @@ func checkRestore(h *history.History, _ *Options, f *findings) {
 // exportAt returns a successful export of the given index, or nil.
 func exportAt(h *history.History, index uint64) *history.Op {
 	for i := range h.Ops {
-		if op := &h.Ops[i]; op.F == history.Export && op.Outcome == history.OutcomeOK && op.Answer.Read != nil && op.Answer.Read.Index == index {
+		op := &h.Ops[i]
+		exported := op.F == history.Export && op.Outcome == history.OutcomeOK && op.Answer.Read != nil
+		if exported && op.Answer.Read.Index == index {
 			return op
 		}
 	}

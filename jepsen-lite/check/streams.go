@@ -12,7 +12,8 @@ func checkStreams(h *history.History, _ *Options, f *findings) {
 	for _, r := range h.Replies {
 		var successor *activationStart // the earliest
 		for epoch, s := range starts[r.V.Identity] {
-			if epoch > r.V.Epoch && (successor == nil || s.at < successor.at || s.at == successor.at && epoch < successor.epoch) {
+			earliest := successor == nil || s.at < successor.at || (s.at == successor.at && epoch < successor.epoch)
+			if epoch > r.V.Epoch && earliest {
 				successor = s
 			}
 		}
@@ -21,7 +22,8 @@ func checkStreams(h *history.History, _ *Options, f *findings) {
 		}
 		f.checked++
 		if r.V.Sent > successor.at {
-			f.violation(r.V.Identity, successor.at, r.At, nil, "a %s stream outlived its activation: %s (epoch %d) replied to a message sent at %s, but %s (epoch %d) had started by %s",
+			f.violation(r.V.Identity, successor.at, r.At, nil,
+				"a %s stream outlived its activation: %s (epoch %d) replied to a message sent at %s, but %s (epoch %d) had started by %s",
 				r.V.Transport, r.V.Member, r.V.Epoch, formatTime(r.V.Sent), successor.member, successor.epoch, formatTime(successor.at))
 		}
 	}

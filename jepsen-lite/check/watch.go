@@ -115,7 +115,8 @@ func (s *segment) matchesNonIdentity(what string) bool {
 }
 
 func sameEvent(a, b *history.Watch) bool {
-	return a.Index == b.Index && a.Position == b.Position && a.Type == b.Type && a.Identity == b.Identity && a.Lock == b.Lock && a.Member == b.Member &&
+	return a.Index == b.Index && a.Position == b.Position && a.Type == b.Type &&
+		a.Identity == b.Identity && a.Lock == b.Lock && a.Member == b.Member &&
 		a.Incarnation == b.Incarnation && a.Epoch == b.Epoch && a.Session == b.Session && a.Request == b.Request
 }
 
@@ -129,7 +130,7 @@ func mayReportHealth(v *history.Watch) bool {
 // add appends an event to the segment, and returns the property that it violates, or "".
 func (s *segment) add(v *history.Watch) (property string) {
 	defer func() { s.events = append(s.events, v) }()
-	if v.Identity != "" && !s.matches(v.Identity) || v.Identity == "" && !s.matchesNonIdentity(v.Type) {
+	if (v.Identity != "" && !s.matches(v.Identity)) || (v.Identity == "" && !s.matchesNonIdentity(v.Type)) {
 		return notFiltered
 	}
 	for _, before := range slices.Backward(s.events) {
@@ -191,10 +192,23 @@ func (s *segment) compareWithLog(t *replay.Timeline, f *findings) {
 		if e.Index > s.complete {
 			break
 		}
-		if e.Identity != "" && !s.matches(e.Identity) || e.Identity == "" && !(s.prefix == "" && (s.kind == "" || s.kind == e.Kind)) {
+		if e.Identity != "" && !s.matches(e.Identity) {
 			continue
 		}
-		want := &history.Watch{Index: e.Index, Type: e.Type, Identity: e.Identity, Lock: e.Lock, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch, Session: e.Session}
+		matchesKind := s.prefix == "" && (s.kind == "" || s.kind == e.Kind)
+		if e.Identity == "" && !matchesKind {
+			continue
+		}
+		want := &history.Watch{
+			Index:       e.Index,
+			Type:        e.Type,
+			Identity:    e.Identity,
+			Lock:        e.Lock,
+			Member:      e.Member,
+			Incarnation: e.Incarnation,
+			Epoch:       e.Epoch,
+			Session:     e.Session,
+		}
 		if counts[eventKey(want)] == 0 {
 			f.violation(name, s.from, s.to, nil, "%s: the log has %s, but the stream does not", notReliable, describeEvent(want))
 			return
@@ -202,8 +216,13 @@ func (s *segment) compareWithLog(t *replay.Timeline, f *findings) {
 		counts[eventKey(want)]--
 	}
 	for _, e := range events {
+		if counts[eventKey(e)] <= 0 {
+			continue
+		}
 		// A placement that settles as it is placed may be sent as both placed and settled.
-		if counts[eventKey(e)] > 0 && !(e.Type == replay.Settled && t.At(e.Identity, e.Index).From == e.Index && t.At(e.Identity, e.Index-1).Epoch != e.Epoch) {
+		settledAtOnce := e.Type == replay.Settled &&
+			t.At(e.Identity, e.Index).From == e.Index && t.At(e.Identity, e.Index-1).Epoch != e.Epoch
+		if !settledAtOnce {
 			f.violation(name, s.from, s.to, nil, "%s: the stream has %s, but the log does not", notReliable, describeEvent(e))
 			return
 		}
@@ -217,7 +236,9 @@ func (s *segment) compareSnapshotWithLog(name string, t *replay.Timeline, f *fin
 		v := t.At(e.Identity, s.since)
 		seen[e.Identity] = true
 		if v.Phase != placement.Settled || v.Epoch != e.Epoch {
-			f.violation(name, s.from, s.to, nil, "%s: the snapshot at index %d has %s, but the log has %v under epoch %d", notReliable, s.since, describeEvent(e), v.Phase, v.Epoch)
+			f.violation(name, s.from, s.to, nil,
+				"%s: the snapshot at index %d has %s, but the log has %v under epoch %d",
+				notReliable, s.since, describeEvent(e), v.Phase, v.Epoch)
 			return
 		}
 	}
@@ -246,8 +267,10 @@ func compareSegments(all []*segment, f *findings) {
 				if n < len(x) && n < len(y) && sameEvent(x[n], y[n]) {
 					continue
 				}
-				f.violation(fmt.Sprintf("stream %d", b.stream), min(a.from, b.from), max(a.to, b.to), nil, "%s: between indexes %d and %d, stream %d has %s where stream %d has %s",
-					notReliable, since, upTo, a.stream, describeEventAt(x, n), b.stream, describeEventAt(y, n)).Others = []string{fmt.Sprintf("stream %d", a.stream)}
+				found := f.violation(fmt.Sprintf("stream %d", b.stream), min(a.from, b.from), max(a.to, b.to), nil,
+					"%s: between indexes %d and %d, stream %d has %s where stream %d has %s",
+					notReliable, since, upTo, a.stream, describeEventAt(x, n), b.stream, describeEventAt(y, n))
+				found.Others = []string{fmt.Sprintf("stream %d", a.stream)}
 				break
 			}
 		}
