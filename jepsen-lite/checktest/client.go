@@ -164,7 +164,13 @@ func (c *client) settle(op uint64, id placement.Identity, epoch placement.Epoch,
 			return
 		}
 		c.answer(history.Answer{
-			Op: op, Phase: history.Settled, Member: string(owner.ID), Incarnation: uint64(e.Owner), Epoch: uint64(epoch), Created: created, Read: proof(c.servers[0], seen, "leader"),
+			Op:          op,
+			Phase:       history.Settled,
+			Member:      string(owner.ID),
+			Incarnation: uint64(e.Owner),
+			Epoch:       uint64(epoch),
+			Created:     created,
+			Read:        proof(c.servers[0], seen, "leader"),
 		}, true)
 	})
 }
@@ -194,7 +200,8 @@ func (c *client) remove(id placement.Identity) {
 		c.await(func(v *snapshot.View) bool {
 			e, _ := v.Lookup(id)
 			seen, gone = v, gone || e.Phase != placement.Settled || e.Epoch != epoch
-			return gone && (e.Phase == placement.Absent || e.Phase == placement.Pending || e.Epoch != epoch && e.Phase == placement.Settled)
+			replaced := e.Phase == placement.Settled && e.Epoch != epoch
+			return gone && (e.Phase == placement.Absent || e.Phase == placement.Pending || replaced)
 		}, func() {
 			c.answer(history.Answer{Op: op, Phase: history.Absent, Epoch: uint64(epoch), Read: proof(c.servers[0], seen, "leader")}, true)
 		})
@@ -214,7 +221,9 @@ func (c *client) acquire(name string) {
 		seen := c.view
 		c.await(func(v *snapshot.View) bool { seen = v; _, held, ok := v.ClaimOf(session, name); return ok && held }, func() {
 			c.lock, c.held, c.from = name, r.Token, c.now+1
-			a := history.Answer{Op: op, Token: uint64(r.Token), Session: uint64(session), Held: true, Read: proof(c.servers[0], seen, "leader")}
+			a := history.Answer{
+				Op: op, Token: uint64(r.Token), Session: uint64(session), Held: true, Read: proof(c.servers[0], seen, "leader"),
+			}
 			c.record(history.Event{OK: &a})
 			c.after(c.jitter(200*us), c.next)
 		})
@@ -225,7 +234,8 @@ func (c *client) acquire(name string) {
 func (c *client) release() {
 	c.record(history.Event{Write: &history.Write{Resource: c.lock, Writer: c.name, Token: uint64(c.held), Accepted: true}})
 	c.record(history.Event{Hold: &history.Hold{
-		Lock: c.lock, Member: c.name, Epoch: uint64(c.held), Mode: history.Exclusive, From: c.from, To: max(c.from, c.now), Ended: true, Why: history.Released,
+		Lock: c.lock, Member: c.name, Epoch: uint64(c.held), Mode: history.Exclusive,
+		From: c.from, To: max(c.from, c.now), Ended: true, Why: history.Released,
 	}})
 	session := c.session[c.name]
 	op := c.call(history.Call{F: history.Release, Lock: c.lock, Session: uint64(session), Token: uint64(c.held)})

@@ -23,7 +23,9 @@ type activation struct {
 }
 
 func (w *world) join(name string) {
-	r := w.commit(&fsm.Join{Member: placement.Member{ID: placement.MemberID(name), Address: name + ":1", Kinds: []string{"cart"}, Weight: 100}}, snapshot.RequestID{})
+	r := w.commit(&fsm.Join{Member: placement.Member{
+		ID: placement.MemberID(name), Address: name + ":1", Kinds: []string{"cart"}, Weight: 100,
+	}}, snapshot.RequestID{})
 	m := &member{world: w, name: name, inc: r.Incarnation, alive: true, holds: map[placement.Identity]*activation{}}
 	for i, old := range w.members {
 		if old.name == name {
@@ -81,7 +83,8 @@ func (m *member) stop(id placement.Identity, epoch placement.Epoch) {
 func (m *member) recordHold(id placement.Identity, h *activation, why string) {
 	delete(m.holds, id)
 	m.record(history.Event{Hold: &history.Hold{
-		Identity: id.String(), Member: m.name, Incarnation: uint64(m.inc), Epoch: uint64(h.epoch), From: h.since, To: max(h.since, m.now), Ended: why != "", Why: why,
+		Identity: id.String(), Member: m.name, Incarnation: uint64(m.inc), Epoch: uint64(h.epoch),
+		From: h.since, To: max(h.since, m.now), Ended: why != "", Why: why,
 	}})
 }
 

@@ -19,7 +19,9 @@ type stream struct {
 func (w *world) watch(kind, prefix string) {
 	s := &stream{world: w, number: uint64(len(w.streams) + 1), kind: kind, prefix: prefix, sent: w.index}
 	w.streams = append(w.streams, s)
-	w.record(history.Event{Watch: &history.Watch{Stream: s.number, What: history.WatchOpen, Server: "s2", Kind: kind, Prefix: prefix, Index: w.index}})
+	w.record(history.Event{Watch: &history.Watch{
+		Stream: s.number, What: history.WatchOpen, Server: "s2", Kind: kind, Prefix: prefix, Index: w.index,
+	}})
 }
 
 // mark records that all events up to the current index have been sent.
@@ -52,7 +54,8 @@ func (w *world) fillWatchEvents() {
 			for ; next[s.number] < len(t.Events) && t.Events[next[s.number]].Index <= e.Watch.Index; next[s.number]++ {
 				if x := t.Events[next[s.number]]; s.matches(x.Identity) {
 					events = append(events, history.Event{At: e.At, Watch: &history.Watch{
-						Stream: s.number, What: history.WatchEvent, Index: x.Index, Position: x.Position, Type: x.Type, Identity: x.Identity, Lock: x.Lock, Member: x.Member,
+						Stream: s.number, What: history.WatchEvent, Index: x.Index, Position: x.Position, Type: x.Type,
+						Identity: x.Identity, Lock: x.Lock, Member: x.Member,
 						Incarnation: x.Incarnation, Epoch: x.Epoch, Session: x.Session,
 					}})
 				}

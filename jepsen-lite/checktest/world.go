@@ -103,7 +103,11 @@ func Make(c Config) *World {
 	c.Ops, c.Clients = cmp.Or(c.Ops, 500), cmp.Or(c.Clients, 4)
 	c.Identities = cmp.Or(c.Identities, max(3, c.Ops/100))
 	w := &world{
-		Config: c, World: &World{}, rand: rand.New(rand.NewPCG(c.Seed, 1)), machine: fsm.New(snapshot.Empty()), session: map[string]placement.SessionID{},
+		Config:  c,
+		World:   &World{},
+		rand:    rand.New(rand.NewPCG(c.Seed, 1)),
+		machine: fsm.New(snapshot.Empty()),
+		session: map[string]placement.SessionID{},
 	}
 	w.machine.Observed = true
 	for _, name := range []string{"s1", "s2", "s3"} {
@@ -137,13 +141,21 @@ func (w *world) record(e history.Event) {
 
 func (w *world) begin() {
 	w.record(history.Event{Run: &history.Run{
-		Format: history.Format, Scenario: "checktest", Seed: w.Seed, Tier: 1, Servers: []string{"s1", "s2", "s3"}, Members: []string{"m1", "m2", "m3"},
+		Format: history.Format, Scenario: "checktest", Seed: w.Seed, Tier: 1,
+		Servers:  []string{"s1", "s2", "s3"},
+		Members:  []string{"m1", "m2", "m3"},
 		Workload: []string{"lookup", "activation", "lock", "watch", "export", "restore", "block", "drain"},
 		Bounds:   history.Bounds{Progress: 10e9, Gap: 5e9, Goroutines: 10, Descriptors: 5},
 	}})
 	w.usage(false)
 	w.record(history.Event{Phase: &history.Phase{Name: history.PhaseSteady}})
-	w.appendEntry(fsm.EncodeStart(fsm.Start{Server: "s1", ReadLease: uint64(time.Second), MemberTTL: uint64(time.Second), ClusterID: "checktest", Seed: 7}))
+	w.appendEntry(fsm.EncodeStart(fsm.Start{
+		Server:    "s1",
+		ReadLease: uint64(time.Second),
+		MemberTTL: uint64(time.Second),
+		ClusterID: "checktest",
+		Seed:      7,
+	}))
 	for i := range 3 {
 		w.join(fmt.Sprintf("m%d", i+1))
 	}
@@ -230,10 +242,13 @@ func (w *world) tick() {
 			}
 		}
 		w.record(history.Event{Server: &history.Server{
-			Name: s.name, Role: "follower", Term: term, Leader: "s1", Applied: s.view.Index, Barrier: s.view.Barrier, LeaseUntil: w.now + 100*ms,
+			Name: s.name, Role: "follower", Term: term, Leader: "s1",
+			Applied: s.view.Index, Barrier: s.view.Barrier, LeaseUntil: w.now + 100*ms,
 		}})
 	}
-	w.record(history.Event{Server: &history.Server{Name: "s1", Role: "leader", Term: term, Leader: "s1", Applied: w.view.Index, Barrier: w.view.Barrier}})
+	w.record(history.Event{Server: &history.Server{
+		Name: "s1", Role: "leader", Term: term, Leader: "s1", Applied: w.view.Index, Barrier: w.view.Barrier,
+	}})
 	if v := w.view; v.OldestRemoval() != 0 && v.OldestRemoval() <= w.barrier() {
 		w.appendEntry(fsm.AppendEntry(nil, fsm.Batch{Term: term, Barrier: w.barrier(), Time: uint64(w.now / ms)}, nil))
 	}
@@ -246,13 +261,17 @@ func (w *world) tick() {
 }
 
 func (w *world) digest(s *server, final bool) {
-	w.record(history.Event{Digest: &history.Digest{Server: s.name, Index: s.view.Index, Digest: replay.Digest(s.view.Digest()), Recomputed: final, Final: final}})
+	w.record(history.Event{Digest: &history.Digest{
+		Server: s.name, Index: s.view.Index, Digest: replay.Digest(s.view.Digest()), Recomputed: final, Final: final,
+	}})
 }
 
 // usage records the servers' resource usage, which is higher on the leader.
 func (w *world) usage(final bool) {
 	for i, s := range w.servers {
-		w.record(history.Event{Usage: &history.Usage{Server: s.name, Goroutines: 100 - 20*min(i, 1), Descriptors: 30 - 5*min(i, 1), Final: final}})
+		w.record(history.Event{Usage: &history.Usage{
+			Server: s.name, Goroutines: 100 - 20*min(i, 1), Descriptors: 30 - 5*min(i, 1), Final: final,
+		}})
 	}
 }
 
@@ -305,7 +324,12 @@ func (w *world) simulateRestore() {
 	if err != nil {
 		panic(fmt.Sprintf("checktest: %v", err))
 	}
-	x := &history.Restored{Index: w.view.Index, Digest: replay.Digest(w.view.Digest()), From: w.view.Cluster.Generation, To: v.Cluster.Generation}
+	x := &history.Restored{
+		Index:  w.view.Index,
+		Digest: replay.Digest(w.view.Digest()),
+		From:   w.view.Cluster.Generation,
+		To:     v.Cluster.Generation,
+	}
 	for p := range v.Placements() {
 		if p.Entry.Phase == placement.Settled {
 			x.Settled++
