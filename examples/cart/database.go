@@ -59,7 +59,9 @@ func selectCart(ctx context.Context, tx *sql.Tx, key string) (cart, error) {
 	c := cart{items: []string{}}
 	var text []byte
 	var expires sql.NullInt64
-	err := tx.QueryRowContext(ctx, "SELECT items, unix_ms FROM carts LEFT JOIN expiries USING (name) WHERE name = $1", key).Scan(&text, &expires)
+	err := tx.QueryRowContext(ctx,
+		"SELECT items, unix_ms FROM carts LEFT JOIN expiries USING (name) WHERE name = $1",
+		key).Scan(&text, &expires)
 	if errors.Is(err, sql.ErrNoRows) {
 		return c, nil
 	}
@@ -79,7 +81,9 @@ func updateCart(ctx context.Context, tx *sql.Tx, key string, c cart) error {
 	if err != nil {
 		return err
 	}
-	_, err = tx.ExecContext(ctx, "INSERT INTO carts (name, items) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET items = excluded.items", key, string(text))
+	_, err = tx.ExecContext(ctx,
+		"INSERT INTO carts (name, items) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET items = excluded.items",
+		key, string(text))
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,8 @@ func withTransfer(step func(*http.Request, *lookupclient.Activation, transfer) (
 		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, bodyBytesMax)).Decode(&t)
 		payee := placement.Identity{Kind: "wallet", Key: t.To}
 		if err != nil || payee.Validate() != nil || t.Amount < 1 || t.Amount > amountMax {
-			http.Error(w, fmt.Sprintf(`the body must be JSON with a key in "to", and an "amount" from 1 to %d`, amountMax), http.StatusBadRequest)
+			message := fmt.Sprintf(`the body must be JSON with a key in "to", and an "amount" from 1 to %d`, amountMax)
+			http.Error(w, message, http.StatusBadRequest)
 			return
 		}
 		result, err := step(r, a, t)
