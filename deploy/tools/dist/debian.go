@@ -21,12 +21,19 @@ func (r *release) debianPackage(b *binary) (file, error) {
 	var contents files.Contents
 	// The modes are explicit, because those in the clone depend on the umask.
 	add := func(from, to, kind string, mode fs.FileMode) {
-		contents = append(contents, &files.Content{Source: from, Destination: to, Type: kind, FileInfo: &files.ContentFileInfo{Mode: mode, MTime: b.time}})
+		contents = append(contents, &files.Content{
+			Source:      from,
+			Destination: to,
+			Type:        kind,
+			FileInfo:    &files.ContentFileInfo{Mode: mode, MTime: b.time},
+		})
 	}
 	add(b.path, "/usr/bin/berth", files.TypeFile, 0o755)
 	add(debian("berth.yaml"), "/etc/berth/berth.yaml", files.TypeConfig, 0o644)
 	add(debian("berth-backup.default"), "/etc/default/berth-backup", files.TypeConfig, 0o644)
-	for _, unit := range []string{"berth.service", "berth-agent@.service", "berth-reaper@.service", "berth-backup.service", "berth-backup.timer"} {
+	for _, unit := range []string{
+		"berth.service", "berth-agent@.service", "berth-reaper@.service", "berth-backup.service", "berth-backup.timer",
+	} {
 		add(debian(unit), "/usr/lib/systemd/system/"+unit, files.TypeFile, 0o644)
 	}
 	add(debian("copyright"), "/usr/share/doc/berth/copyright", files.TypeFile, 0o644)

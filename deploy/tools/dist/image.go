@@ -29,13 +29,19 @@ func imageArchive(source, dir string, binaries []*binary) (file, error) {
 		if err != nil {
 			return file{}, err
 		}
-		platforms = mutate.AppendManifests(platforms, mutate.IndexAddendum{Add: img, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: b.os, Architecture: b.arch}}})
+		platforms = mutate.AppendManifests(platforms, mutate.IndexAddendum{
+			Add:        img,
+			Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: b.os, Architecture: b.arch}},
+		})
 	}
 	version := binaries[0].version
-	_, err := layout.Write(dir, mutate.AppendManifests(empty.Index, mutate.IndexAddendum{Add: platforms, Descriptor: v1.Descriptor{Annotations: map[string]string{
-		"org.opencontainers.image.ref.name": version,
-		"io.containerd.image.name":          "localhost/berth:" + version, // the name after an import
-	}}}))
+	_, err := layout.Write(dir, mutate.AppendManifests(empty.Index, mutate.IndexAddendum{
+		Add: platforms,
+		Descriptor: v1.Descriptor{Annotations: map[string]string{
+			"org.opencontainers.image.ref.name": version,
+			"io.containerd.image.name":          "localhost/berth:" + version, // the name after an import
+		}},
+	}))
 	if err != nil {
 		return file{}, err
 	}
@@ -91,10 +97,14 @@ func image(source string, b *binary) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	base, err := mutate.ConfigFile(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON), &v1.ConfigFile{
+	blank := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
+	base, err := mutate.ConfigFile(blank, &v1.ConfigFile{
 		OS: b.os, Architecture: b.arch, Created: v1.Time{Time: b.time}, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
-			User: fmt.Sprintf("%d:%[1]d", imageUser), Entrypoint: []string{"/usr/bin/berth"}, Env: []string{"PATH=/usr/bin"}, WorkingDir: "/var/lib/berth",
+			User:         fmt.Sprintf("%d:%[1]d", imageUser),
+			Entrypoint:   []string{"/usr/bin/berth"},
+			Env:          []string{"PATH=/usr/bin"},
+			WorkingDir:   "/var/lib/berth",
 			ExposedPorts: map[string]struct{}{"7420/tcp": {}, "7421/tcp": {}, "7422/tcp": {}},
 			Labels: map[string]string{
 				"org.opencontainers.image.title": "berth", "org.opencontainers.image.description": summary,

@@ -134,5 +134,6 @@ func (c *component) section(name string, table licenseTable) ([]byte, error) {
 		return nil, fmt.Errorf("there is no license in %s", c.root)
 	}
 	slices.Sort(licenses)
-	return fmt.Appendf(nil, "\n%s\n%s\nLicense: %s\n%s", strings.Repeat("=", 80), name, strings.Join(slices.Compact(licenses), ", "), texts), nil
+	return fmt.Appendf(nil, "\n%s\n%s\nLicense: %s\n%s",
+		strings.Repeat("=", 80), name, strings.Join(slices.Compact(licenses), ", "), texts), nil
 }
