@@ -197,7 +197,8 @@ func (b *benchCmd) cleanup(ctx context.Context, w bench.Workload) (err error) {
 // printNotes explains what the figures do not show.
 func (b *benchCmd) printNotes(runID string, r bench.Result) {
 	if r.Missed > 0 {
-		b.Note(fmt.Sprintf("%d operations were due but never started, so the latencies are too low; lower --rate or raise --callers", r.Missed))
+		b.Note(fmt.Sprintf("%d operations were due but never started, so the latencies are too low; "+
+			"lower --rate or raise --callers", r.Missed))
 	}
 	if b.count == 0 && r.Succeeded+r.Failed == b.countMax() {
 		b.Note(fmt.Sprintf("the run stopped at its limit of %d operations", b.countMax()))
@@ -213,9 +214,17 @@ func (b *benchCmd) printNotes(runID string, r bench.Result) {
 func explainBenchSetup(err error) error {
 	switch {
 	case errors.Is(err, bench.ErrKindInUse):
-		return &cli.ExitError{Status: cli.ExitLost, Err: err, Hint: "Wait until the other run has finished, or use its members with --members 0."}
+		return &cli.ExitError{
+			Status: cli.ExitLost,
+			Err:    err,
+			Hint:   "Wait until the other run has finished, or use its members with --members 0.",
+		}
 	case errors.Is(err, bench.ErrNoMembers):
-		return &cli.ExitError{Status: cli.ExitOther, Err: err, Hint: "Omit --members 0, or start one: berth host --name bench-1 --kinds " + bench.Kind}
+		return &cli.ExitError{
+			Status: cli.ExitOther,
+			Err:    err,
+			Hint:   "Omit --members 0, or start one: berth host --name bench-1 --kinds " + bench.Kind,
+		}
 	}
 	return err
 }

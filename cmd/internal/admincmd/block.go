@@ -107,15 +107,16 @@ asked to stop and release it. To block a member, use berth member block.`
 func Unblock(a *cli.App) *cobra.Command {
 	cmd := &blockCmd{App: a}
 	var from cli.IdentitySource
-	c := cli.NewCommand("unblock ID...", "Allow blocked identities to be placed again", nil, func(ctx context.Context, args []string) error {
-		return cmd.changeBlocks(ctx, from, args, func(c *lookupclient.Client, ids []placement.Identity) error {
-			var all []*apiv1.UnblockRequest
-			for _, id := range ids {
-				all = append(all, &apiv1.UnblockRequest{Kind: id.Kind, Key: id.Key})
-			}
-			return cmd.unblock(ctx, c, all...)
+	c := cli.NewCommand("unblock ID...", "Allow blocked identities to be placed again", nil,
+		func(ctx context.Context, args []string) error {
+			return cmd.changeBlocks(ctx, from, args, func(c *lookupclient.Client, ids []placement.Identity) error {
+				var all []*apiv1.UnblockRequest
+				for _, id := range ids {
+					all = append(all, &apiv1.UnblockRequest{Kind: id.Kind, Key: id.Key})
+				}
+				return cmd.unblock(ctx, c, all...)
+			})
 		})
-	})
 	c.Long = "Remove identities from the block list."
 	from.AddExplicitFlags(c)
 	c.Example = "  berth unblock cart/42"
@@ -124,7 +125,12 @@ func Unblock(a *cli.App) *cobra.Command {
 }
 
 // changeBlocks calls change with each batch of the command's identities.
-func (cmd *blockCmd) changeBlocks(ctx context.Context, from cli.IdentitySource, args []string, change func(*lookupclient.Client, []placement.Identity) error) error {
+func (cmd *blockCmd) changeBlocks(
+	ctx context.Context,
+	from cli.IdentitySource,
+	args []string,
+	change func(*lookupclient.Client, []placement.Identity) error,
+) error {
 	return cmd.WithClient(func(c *lookupclient.Client) error {
 		var failed cli.Failures
 		if err := cmd.ForEachBatch(ctx, from, args, &failed, func(ids []placement.Identity) error { return change(c, ids) }); err != nil {
@@ -233,7 +239,9 @@ func (cmd *blockCmd) listBlocks(ctx context.Context, conn grpc.ClientConnInterfa
 	})
 }
 
-func (cmd *blockCmd) blocksPage(ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.ListBlocksRequest) (*apiv1.ListBlocksResponse, error) {
+func (cmd *blockCmd) blocksPage(
+	ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.ListBlocksRequest,
+) (*apiv1.ListBlocksResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
 	defer cancel()
 	return apiv1.NewBlocksClient(conn).ListBlocks(ctx, req)
@@ -271,14 +279,15 @@ func localTime(t *timestamppb.Timestamp) string { return t.AsTime().Local().Form
 func memberBlockCommand(a *cli.App) *cobra.Command {
 	cmd := &blockCmd{App: a}
 	var flags blockFlags
-	c := cli.NewCommand("block NAME", "Remove a member gracefully and prevent it from joining", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		req, err := flags.request()
-		if err != nil {
-			return err
-		}
-		req.Member = args[0]
-		return a.WithClient(func(c *lookupclient.Client) error { return cmd.block(ctx, c, req) })
-	})
+	c := cli.NewCommand("block NAME", "Remove a member gracefully and prevent it from joining", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			req, err := flags.request()
+			if err != nil {
+				return err
+			}
+			req.Member = args[0]
+			return a.WithClient(func(c *lookupclient.Client) error { return cmd.block(ctx, c, req) })
+		})
 	c.Long = `Add a member name to the block list, even if no such member exists yet. The member gets no new
 placements and no lease renewals, and is asked to release what it owns. It is removed once it has
 done so, or when its lease expires.
@@ -293,9 +302,12 @@ berth block list shows all blocks.`
 
 func memberUnblockCommand(a *cli.App) *cobra.Command {
 	cmd := &blockCmd{App: a}
-	c := cli.NewCommand("unblock NAME", "Remove a member from the block list", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		return a.WithClient(func(c *lookupclient.Client) error { return cmd.unblock(ctx, c, &apiv1.UnblockRequest{Member: args[0]}) })
-	})
+	c := cli.NewCommand("unblock NAME", "Remove a member from the block list", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			return a.WithClient(func(c *lookupclient.Client) error {
+				return cmd.unblock(ctx, c, &apiv1.UnblockRequest{Member: args[0]})
+			})
+		})
 	c.Example = "  berth member unblock host-3"
 	a.AddClientFlags(c)
 	return c

@@ -117,7 +117,8 @@ func (i *certsCmd) run(name string, given func(flag string) bool) error {
 		return err
 	}
 	if left := time.Until(authority.NotAfter()); i.valid > left {
-		return cli.Usagef("invalid --valid %v: the CA in %s expires in %v, and a certificate cannot outlive its CA", i.valid, i.dir, left.Truncate(time.Hour))
+		return cli.Usagef("invalid --valid %v: the CA in %s expires in %v, and a certificate cannot outlive its CA",
+			i.valid, i.dir, left.Truncate(time.Hour))
 	}
 	if !server {
 		previous, err := authority.Profile(name)
@@ -133,7 +134,16 @@ func (i *certsCmd) run(name string, given func(flag string) bool) error {
 	if err != nil {
 		return err
 	}
-	done := certsResult{files.Cert, files.Key, files.CA, p.Hosts, p.Role.String(), p.Kinds, time.Now().Add(i.valid).UTC().Format(time.RFC3339), made}
+	done := certsResult{
+		Cert:           files.Cert,
+		Key:            files.Key,
+		CA:             files.CA,
+		Hosts:          p.Hosts,
+		Role:           p.Role.String(),
+		Kinds:          p.Kinds,
+		NotAfter:       time.Now().Add(i.valid).UTC().Format(time.RFC3339),
+		AuthorityIsNew: made,
+	}
 	if p.Role == role.None {
 		done.Role = ""
 		i.Note("this certificate has no role, so it has full access, or none if the servers run with --require-roles; pass --role")

@@ -48,7 +48,8 @@ func renewedProfile(name string, p, previous mtls.Profile, kindsGiven bool) (mtl
 	}
 	switch server := len(p.Hosts) > 0; {
 	case server && p.Role != role.None && p.Role != role.Server:
-		return p, cli.Usagef("invalid --role %s: %s.crt is a server's certificate; use another name, or delete that file first", p.Role, name)
+		return p, cli.Usagef("invalid --role %s: %s.crt is a server's certificate; "+
+			"use another name, or delete that file first", p.Role, name)
 	case server:
 		p.Role = role.Server
 	case p.Role == role.Server:
@@ -63,7 +64,8 @@ func renewedProfile(name string, p, previous mtls.Profile, kindsGiven bool) (mtl
 
 func checkKindsApply(p mtls.Profile) error {
 	if len(p.Kinds) > 0 && (p.Role >= role.Admin || p.Role == role.Backup) {
-		return cli.Usagef("the role %s cannot be limited to kinds, because it acts on the whole cluster; choose another role, or pass --kinds ''", p.Role)
+		return cli.Usagef("the role %s cannot be limited to kinds, because it acts on the whole cluster; "+
+			"choose another role, or pass --kinds ''", p.Role)
 	}
 	return nil
 }

@@ -101,7 +101,8 @@ func (r *revokeCmd) run(names []string) error {
 		for _, c := range result.Revoked {
 			rows.Line("revoked %s", strings.TrimSpace(c.Name+" "+c.Serial))
 		}
-		rows.Line("%s lists %d in all: copy it to the --tls-crl of every server, agent and gateway", safetext.Shell(result.CRL), result.Total)
+		rows.Line("%s lists %d in all: copy it to the --tls-crl of every server, agent and gateway",
+			safetext.Shell(result.CRL), result.Total)
 	})
 }
 
@@ -120,7 +121,11 @@ func (r *revokeCmd) selectCertificates(authority *mtls.Authority, names []string
 		}
 		if len(issued) == 0 {
 			what := map[bool]string{false: "certificate", true: "replaced certificate"}[r.replaced]
-			return nil, &cli.ExitError{Status: cli.ExitNotFound, Err: fmt.Errorf("%s has no %s named %s; nothing was revoked", r.dir, what, name), Hint: "pass the certificate in --file, or its --serial"}
+			return nil, &cli.ExitError{
+				Status: cli.ExitNotFound,
+				Err:    fmt.Errorf("%s has no %s named %s; nothing was revoked", r.dir, what, name),
+				Hint:   "pass the certificate in --file, or its --serial",
+			}
 		}
 		if r.replaced && current == nil {
 			return nil, cli.Usagef("--replaced needs the certificate that stays valid in %s", filepath.Join(r.dir, name+".crt"))
@@ -141,7 +146,8 @@ func (r *revokeCmd) selectCertificates(authority *mtls.Authority, names []string
 		digits := strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(text), "serial="), "0x")
 		serial, ok := new(big.Int).SetString(strings.ReplaceAll(digits, ":", ""), 16)
 		if !ok || serial.Sign() <= 0 || serial.BitLen() > 160 {
-			return nil, cli.Usagef("invalid --serial %.80q: must be up to 20 bytes in hexadecimal, as openssl x509 -serial prints them", text)
+			return nil, cli.Usagef("invalid --serial %.80q: must be up to 20 bytes in hexadecimal, "+
+				"as openssl x509 -serial prints them", text)
 		}
 		list = append(list, &x509.Certificate{SerialNumber: serial})
 	}

@@ -25,7 +25,8 @@ func Context(a *cli.App) *cobra.Command {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	cmd.given.AddFlags(flags)
 	flags.VisitAll(func(f *pflag.Flag) { cli.IgnoreEnvironment(flags, f.Name) })
-	set := cmd.editCommand("set NAME", "Create or change a context", func(file *cli.ContextFile, name string) error { return cmd.set(file, name, flags) })
+	set := cmd.editCommand("set NAME", "Create or change a context",
+		func(file *cli.ContextFile, name string) error { return cmd.set(file, name, flags) })
 	set.Long = `Create a context, or change the settings that you pass. An empty value removes a setting. The
 context holds the paths of the TLS files, not their contents, so a renewal needs no change.`
 	set.Flags().AddFlagSet(flags)

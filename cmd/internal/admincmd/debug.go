@@ -53,13 +53,14 @@ type debugCmd struct {
 // Debug returns the command berth debug.
 func Debug(a *cli.App) *cobra.Command {
 	cmd := &debugCmd{httpPorts: httpPorts{App: a}, files: map[string][]byte{}}
-	c := cli.NewCommand("debug [FILE]", "Write an archive for a bug report", cobra.MaximumNArgs(1), func(ctx context.Context, args []string) error {
-		path := "berth-debug-" + time.Now().UTC().Format("20060102T150405Z") + ".zip"
-		if len(args) > 0 {
-			path = args[0]
-		}
-		return a.WithClient(func(c *lookupclient.Client) error { return cmd.run(ctx, c, path) })
-	})
+	c := cli.NewCommand("debug [FILE]", "Write an archive for a bug report", cobra.MaximumNArgs(1),
+		func(ctx context.Context, args []string) error {
+			path := "berth-debug-" + time.Now().UTC().Format("20060102T150405Z") + ".zip"
+			if len(args) > 0 {
+				path = args[0]
+			}
+			return a.WithClient(func(c *lookupclient.Client) error { return cmd.run(ctx, c, path) })
+		})
 	c.Long = `Write a ZIP archive with the cluster's status, and each server's version, settings, metrics and
 profiles. FILE is berth-debug-TIME.zip by default, and may be - for standard output. With TLS, this
 needs the role admin. It needs no leader, and lists what it could not fetch in missing.txt.
@@ -146,7 +147,11 @@ func (cmd *debugCmd) collectServer(ctx context.Context, keys *mtls.Keys, address
 	for _, f := range reportFiles {
 		status, body, err := httpGet(ctx, client, "http://"+address+f.path) // dial adds TLS
 		if status == http.StatusForbidden {
-			return &cli.ExitError{Status: cli.ExitNotAllowed, Err: fmt.Errorf("%s: %w", address, err), Hint: "use a certificate with the role admin"}
+			return &cli.ExitError{
+				Status: cli.ExitNotAllowed,
+				Err:    fmt.Errorf("%s: %w", address, err),
+				Hint:   "use a certificate with the role admin",
+			}
 		}
 		cmd.add(dir+"/"+f.name, body, err)
 		if status == 0 { // each further file would wait as long

@@ -28,22 +28,23 @@ func newReasonOutput(i apiv1.ReasonInfo) reasonOutput {
 
 // Explain returns the command berth explain.
 func Explain(a *cli.App) *cobra.Command {
-	c := cli.NewCommand("explain [REASON]", "Explain an error reason and what to do about it", cobra.MaximumNArgs(1), func(_ context.Context, args []string) error {
-		if len(args) == 0 {
-			return explainAll(a)
-		}
-		info, ok := apiv1.Reason(strings.ToUpper(strings.ReplaceAll(strings.TrimSpace(args[0]), "-", "_"))).Info()
-		if !ok {
-			return cli.Usagef("unknown reason %q; berth explain lists all reasons", args[0])
-		}
-		e := newReasonOutput(info)
-		return a.Printer.Print(e, func(r *output.Rows) {
-			r.Line("%s (%s, retry: %s, exit status %d)", e.Reason, e.Code, yesNo(e.Retry), e.ExitStatus)
-			r.Line("  %s", e.Meaning)
-			r.Line("Check  %s", e.Check)
-			r.Line("Fix    %s", e.Fix)
+	c := cli.NewCommand("explain [REASON]", "Explain an error reason and what to do about it", cobra.MaximumNArgs(1),
+		func(_ context.Context, args []string) error {
+			if len(args) == 0 {
+				return explainAll(a)
+			}
+			info, ok := apiv1.Reason(strings.ToUpper(strings.ReplaceAll(strings.TrimSpace(args[0]), "-", "_"))).Info()
+			if !ok {
+				return cli.Usagef("unknown reason %q; berth explain lists all reasons", args[0])
+			}
+			e := newReasonOutput(info)
+			return a.Printer.Print(e, func(r *output.Rows) {
+				r.Line("%s (%s, retry: %s, exit status %d)", e.Reason, e.Code, yesNo(e.Retry), e.ExitStatus)
+				r.Line("  %s", e.Meaning)
+				r.Line("Check  %s", e.Check)
+				r.Line("Fix    %s", e.Fix)
+			})
 		})
-	})
 	c.Long = `Explain what an error reason means, what to check and how to fix it. Without an argument, list all
 reasons. No cluster is needed.`
 	for _, i := range apiv1.Reasons() {

@@ -20,7 +20,8 @@ type httpPorts struct {
 }
 
 func (cmd *httpPorts) addFlags(c *cobra.Command) {
-	c.Flags().StringSliceVar(&cmd.upstreams, "http-server", nil, "HTTP addresses of the servers, if you cannot reach the ones that they advertise")
+	c.Flags().StringSliceVar(&cmd.upstreams, "http-server", nil,
+		"HTTP addresses of the servers, if you cannot reach the ones that they advertise")
 	cli.SetSyntax(c.Flags(), cli.Address, "http-server")
 	cmd.AddClientFlags(c)
 }

@@ -29,13 +29,14 @@ func Kind(a *cli.App) *cobra.Command {
 	})
 	var req apiv1.SetKindRequest
 	var flags kindFlags
-	set := cli.NewCommand("set NAME", "Change the placement settings of a kind", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		req.Name = args[0]
-		if err := flags.applyTo(&req); err != nil {
-			return err
-		}
-		return a.WithClient(func(c *lookupclient.Client) error { return cmd.setKind(ctx, c, &req) })
-	})
+	set := cli.NewCommand("set NAME", "Change the placement settings of a kind", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			req.Name = args[0]
+			if err := flags.applyTo(&req); err != nil {
+				return err
+			}
+			return a.WithClient(func(c *lookupclient.Client) error { return cmd.setKind(ctx, c, &req) })
+		})
 	set.Long = `Change how identities of a kind are placed from now on. Existing placements do not move, and
 settings that are not given keep their values. A kind can be configured before any member hosts it.
 
@@ -88,7 +89,9 @@ func (cmd *kindCmd) listKinds(ctx context.Context, conn grpc.ClientConnInterface
 	return output.List(&cmd.Printer, &all, all.Kinds, func(r *output.Rows) { kindTable(r, all.Kinds...) })
 }
 
-func kindsPage(ctx context.Context, a *cli.App, conn grpc.ClientConnInterface, req *apiv1.ListKindsRequest) (*apiv1.ListKindsResponse, error) {
+func kindsPage(
+	ctx context.Context, a *cli.App, conn grpc.ClientConnInterface, req *apiv1.ListKindsRequest,
+) (*apiv1.ListKindsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	return apiv1.NewKindsClient(conn).ListKinds(ctx, req)
@@ -107,6 +110,7 @@ func (cmd *kindCmd) setKind(ctx context.Context, c *lookupclient.Client, req *ap
 func kindTable(r *output.Rows, kinds ...*apiv1.Kind) {
 	r.Row("KIND", "STRATEGY", "ATTEMPTS", "MEMBERS", "SETTLE", "REQUIRE", "MEMBER CAPACITY", "CONFIRM WITHIN", "REBALANCE", "MIN MEMBERS")
 	for _, k := range kinds {
-		r.Row(k.Name, k.Strategy, k.Attempts, k.Members, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), rebalanceText(k), minMembersText(k))
+		r.Row(k.Name, k.Strategy, k.Attempts, k.Members, k.Settle, requireText(k.Require),
+			capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), rebalanceText(k), minMembersText(k))
 	}
 }

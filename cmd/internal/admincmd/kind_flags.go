@@ -32,12 +32,15 @@ func (f *kindFlags) addTo(c *cobra.Command) {
 	f.command = c
 	c.Flags().StringVar(&f.settle, "settle", "", "when a placement is settled: on-confirm or on-place")
 	cli.SetEnum(c.Flags(), "settle", "on-confirm", "on-place")
-	c.Flags().StringArrayVar(&f.require, "require", nil, "label that a member must have, LABEL=VALUE, at most 4; \"none\" clears the labels")
+	c.Flags().StringArrayVar(&f.require, "require", nil,
+		"label that a member must have, LABEL=VALUE, at most 4; \"none\" clears the labels")
 	cli.SetEnum(c.Flags(), "require", "none")
 	c.Flags().Uint32Var(&f.capacity, "member-capacity", 0, "maximum identities of this kind per member (0: no limit)")
 	c.Flags().Uint32Var(&f.minimum, "min-members", 0, "eligible members that the kind needs before anything is placed (0: no minimum)")
-	c.Flags().DurationVar(&f.within, "confirm-within", 0, "time for an owner to confirm, 100ms to 10m (0: use the server's --activation-timeout)")
-	c.Flags().BoolVar(&f.rebalance, "rebalance", false, "let the leader move identities to even out the members; --rebalance=false switches that off")
+	c.Flags().DurationVar(&f.within, "confirm-within", 0,
+		"time for an owner to confirm, 100ms to 10m (0: use the server's --activation-timeout)")
+	c.Flags().BoolVar(&f.rebalance, "rebalance", false,
+		"let the leader move identities to even out the members; --rebalance=false switches that off")
 }
 
 // applyTo copies the flags that were set into req.

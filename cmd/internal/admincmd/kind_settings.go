@@ -14,7 +14,14 @@ import (
 
 // kindSettings converts a kind's settings to their API message.
 func kindSettings(name string, s placement.KindSettings) *apiv1.Kind {
-	k := &apiv1.Kind{Name: name, Strategy: s.Strategy, Attempts: uint32(s.Attempts), Settle: s.Settle.String(), MemberCapacity: s.MemberCapacity, Rebalance: s.Rebalance}
+	k := &apiv1.Kind{
+		Name:           name,
+		Strategy:       s.Strategy,
+		Attempts:       uint32(s.Attempts),
+		Settle:         s.Settle.String(),
+		MemberCapacity: s.MemberCapacity,
+		Rebalance:      s.Rebalance,
+	}
 	k.MinMembers = s.MinMembers
 	k.RebalanceBy = string(s.RebalanceBy)
 	for _, l := range s.Required() {
@@ -58,5 +65,6 @@ func settingsHeader(r *output.Rows) {
 }
 
 func settingsRow(r *output.Rows, k *apiv1.Kind) {
-	r.Row(k.Name, k.Strategy, k.Attempts, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), rebalanceText(k), minMembersText(k))
+	r.Row(k.Name, k.Strategy, k.Attempts, k.Settle, requireText(k.Require),
+		capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), rebalanceText(k), minMembersText(k))
 }

@@ -87,10 +87,13 @@ func (cmd *cordonCmd) run(ctx context.Context, c *lookupclient.Client, args []st
 
 // apply changes the targets, and adds them to state. It skips one that has ended since a label
 // selected it, unless all have.
-func (cmd *cordonCmd) apply(ctx context.Context, c *lookupclient.Client, targets []*apiv1.Member, state *apiv1.ListMembersResponse) (ended error) {
+func (cmd *cordonCmd) apply(
+	ctx context.Context, c *lookupclient.Client, targets []*apiv1.Member, state *apiv1.ListMembersResponse,
+) (ended error) {
 	for _, m := range targets {
 		call, cancel := context.WithTimeout(ctx, cmd.Timeout)
-		resp, err := apiv1.NewMembersClient(c.Conn()).CordonMember(call, &apiv1.CordonMemberRequest{Name: m.Name, Incarnation: m.Incarnation, Off: cmd.off})
+		req := &apiv1.CordonMemberRequest{Name: m.Name, Incarnation: m.Incarnation, Off: cmd.off}
+		resp, err := apiv1.NewMembersClient(c.Conn()).CordonMember(call, req)
 		cancel()
 		switch e, _ := errors.AsType[*lookupclient.Error](err); {
 		case e != nil && (e.Reason == apiv1.ReasonMemberUnknown || e.Reason == apiv1.ReasonMemberExpired):
@@ -128,7 +131,11 @@ func (cmd *cordonCmd) selectByLabel(ctx context.Context, c *lookupclient.Client)
 		}
 	}
 	if len(selected) == 0 {
-		return nil, &cli.ExitError{Status: cli.ExitNotFound, Err: errors.New("no member matches --label"), Hint: "berth member list -o json shows the labels"}
+		return nil, &cli.ExitError{
+			Status: cli.ExitNotFound,
+			Err:    errors.New("no member matches --label"),
+			Hint:   "berth member list -o json shows the labels",
+		}
 	}
 	if cmd.off || cmd.force {
 		return selected, nil

@@ -17,11 +17,12 @@ import (
 func (cmd *memberCmd) drainCommand() *cobra.Command {
 	var wait time.Duration
 	var rate uint32
-	c := cli.NewCommand("drain NAME", "Gracefully release a member's placements and give it no new ones", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		return cmd.WithClient(func(c *lookupclient.Client) error {
-			return cmd.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Rate: rate}, wait)
+	c := cli.NewCommand("drain NAME", "Gracefully release a member's placements and give it no new ones",
+		cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
+			return cmd.WithClient(func(c *lookupclient.Client) error {
+				return cmd.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Rate: rate}, wait)
+			})
 		})
-	})
 	c.Long = `Stop placing identities on a member, and ask it to gradually stop and release the ones that it owns.
 A released identity is placed on another member when it is next requested. berth member list shows
 how many are left.
@@ -39,11 +40,12 @@ With --wait, the member's state is printed after the wait, even if the wait time
 }
 
 func (cmd *memberCmd) undrainCommand() *cobra.Command {
-	c := cli.NewCommand("undrain NAME", "Let a draining member receive placements again", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		return cmd.WithClient(func(c *lookupclient.Client) error {
-			return cmd.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Off: true}, 0)
+	c := cli.NewCommand("undrain NAME", "Let a draining member receive placements again", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			return cmd.WithClient(func(c *lookupclient.Client) error {
+				return cmd.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Off: true}, 0)
+			})
 		})
-	})
 	c.Example = "  berth member undrain host-3"
 	cmd.AddClientFlags(c)
 	return c

@@ -17,9 +17,10 @@ import (
 
 func (cmd *memberCmd) expireCommand() *cobra.Command {
 	var wait time.Duration
-	c := cli.NewCommand("expire NAME", "Expire a member as soon as its lease allows", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		return cmd.WithClient(func(c *lookupclient.Client) error { return cmd.expire(ctx, c, args[0], wait) })
-	})
+	c := cli.NewCommand("expire NAME", "Expire a member as soon as its lease allows", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			return cmd.WithClient(func(c *lookupclient.Client) error { return cmd.expire(ctx, c, args[0], wait) })
+		})
 	c.Long = `Tell a member to stop all activations, and stop renewing its lease. The member expires once its
 lease has certainly run out, whether or not it responded. Its identities are not placed elsewhere
 before that.
@@ -53,7 +54,11 @@ func (cmd *memberCmd) expire(ctx context.Context, c *lookupclient.Client, name s
 		case err != nil && !errors.Is(context.Cause(ctx), context.DeadlineExceeded):
 			return err
 		case err != nil:
-			return &cli.ExitError{Status: cli.ExitUnsettled, Err: fmt.Errorf("timed out after %v: the lease of %s has not expired yet", wait, name), Hint: "run the command again to keep waiting"}
+			return &cli.ExitError{
+				Status: cli.ExitUnsettled,
+				Err:    fmt.Errorf("timed out after %v: the lease of %s has not expired yet", wait, name),
+				Hint:   "run the command again to keep waiting",
+			}
 		case resp.Done:
 			return cmd.Printer.Print(resp, func(r *output.Rows) {
 				r.Row("MEMBER", "INCARNATION", "STATE")

@@ -22,24 +22,25 @@ import (
 const reaperProbeInterval = 10 * time.Second
 
 func reapCommand(a *cli.App) *cobra.Command {
-	c := cli.NewCommand("reap DIR", "Free the identities of crashed members on this machine", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		log := slog.New(slog.NewTextHandler(a.Err, nil))
-		dir, err := runrecord.Open(args[0], log)
-		if err != nil {
-			return cli.Usagef("invalid run directory %.200q: %w", args[0], err)
-		}
-		return a.WithLongLivedClient(func(c *lookupclient.Client) error {
-			log.Info("watching for crashed members", "dir", args[0])
-			var reaping sync.WaitGroup
-			defer reaping.Wait()
-			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
-			reaper := &runrecord.Reaper{Dir: dir, Declare: c.DeclareStopped}
-			reaping.Go(func() { reaper.Run(ctx) })
-			sdnotify.New(log.Warn).Ready() // members that start after the reaper need only its directory
-			return probeCluster(ctx, c, log)
+	c := cli.NewCommand("reap DIR", "Free the identities of crashed members on this machine", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			log := slog.New(slog.NewTextHandler(a.Err, nil))
+			dir, err := runrecord.Open(args[0], log)
+			if err != nil {
+				return cli.Usagef("invalid run directory %.200q: %w", args[0], err)
+			}
+			return a.WithLongLivedClient(func(c *lookupclient.Client) error {
+				log.Info("watching for crashed members", "dir", args[0])
+				var reaping sync.WaitGroup
+				defer reaping.Wait()
+				ctx, cancel := context.WithCancel(ctx)
+				defer cancel()
+				reaper := &runrecord.Reaper{Dir: dir, Declare: c.DeclareStopped}
+				reaping.Go(func() { reaper.Run(ctx) })
+				sdnotify.New(log.Warn).Ready() // members that start after the reaper need only its directory
+				return probeCluster(ctx, c, log)
+			})
 		})
-	})
 	c.Long = `Watch the directory that Go members on this machine use as MemberConfig.RunDir. If a member's
 process exits without leaving, tell the cluster, so that its identities get new owners without a
 wait for the lease. The command runs until it is interrupted. It starts and kills nothing.

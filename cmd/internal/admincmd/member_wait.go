@@ -48,7 +48,14 @@ func latestIncarnation(list []*apiv1.Member, last *apiv1.Member) *apiv1.Member {
 
 // awaitEmpty waits until no incarnation of the members in state owns anything, and no server can
 // still return one of them as an owner. It keeps state up to date.
-func awaitEmpty(ctx context.Context, a *cli.App, c *lookupclient.Client, state *apiv1.ListMembersResponse, wait time.Duration, goal emptyGoal) error {
+func awaitEmpty(
+	ctx context.Context,
+	a *cli.App,
+	c *lookupclient.Client,
+	state *apiv1.ListMembersResponse,
+	wait time.Duration,
+	goal emptyGoal,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	names := map[string]bool{}
@@ -73,7 +80,11 @@ func awaitEmpty(ctx context.Context, a *cli.App, c *lookupclient.Client, state *
 		left := int64(0)
 		for _, m := range list {
 			if m.State == apiv1.Member_LIVE && (goal.needsDrain || !m.Cordoned) {
-				return &cli.ExitError{Status: cli.ExitLost, Err: fmt.Errorf("%s %s", m.Name, goal.reopened), Hint: "run the command again, or keep the member out: berth member block " + m.Name}
+				return &cli.ExitError{
+					Status: cli.ExitLost,
+					Err:    fmt.Errorf("%s %s", m.Name, goal.reopened),
+					Hint:   "run the command again, or keep the member out: berth member block " + m.Name,
+				}
 			}
 			if n := int64(m.Settled) + int64(m.Pending); n > 0 {
 				left, owner = left+n, m.Name
@@ -95,7 +106,11 @@ func awaitEmpty(ctx context.Context, a *cli.App, c *lookupclient.Client, state *
 			logWaiting("a server that may still return the released placements")
 		}
 		if !ctxtime.Wait(ctx, memberPollInterval) {
-			return &cli.ExitError{Status: cli.ExitUnsettled, Err: fmt.Errorf("timed out after %v: %s still owns placements and %s", wait, owner, goal.timeout), Hint: goal.timeoutHint}
+			return &cli.ExitError{
+				Status: cli.ExitUnsettled,
+				Err:    fmt.Errorf("timed out after %v: %s still owns placements and %s", wait, owner, goal.timeout),
+				Hint:   goal.timeoutHint,
+			}
 		}
 	}
 }

@@ -21,9 +21,10 @@ import (
 // Plan returns the command berth plan.
 func Plan(a *cli.App) *cobra.Command {
 	p := &planCmd{App: a}
-	c := cli.NewCommand("plan", "Predict which identities a membership change would move", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return p.run(ctx)
-	})
+	c := cli.NewCommand("plan", "Predict which identities a membership change would move", cobra.NoArgs,
+		func(ctx context.Context, _ []string) error {
+			return p.run(ctx)
+		})
 	c.Long = `Predict which identities would move if members left, joined or changed their weights. Nothing is
 changed: the state is fetched from the cluster or read from a file, and the change is applied to a
 copy by the same code that runs in the cluster.
@@ -49,7 +50,9 @@ All predictions assume that nothing else changes in the meantime.`
 	f.StringSliceVar(&p.remove, "remove", nil, "members that leave")
 	cli.SetSyntax(f, cli.Words, "remove")
 	f.StringSliceVar(&p.weights, "weight", nil, "members that rejoin with another weight, NAME=WEIGHT")
-	f.StringArrayVar(&p.add, "add", nil, "member that joins, NAME[,kinds=A+B][,weight=N][,capacity=N][,address=HOST:PORT][,labels=A=B+C=D]; by default it hosts all kinds")
+	f.StringArrayVar(&p.add, "add", nil,
+		"member that joins, NAME[,kinds=A+B][,weight=N][,capacity=N][,address=HOST:PORT][,labels=A=B+C=D]; "+
+			"by default it hosts all kinds")
 	f.StringVar(&p.kind, "kind", "", "only show this kind")
 	cli.SetSyntax(f, cli.Filter, "kind")
 	f.BoolVar(&p.change.ReplaceAll, "replace-all", false, "assume that every identity is released and placed again")

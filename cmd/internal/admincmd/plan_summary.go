@@ -22,7 +22,11 @@ func (p *planCmd) summarize(predicted *fsm.Prediction) *apiv1.Plan {
 	kinds, members := map[string]*apiv1.Plan_Kind{}, p.members(predicted)
 	for _, name := range predicted.Kinds {
 		if p.kind == "" || name == p.kind {
-			kinds[name] = &apiv1.Plan_Kind{Name: name, Strategy: predicted.After.KindSettings(name).Strategy, Certain: predicted.Certainty(name).String()}
+			kinds[name] = &apiv1.Plan_Kind{
+				Name:     name,
+				Strategy: predicted.After.KindSettings(name).Strategy,
+				Certain:  predicted.Certainty(name).String(),
+			}
 		}
 	}
 	for _, id := range predicted.Ended {

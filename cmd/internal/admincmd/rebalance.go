@@ -29,9 +29,10 @@ const (
 // Rebalance returns the command berth rebalance.
 func Rebalance(a *cli.App) *cobra.Command {
 	r := &rebalanceCmd{App: a}
-	c := cli.NewCommand("rebalance", "Move placements until each member owns its share", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return r.run(ctx)
-	})
+	c := cli.NewCommand("rebalance", "Move placements until each member owns its share", cobra.NoArgs,
+		func(ctx context.Context, _ []string) error {
+			return r.run(ctx)
+		})
 	c.Long = `Move placements until each member owns close to its share of each kind, based on weight and
 capacity. Each move works like berth move: the owner stops and releases the identity, and then the
 new member gets it. A member that joins takes nothing from the others, so this is how it gets its
@@ -132,7 +133,11 @@ func (r *rebalanceCmd) summarize(v *snapshot.View, p *fsm.Rebalanced) (moves []p
 		kind := &apiv1.Rebalance_Kind{Name: k.Kind, Strategy: k.Strategy, Uneven: uint32(k.Uneven)}
 		for _, m := range k.Members {
 			kind.Members = append(kind.Members, &apiv1.Rebalance_Member{
-				Name: string(m.Member.ID), Weight: m.Member.Weight, Before: uint64(m.Before), Share: uint64(m.Share), After: uint64(m.After),
+				Name:   string(m.Member.ID),
+				Weight: m.Member.Weight,
+				Before: uint64(m.Before),
+				Share:  uint64(m.Share),
+				After:  uint64(m.After),
 			})
 		}
 		r.result.Kinds = append(r.result.Kinds, kind)
@@ -143,8 +148,14 @@ func (r *rebalanceCmd) summarize(v *snapshot.View, p *fsm.Rebalanced) (moves []p
 		}})
 	}
 	for _, m := range p.Moves {
-		moves = append(moves, plannedMove{lookupclient.MoveRequest{Identity: m.Identity, To: m.To.ID, Epoch: m.Epoch}, &apiv1.RebalanceMove{
-			Kind: m.Identity.Kind, Key: m.Identity.Key, From: string(m.From.ID), To: string(m.To.ID), Reason: m.Reason.String(), Outcome: apiv1.RebalanceMove_PLANNED,
+		request := lookupclient.MoveRequest{Identity: m.Identity, To: m.To.ID, Epoch: m.Epoch}
+		moves = append(moves, plannedMove{request, &apiv1.RebalanceMove{
+			Kind:    m.Identity.Kind,
+			Key:     m.Identity.Key,
+			From:    string(m.From.ID),
+			To:      string(m.To.ID),
+			Reason:  m.Reason.String(),
+			Outcome: apiv1.RebalanceMove_PLANNED,
 		}})
 	}
 	r.result.Planned, r.result.Begun = uint64(len(moves)), uint64(len(p.Begun))

@@ -61,7 +61,8 @@ func (r *rebalanceCmd) execute(ctx context.Context, c *lookupclient.Client, move
 		bar.Add(1)
 	}
 	bar.Done()
-	r.Logf("moved %s of %s in %v%s", humanize.Comma(int64(r.result.Moved)), humanize.Comma(int64(r.result.Planned)), time.Since(begin).Round(10*time.Millisecond), r.notMovedText())
+	r.Logf("moved %s of %s in %v%s", humanize.Comma(int64(r.result.Moved)), humanize.Comma(int64(r.result.Planned)),
+		time.Since(begin).Round(10*time.Millisecond), r.notMovedText())
 	switch {
 	case err != nil:
 		return err
@@ -170,12 +171,16 @@ func outcomeText(line *apiv1.RebalanceMove) string {
 
 // notMovedText summarizes the moves that did not reach their targets.
 func (r *rebalanceCmd) notMovedText() (text string) {
+	started := r.result.Moved + r.result.Elsewhere + r.result.Overtaken + r.result.Unfinished + r.result.Refused
 	for _, x := range []struct {
 		n    uint64
 		what string
 	}{
-		{r.result.Elsewhere, "placed elsewhere"}, {r.result.Overtaken, "no longer needed"}, {r.result.Unfinished, "still in progress"}, {r.result.Refused, "rejected"},
-		{r.result.Planned - r.result.Moved - r.result.Elsewhere - r.result.Overtaken - r.result.Unfinished - r.result.Refused, "not started"},
+		{r.result.Elsewhere, "placed elsewhere"},
+		{r.result.Overtaken, "no longer needed"},
+		{r.result.Unfinished, "still in progress"},
+		{r.result.Refused, "rejected"},
+		{r.result.Planned - started, "not started"},
 	} {
 		if x.n > 0 {
 			text += fmt.Sprintf("; %s %s", humanize.Comma(int64(x.n)), x.what)

@@ -23,9 +23,10 @@ type rebalancerCmd struct{ *cli.App }
 // Rebalancer returns the command berth rebalancer.
 func Rebalancer(a *cli.App) *cobra.Command {
 	cmd := rebalancerCmd{a}
-	status := cli.NewCommand("status", "Show the settings, and each member's share of the rebalanced kinds", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return a.WithClient(func(c *lookupclient.Client) error { return cmd.status(ctx, c) })
-	})
+	status := cli.NewCommand("status", "Show the settings, and each member's share of the rebalanced kinds", cobra.NoArgs,
+		func(ctx context.Context, _ []string) error {
+			return a.WithClient(func(c *lookupclient.Client) error { return cmd.status(ctx, c) })
+		})
 	setPaused := func(paused bool) func(context.Context, []string) error {
 		return func(ctx context.Context, _ []string) error {
 			return cmd.set(ctx, &apiv1.SetRebalancerRequest{Paused: &paused})
@@ -50,25 +51,30 @@ func (cmd rebalancerCmd) newSet() *cobra.Command {
 	var c *cobra.Command
 	var rate, atOnce, within uint32
 	var holdBack time.Duration
-	c = cli.NewCommand("set", "Change the budget of moves, the tolerance or the hold-back time", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		if err := cli.RejectZero(c.Flags(), "rate", "at-once", "within"); err != nil {
-			return err
-		}
-		given := func(flag string, value *uint32) *uint32 {
-			if !c.Flags().Changed(flag) {
-				return nil
+	c = cli.NewCommand("set", "Change the budget of moves, the tolerance or the hold-back time", cobra.NoArgs,
+		func(ctx context.Context, _ []string) error {
+			if err := cli.RejectZero(c.Flags(), "rate", "at-once", "within"); err != nil {
+				return err
 			}
-			return value
-		}
-		req := &apiv1.SetRebalancerRequest{Rate: given("rate", &rate), AtOnce: given("at-once", &atOnce), Within: given("within", &within)}
-		if c.Flags().Changed("hold-back") {
-			req.HoldBack = durationpb.New(holdBack)
-		}
-		if req.Rate == nil && req.AtOnce == nil && req.Within == nil && req.HoldBack == nil {
-			return cli.Usagef("nothing to set: berth rebalancer set --help lists the settings")
-		}
-		return cmd.set(ctx, req)
-	})
+			given := func(flag string, value *uint32) *uint32 {
+				if !c.Flags().Changed(flag) {
+					return nil
+				}
+				return value
+			}
+			req := &apiv1.SetRebalancerRequest{
+				Rate:   given("rate", &rate),
+				AtOnce: given("at-once", &atOnce),
+				Within: given("within", &within),
+			}
+			if c.Flags().Changed("hold-back") {
+				req.HoldBack = durationpb.New(holdBack)
+			}
+			if req.Rate == nil && req.AtOnce == nil && req.Within == nil && req.HoldBack == nil {
+				return cli.Usagef("nothing to set: berth rebalancer set --help lists the settings")
+			}
+			return cmd.set(ctx, req)
+		})
 	c.Long = `Change the rebalancer's settings, which apply to all kinds together. Settings that are not given
 keep their values.`
 	c.Example = `  berth rebalancer set --rate 20 --at-once 8
@@ -78,8 +84,11 @@ keep their values.`
 	f.Uint32Var(&rate, "rate", 0, "maximum moves started per second"+limits(placement.RebalanceRateMax, placement.RebalanceRateDefault))
 	f.Uint32Var(&atOnce, "at-once", 0, "maximum moves in progress"+limits(placement.RebalanceAtOnceMax, placement.RebalanceAtOnceDefault))
 	cli.AddAlias(f, "at-once", "parallel")
-	f.Uint32Var(&within, "within", 0, "tolerated deviation from a member's share, in percent"+limits(placement.RebalanceWithinMax, placement.RebalanceWithinDefault))
-	f.DurationVar(&holdBack, "hold-back", 0, "time that members must be unchanged and uneven before moves start, 100ms to 24h (0: three times the server's --member-ttl)")
+	f.Uint32Var(&within, "within", 0,
+		"tolerated deviation from a member's share, in percent"+limits(placement.RebalanceWithinMax, placement.RebalanceWithinDefault))
+	f.DurationVar(&holdBack, "hold-back", 0,
+		"time that members must be unchanged and uneven before moves start, 100ms to 24h "+
+			"(0: three times the server's --member-ttl)")
 	return c
 }
 
@@ -120,7 +129,8 @@ func rebalancerSettingsLine(r *output.Rows, s *apiv1.RebalancerSettings) {
 	if s.GetPaused() {
 		state = "paused"
 	}
-	r.Line("%s; rate %d/s, %d at once, within %d%%, hold-back %v", state, s.GetRate(), s.GetAtOnce(), s.GetWithin(), s.GetHoldBack().AsDuration())
+	r.Line("%s; rate %d/s, %d at once, within %d%%, hold-back %v",
+		state, s.GetRate(), s.GetAtOnce(), s.GetWithin(), s.GetHoldBack().AsDuration())
 }
 
 func rebalancerTable(r *output.Rows, s *apiv1.GetRebalancerResponse) {
@@ -149,7 +159,8 @@ func rebalancerTable(r *output.Rows, s *apiv1.GetRebalancerResponse) {
 			load, share := loadAndShare(k, m)
 			r.Row(k.Name, state, m.Name, m.Weight, load, humanize.Comma(int64(m.Owned)), share)
 			if m.LoadIgnored {
-				notes = append(notes, fmt.Sprintf("warning: %s of %s reports load figures that are out of range; they are ignored", m.Name, k.Name))
+				notes = append(notes, fmt.Sprintf("warning: %s of %s reports load figures that are out of range; "+
+					"they are ignored", m.Name, k.Name))
 			}
 		}
 	}
@@ -196,10 +207,12 @@ func requestNotes(k *apiv1.KindBalance) (notes []string) {
 		if busy.Key == "" {
 			key = "a secret key of " + k.Name
 		}
-		notes = append(notes, fmt.Sprintf("%s alone fills %s with %s, so it stays there", key, busy.Member, requestRateText(busy.RequestRate)))
+		notes = append(notes, fmt.Sprintf("%s alone fills %s with %s, so it stays there",
+			key, busy.Member, requestRateText(busy.RequestRate)))
 	}
 	for _, name := range k.NotRising {
-		notes = append(notes, fmt.Sprintf("warning: the rate of %s did not rise with the keys of %s that it got; is it slow or unreachable?", name, k.Name))
+		notes = append(notes, fmt.Sprintf("warning: the rate of %s did not rise with the keys of %s that it got; "+
+			"is it slow or unreachable?", name, k.Name))
 	}
 	if k.BudgetUsedUp {
 		notes = append(notes, fmt.Sprintf("%s has used up its budget of restarts, because its moves did not help for long", k.Name))

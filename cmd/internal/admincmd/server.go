@@ -34,31 +34,34 @@ func Server(a *cli.App) *cobra.Command {
 			return printServers(&a.Printer, resp.Servers, func(r *output.Rows) { serverTable(r, resp.Servers) })
 		})
 	})
-	remove := cli.NewCommand("remove NAME", "Permanently remove a server from the cluster", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		return a.WithClient(func(c *lookupclient.Client) error {
-			ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-			defer cancel()
-			resp, err := removeServer(ctx, apiv1.NewClusterClient(c.Conn()), args[0])
-			if err != nil {
-				return err
-			}
-			return a.Printer.Print(resp, func(r *output.Rows) { r.Line("%s was removed from the cluster", args[0]) })
+	remove := cli.NewCommand("remove NAME", "Permanently remove a server from the cluster", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			return a.WithClient(func(c *lookupclient.Client) error {
+				ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+				defer cancel()
+				resp, err := removeServer(ctx, apiv1.NewClusterClient(c.Conn()), args[0])
+				if err != nil {
+					return err
+				}
+				return a.Printer.Print(resp, func(r *output.Rows) { r.Line("%s was removed from the cluster", args[0]) })
+			})
 		})
-	})
 	remove.Long = `Permanently remove a server from the cluster. Its name cannot be reused, so its replacement needs a
 new name. If the server is running, it exits; a leader transfers leadership first. The request is
 rejected unless a majority of the other voters responds.`
-	transfer := cli.NewCommand("transfer [NAME]", "Transfer leadership to another server", cobra.MaximumNArgs(1), func(ctx context.Context, args []string) error {
-		return a.WithClient(func(c *lookupclient.Client) error {
-			ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-			defer cancel()
-			resp, err := apiv1.NewClusterClient(c.Conn()).TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{To: strings.Join(args, "")})
-			if err != nil {
-				return err
-			}
-			return a.Printer.Print(resp, func(r *output.Rows) { r.Line("%s is now the leader", resp.Leader) })
+	transfer := cli.NewCommand("transfer [NAME]", "Transfer leadership to another server", cobra.MaximumNArgs(1),
+		func(ctx context.Context, args []string) error {
+			return a.WithClient(func(c *lookupclient.Client) error {
+				ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+				defer cancel()
+				req := &apiv1.TransferLeadershipRequest{To: strings.Join(args, "")}
+				resp, err := apiv1.NewClusterClient(c.Conn()).TransferLeadership(ctx, req)
+				if err != nil {
+					return err
+				}
+				return a.Printer.Print(resp, func(r *output.Rows) { r.Line("%s is now the leader", resp.Leader) })
+			})
 		})
-	})
 	transfer.Long = `Transfer leadership to the named voter or, without a name, to the most up-to-date voter.`
 	a.AddClientFlags(list, remove, transfer)
 	return cli.NewGroup("server", "Manage the servers of the Raft group", list, remove, transfer)

@@ -11,13 +11,14 @@ import (
 
 // Snapshot returns the command berth snapshot.
 func Snapshot(a *cli.App) *cobra.Command {
-	inspect := cli.NewCommand("inspect FILE", "Show the contents of a snapshot file", cobra.ExactArgs(1), func(_ context.Context, args []string) error {
-		info, err := ReadSnapshot(a, args[0])
-		if err != nil {
-			return err
-		}
-		return a.Printer.Print(info, func(r *output.Rows) { snapshotTable(r, info) })
-	})
+	inspect := cli.NewCommand("inspect FILE", "Show the contents of a snapshot file", cobra.ExactArgs(1),
+		func(_ context.Context, args []string) error {
+			info, err := ReadSnapshot(a, args[0])
+			if err != nil {
+				return err
+			}
+			return a.Printer.Print(info, func(r *output.Rows) { snapshotTable(r, info) })
+		})
 	inspect.Long = `Summarize the contents of a snapshot file. The whole file is read and checked, as by verify. No
 cluster is needed. FILE may be - for standard input, or a directory of backups for the newest one.`
 	verify := cli.NewCommand("verify FILE", "Check a snapshot file", cobra.ExactArgs(1), func(_ context.Context, args []string) error {
@@ -33,5 +34,6 @@ cluster is needed. FILE may be - for standard input, or a directory of backups f
 file. No cluster is needed. The exit status is 8 if the file is corrupt or truncated. FILE may be
 - for standard input, or a directory of backups for the newest one. It may be compressed with gzip
 or zstd.`
-	return cli.NewGroup("snapshot", "Save, inspect, compare and restore snapshot files", snapshotSaveCommand(a), inspect, verify, snapshotDiffCommand(a), snapshotRestoreCommand(a))
+	return cli.NewGroup("snapshot", "Save, inspect, compare and restore snapshot files",
+		snapshotSaveCommand(a), inspect, verify, snapshotDiffCommand(a), snapshotRestoreCommand(a))
 }

@@ -18,9 +18,10 @@ import (
 
 func snapshotDiffCommand(a *cli.App) *cobra.Command {
 	d := &diffCmd{App: a}
-	c := cli.NewCommand("diff FROM TO", "Show how two snapshot files differ", cobra.ExactArgs(2), func(_ context.Context, args []string) error {
-		return d.run(args[0], args[1])
-	})
+	c := cli.NewCommand("diff FROM TO", "Show how two snapshot files differ", cobra.ExactArgs(2),
+		func(_ context.Context, args []string) error {
+			return d.run(args[0], args[1])
+		})
 	c.Long = `Show which identities were placed, removed and moved between two snapshots, by kind and by member.
 Also show changes to lock holders, members, servers, blocks, alarms, kept identities and moves in
 progress, and to the settings of members, kinds and the rebalancer. With -o jsonl, each change is
@@ -51,7 +52,8 @@ func (d *diffCmd) run(from, to string) error {
 		return err
 	}
 	if fromInfo.Cluster != toInfo.Cluster {
-		d.Logf("note: the snapshots belong to different clusters: unless one was restored from the other, their epochs and members are unrelated")
+		d.Logf("note: the snapshots belong to different clusters: " +
+			"unless one was restored from the other, their epochs and members are unrelated")
 	}
 	if d.Printer.Format == output.JSONL {
 		err = d.printChanges(fromView, toView)
@@ -117,7 +119,13 @@ func lockChange(from, to *snapshot.View, c snapshot.LockChange) *apiv1.LockChang
 func lockSide(v *snapshot.View, l snapshot.Lock) (claims []*apiv1.LockClaim) {
 	for c := range l.Holders() {
 		s, _ := v.Session(c.Session)
-		claims = append(claims, &apiv1.LockClaim{Token: uint64(c.Token), Session: uint64(c.Session), Holder: s.Holder, Mode: apiv1.LockMode_Name(c.Mode), Held: true})
+		claims = append(claims, &apiv1.LockClaim{
+			Token:   uint64(c.Token),
+			Session: uint64(c.Session),
+			Holder:  s.Holder,
+			Mode:    apiv1.LockMode_Name(c.Mode),
+			Held:    true,
+		})
 	}
 	return claims
 }
@@ -168,7 +176,12 @@ func (d *diffCmd) summarize(from, to *snapshot.View) *apiv1.SnapshotDiff {
 			members.count(string(c.To.Owner.ID), c.Type)
 		}
 	}
-	s := &apiv1.SnapshotDiff{Kinds: kinds.list(), Members: members.list(), Settings: settingsChanged(from, to), Facts: factsChanged(from, to)}
+	s := &apiv1.SnapshotDiff{
+		Kinds:    kinds.list(),
+		Members:  members.list(),
+		Settings: settingsChanged(from, to),
+		Facts:    factsChanged(from, to),
+	}
 	s.MembersJoined, s.MembersGone = membersChanged(from, to)
 	summarizeLocks(s, from, to)
 	changes := len(s.Kinds) + len(s.MembersJoined) + len(s.MembersGone) + len(s.Settings) + len(s.Locks)
@@ -236,7 +249,8 @@ func difference(a, b map[string]bool) []string {
 func diffTable(r *output.Rows, s *apiv1.SnapshotDiff) {
 	r.Row("", "INDEX", "DIGEST", "SETTLED", "PENDING", "TIME")
 	for _, side := range []*apiv1.SnapshotInfo{s.From, s.To} {
-		r.Row(side.File, side.Index, side.Digest, humanize.Comma(int64(side.Settled)), humanize.Comma(int64(side.Pending)), stateTimeText(side))
+		r.Row(side.File, side.Index, side.Digest,
+			humanize.Comma(int64(side.Settled)), humanize.Comma(int64(side.Pending)), stateTimeText(side))
 	}
 	for _, t := range []struct {
 		title string

@@ -63,7 +63,9 @@ func factsChanged(from, to *snapshot.View) []*apiv1.SnapshotDiff_FactChange {
 	both := maps.Clone(before)
 	maps.Copy(both, after)
 	for f := range both {
-		if a, b := before[f], after[f]; a != b && (f.what != "member" || a != "" && b != "") {
+		a, b := before[f], after[f]
+		joinedOrGone := f.what == "member" && (a == "" || b == "")
+		if a != b && !joinedOrGone {
 			list = append(list, &apiv1.SnapshotDiff_FactChange{What: f.what, Name: f.name, From: a, To: b})
 		}
 	}

@@ -54,12 +54,14 @@ func openStateStream(ctx context.Context, a *cli.App, c *lookupclient.Client, re
 			return nil, last
 		}
 		e, ok := errors.AsType[*lookupclient.Error](err)
-		if !ok || !errors.Is(e, lookupclient.ErrUnavailable) && !errors.Is(e, lookupclient.ErrOverloaded) {
+		retryable := ok && (errors.Is(e, lookupclient.ErrUnavailable) || errors.Is(e, lookupclient.ErrOverloaded))
+		if !retryable {
 			return nil, err
 		}
 		last = err
 		if e.Reason == apiv1.ReasonUnreachable { // unlike a stream, a call waits for a connection, or gives up
-			if _, err := healthpb.NewHealthClient(c.Conn()).Check(ctx, &healthpb.HealthCheckRequest{}); errors.Is(err, lookupclient.ErrUnavailable) {
+			_, err := healthpb.NewHealthClient(c.Conn()).Check(ctx, &healthpb.HealthCheckRequest{})
+			if errors.Is(err, lookupclient.ErrUnavailable) {
 				return nil, err
 			}
 		}

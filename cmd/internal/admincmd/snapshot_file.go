@@ -45,10 +45,20 @@ func describeFile(a *cli.App, f *source.File) (info *apiv1.SnapshotInfo) {
 // describe summarizes the contents of a view.
 func describe(v *snapshot.View) *apiv1.SnapshotInfo {
 	info := &apiv1.SnapshotInfo{
-		Cluster: v.Cluster.ID, Generation: uint32(v.Cluster.Generation), Index: v.Index, Term: v.Term, Barrier: v.Barrier, Digest: v.Digest().String(),
-		Sessions: uint64(v.SessionCount()), Locks: uint64(v.LockCount()),
-		Settings: customSettings(v), Blocks: uint64(v.BlockCount()), Moves: uint64(v.MoveCount()), FeatureLevel: v.Cluster.FeatureLevel,
-		Kept: uint32(v.KeptCount()), Alarms: uint64(v.AlarmCount()),
+		Cluster:      v.Cluster.ID,
+		Generation:   uint32(v.Cluster.Generation),
+		Index:        v.Index,
+		Term:         v.Term,
+		Barrier:      v.Barrier,
+		Digest:       v.Digest().String(),
+		Sessions:     uint64(v.SessionCount()),
+		Locks:        uint64(v.LockCount()),
+		Settings:     customSettings(v),
+		Blocks:       uint64(v.BlockCount()),
+		Moves:        uint64(v.MoveCount()),
+		FeatureLevel: v.Cluster.FeatureLevel,
+		Kept:         uint32(v.KeptCount()),
+		Alarms:       uint64(v.AlarmCount()),
 	}
 	if v.Time != 0 {
 		info.Time = timestamppb.New(time.UnixMilli(int64(v.Time)))

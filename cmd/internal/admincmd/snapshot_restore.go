@@ -71,9 +71,11 @@ below 32767, because larger epochs do not fit into the BIGINT of SQL fencing.`
 	f := c.Flags()
 	f.StringVar(&r.config.Name, "name", "", "name of the new cluster's first server (required)")
 	f.StringVar(&r.config.DataDir, "data-dir", "", "data directory to create; must be empty or absent (required)")
-	f.Uint16Var(&r.config.AboveGeneration, "above-generation", 0, "make the recovery generation higher than this (default: the file's generation)")
+	f.Uint16Var(&r.config.AboveGeneration, "above-generation", 0,
+		"make the recovery generation higher than this (default: the file's generation)")
 	f.BoolVar(&r.config.KeepLocks, "keep-locks", false, "keep sessions and locks, for holders that will be pointed at the new cluster")
-	f.BoolVar(&r.config.HoldersEnded, "holders-ended", false, "grant locks immediately, because all lock holders of the old cluster have stopped")
+	f.BoolVar(&r.config.HoldersEnded, "holders-ended", false,
+		"grant locks immediately, because all lock holders of the old cluster have stopped")
 	f.BoolVar(&r.empty, "empty", false, "restore no file, and start without state; needs --above-generation")
 	cli.IgnoreEnvironment(f, "empty")
 	f.BoolVar(&r.config.DryRun, "dry-run", false, "check everything and print the result, but write nothing")
@@ -114,16 +116,23 @@ func (r *restoreCmd) run(args []string) error {
 		return err
 	}
 	if restored.Cluster.Generation > fsm.GenerationMaxSQL {
-		r.Note(fmt.Sprintf("the epochs of generation %d do not fit into a BIGINT, so SQL fencing rejects them", restored.Cluster.Generation))
+		r.Note(fmt.Sprintf("the epochs of generation %d do not fit into a BIGINT, so SQL fencing rejects them",
+			restored.Cluster.Generation))
 	}
 	if !r.config.DryRun && len(dirs) > 0 {
 		if err := dirs[0].RecordRestore(restored.Cluster.Generation); err != nil {
-			r.Note(fmt.Sprintf("cannot record this restore, so a later one needs --above-generation %d: %v", restored.Cluster.Generation, err))
+			r.Note(fmt.Sprintf("cannot record this restore, so a later one needs --above-generation %d: %v",
+				restored.Cluster.Generation, err))
 		}
 	}
 	done := &apiv1.SnapshotRestore{
-		From: info, DryRun: r.config.DryRun, LocksKept: r.config.KeepLocks, Generation: uint32(restored.Cluster.Generation), Server: r.config.Name, DataDir: r.config.DataDir,
-		Start: localcluster.Command([]string{"berth", "serve", "--name", r.config.Name, "--data-dir", r.config.DataDir}),
+		From:       info,
+		DryRun:     r.config.DryRun,
+		LocksKept:  r.config.KeepLocks,
+		Generation: uint32(restored.Cluster.Generation),
+		Server:     r.config.Name,
+		DataDir:    r.config.DataDir,
+		Start:      localcluster.Command([]string{"berth", "serve", "--name", r.config.Name, "--data-dir", r.config.DataDir}),
 	}
 	if !done.DryRun {
 		done.Cluster = restored.Cluster.ID
@@ -199,7 +208,8 @@ func (r *restoreCmd) table(rows *output.Rows, s *apiv1.SnapshotRestore) {
 		rows.Line("It grants no locks for the first minutes, because old holders may still be running: see --holders-ended.")
 	}
 	rows.Line("If the old cluster has been restored before, that cluster's tokens may be larger: see --above-generation.")
-	rows.Line("Add servers with berth serve --join and empty data directories; they may keep their old names. Restart all members and clients.")
+	rows.Line("Add servers with berth serve --join and empty data directories; they may keep their old names. " +
+		"Restart all members and clients.")
 }
 
 func ownedByRoot(path string) bool {

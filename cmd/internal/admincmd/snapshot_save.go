@@ -35,17 +35,18 @@ type saveCmd struct {
 func snapshotSaveCommand(a *cli.App) *cobra.Command {
 	cmd := &saveCmd{App: a}
 	var c *cobra.Command
-	c = cli.NewCommand("save FILE", "Save the cluster's state to a file", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		switch keep := c.Flags().Changed("keep"); {
-		case keep && cmd.keep < 1:
-			return cli.Usagef("invalid --keep %d: must be at least 1", cmd.keep)
-		case keep:
-			return cmd.toBackupDir(ctx, backupdir.Dir(args[0]))
-		case args[0] == source.Stdio:
-			return cmd.toStandardOutput(ctx)
-		}
-		return cmd.toFile(ctx, args[0])
-	})
+	c = cli.NewCommand("save FILE", "Save the cluster's state to a file", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			switch keep := c.Flags().Changed("keep"); {
+			case keep && cmd.keep < 1:
+				return cli.Usagef("invalid --keep %d: must be at least 1", cmd.keep)
+			case keep:
+				return cmd.toBackupDir(ctx, backupdir.Dir(args[0]))
+			case args[0] == source.Stdio:
+				return cmd.toStandardOutput(ctx)
+			}
+			return cmd.toFile(ctx, args[0])
+		})
 	c.Long = `Save the whole state to a file, as of a log index at least as recent as the call. The file appears
 only after it has been completely written and verified. With TLS, this needs the role backup or admin.
 
@@ -83,7 +84,8 @@ func (cmd *saveCmd) toFile(ctx context.Context, path string) error {
 	switch about, err := os.Lstat(path); {
 	case err != nil: // the file does not exist, or a later step reports the error
 	case about.IsDir():
-		return cli.Usagef("%s already exists and is not a regular file: choose another path, or use --keep to save into the directory", path)
+		return cli.Usagef("%s already exists and is not a regular file: "+
+			"choose another path, or use --keep to save into the directory", path)
 	case !about.Mode().IsRegular():
 		return cli.Usagef("%s already exists and is not a regular file: choose another path", path)
 	case !cmd.force:
@@ -175,7 +177,8 @@ func (cmd *saveCmd) fill(ctx context.Context, f *os.File, target func(*apiv1.Sna
 // toStandardOutput streams the state, and verifies the bytes that it has written.
 func (cmd *saveCmd) toStandardOutput(ctx context.Context) error {
 	if cmd.OutIsTerminal() {
-		return cli.Usagef("a snapshot is binary, and standard output is a terminal: redirect it to a file; with kubectl exec or ssh, omit -t")
+		return cli.Usagef("a snapshot is binary, and standard output is a terminal: " +
+			"redirect it to a file; with kubectl exec or ssh, omit -t")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

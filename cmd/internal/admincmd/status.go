@@ -126,7 +126,9 @@ func (p serverPoll) noQuorumHint() string {
 // findLeaderStatus handles a failed status call. If the cause is a missing leader or quorum, or a mix of
 // clusters, it polls the servers. The one that failed may only be partitioned, so if another leads, it
 // returns that leader's status. Otherwise it returns the poll, if any, and cause.
-func (cmd *statusCmd) findLeaderStatus(ctx context.Context, c *lookupclient.Client, cause error) (*apiv1.StatusResponse, serverPoll, error) {
+func (cmd *statusCmd) findLeaderStatus(
+	ctx context.Context, c *lookupclient.Client, cause error,
+) (*apiv1.StatusResponse, serverPoll, error) {
 	e, ok := errors.AsType[*lookupclient.Error](cause)
 	leaderless := ok && slices.Contains(leaderlessReasons, e.Reason)
 	if !leaderless || ctx.Err() != nil {
@@ -145,7 +147,9 @@ func (cmd *statusCmd) findLeaderStatus(ctx context.Context, c *lookupclient.Clie
 
 // reportNoLeader prints each server's own view, after findLeaderStatus has failed with cause. Without a
 // poll, it returns cause unchanged.
-func (cmd *statusCmd) reportNoLeader(ctx context.Context, polled serverPoll, cause error, show func(*apiv1.StatusResponse, func(*output.Rows)) error) error {
+func (cmd *statusCmd) reportNoLeader(
+	ctx context.Context, polled serverPoll, cause error, show func(*apiv1.StatusResponse, func(*output.Rows)) error,
+) error {
 	e, ok := errors.AsType[*lookupclient.Error](cause)
 	if !ok || polled == nil {
 		return cause

@@ -164,7 +164,8 @@ func (p serverPoll) separateClusters() string {
 	}
 	return fmt.Sprintf("the addresses belong to %d separate clusters: %s; correct --server, or keep the cluster that has your data "+
 		"(to see which, stop each server and run berth snapshot save FILE --data-dir DIR), "+
-		"and restart the servers of the others together, each with --join and a new, empty --data-dir", len(clusters), strings.Join(clusters, ", "))
+		"and restart the servers of the others together, each with --join and a new, empty --data-dir",
+		len(clusters), strings.Join(clusters, ", "))
 }
 
 // problems returns what the responses show.
@@ -217,7 +218,8 @@ func (p serverPoll) status() *apiv1.StatusResponse {
 	if p.separateClusters() == "" {
 		resp.Problems = append([]string{"no leader"}, p.electionProblems()...)
 		if s, found := p.leader(); found {
-			resp.Problems = []string{s.status.Name + " leads, but the call did not succeed through it: check that the other servers reach its Raft port"}
+			resp.Problems = []string{s.status.Name + " leads, but the call did not succeed through it: " +
+				"check that the other servers reach its Raft port"}
 		}
 	}
 	resp.Problems = append(resp.Problems, p.problems()...)
@@ -243,8 +245,18 @@ func (p serverPoll) status() *apiv1.StatusResponse {
 		if s.Generation != nil {
 			resp.Generation = new(max(resp.GetGeneration(), *s.Generation))
 		}
-		resp.Servers = append(resp.Servers, &apiv1.ServerInfo{Name: s.Name, Role: s.Role, Reachable: true, Index: s.Index, Digest: s.Digest, ReadLease: s.ReadLease,
-			GrpcAddress: s.GrpcAddress, RaftAddress: s.RaftAddress, HttpAddress: s.HttpAddress, Version: s.Version})
+		resp.Servers = append(resp.Servers, &apiv1.ServerInfo{
+			Name:        s.Name,
+			Role:        s.Role,
+			Reachable:   true,
+			Index:       s.Index,
+			Digest:      s.Digest,
+			ReadLease:   s.ReadLease,
+			GrpcAddress: s.GrpcAddress,
+			RaftAddress: s.RaftAddress,
+			HttpAddress: s.HttpAddress,
+			Version:     s.Version,
+		})
 	}
 	resp.Healthy = up > down
 	return resp

@@ -15,17 +15,18 @@ import (
 
 // Upgrade returns the command berth upgrade.
 func Upgrade(a *cli.App) *cobra.Command {
-	finalize := cli.NewCommand("finalize", "Enable the new version's features, and rule out a downgrade", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return a.WithClient(func(c *lookupclient.Client) error {
-			ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-			defer cancel()
-			resp, err := apiv1.NewClusterClient(c.Conn()).FinalizeUpgrade(ctx, &apiv1.FinalizeUpgradeRequest{})
-			if err != nil {
-				return err
-			}
-			return a.Printer.Print(resp, func(r *output.Rows) { printFinalized(r, resp) })
+	finalize := cli.NewCommand("finalize", "Enable the new version's features, and rule out a downgrade", cobra.NoArgs,
+		func(ctx context.Context, _ []string) error {
+			return a.WithClient(func(c *lookupclient.Client) error {
+				ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+				defer cancel()
+				resp, err := apiv1.NewClusterClient(c.Conn()).FinalizeUpgrade(ctx, &apiv1.FinalizeUpgradeRequest{})
+				if err != nil {
+					return err
+				}
+				return a.Printer.Print(resp, func(r *output.Rows) { printFinalized(r, resp) })
+			})
 		})
-	})
 	finalize.Long = `Raise the cluster to the feature level of its servers' version. This cannot be undone: versions that
 lack that level can no longer run in the cluster. Save a snapshot with the previous version's berth
 first if you may need to return to it.
