@@ -146,13 +146,21 @@ func (c *Config) validateService() (err error) {
 	}
 	if _, parseErr := service.ParseAddress(c.Upstream); parseErr != nil {
 		err = invalid("upstream", c.Upstream, "%v", parseErr)
-	} else if port := service.PortOf(c.Upstream); port != "" && (port == service.PortOf(c.Listen) || port == service.PortOf(c.PeerListen) || port == service.PortOf(c.AdminListen)) {
+	} else if c.listensOn(service.PortOf(c.Upstream)) {
 		err = invalid("upstream", c.Upstream, "the agent itself listens on that port")
 	}
 	if _, parseErr := url.ParseRequestURI(c.Health); c.Health != "" && (parseErr != nil || c.Health[0] != '/') {
 		err = errors.Join(err, invalid("health", c.Health, "must be a path, such as /healthz"))
 	}
 	return err
+}
+
+// listensOn reports whether the agent has a listener on a port, which is empty for a Unix socket.
+func (c *Config) listensOn(port string) bool {
+	if port == "" {
+		return false
+	}
+	return port == service.PortOf(c.Listen) || port == service.PortOf(c.PeerListen) || port == service.PortOf(c.AdminListen)
 }
 
 func (c *Config) validateMember() (err error) {
@@ -172,7 +180,8 @@ func (c *Config) validateMember() (err error) {
 	if c.PeerListen != "" {
 		err = errors.Join(err, checkListen("peer-listen", c.PeerListen))
 	} else if c.TLS != (lookupclient.TLSFiles{}) {
-		err = errors.Join(err, errors.New("--peer-listen is required with --tls-cert: other agents connect to it with TLS, and --listen stays plain HTTP"))
+		err = errors.Join(err, errors.New("--peer-listen is required with --tls-cert: "+
+			"other agents connect to it with TLS, and --listen stays plain HTTP"))
 	}
 	return err
 }

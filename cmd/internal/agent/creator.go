@@ -64,7 +64,8 @@ func (c *creator) prepare(ctx context.Context, kind string) error {
 	if settings.Strategy != strategy || settings.Rebalance {
 		update := lookupclient.KindUpdate{Strategy: strategy, Rebalance: new(false)}
 		if _, err := c.client.SetKind(ctx, kind, update); err != nil {
-			return fmt.Errorf("run berth kind set %s --strategy %s --rebalance=false, which the agent could not do: %w", kind, strategy, err)
+			return fmt.Errorf("run berth kind set %s --strategy %s --rebalance=false, which the agent could not do: %w",
+				kind, strategy, err)
 		}
 		c.report.log.Info("changed the kind's settings for --create", "kind", kind, "strategy", strategy, "rebalance", false)
 	}
@@ -108,7 +109,9 @@ func isOutage(err error) bool {
 	return errors.Is(err, lookupclient.ErrUnavailable) || errors.Is(err, lookupclient.ErrOutcomeUnknown)
 }
 
-func (c *creator) place(ctx context.Context, member *lookupclient.Member, id placement.Identity, from *routes.Creation, resp *http.Response) error {
+func (c *creator) place(
+	ctx context.Context, member *lookupclient.Member, id placement.Identity, from *routes.Creation, resp *http.Response,
+) error {
 	if resp.StatusCode >= http.StatusBadRequest {
 		finish, ok := c.keys.ReserveTentative()
 		if !ok {

@@ -184,7 +184,9 @@ func (f *frontend) serveOwned(b *backend, w http.ResponseWriter, req *http.Reque
 
 // callService passes a request to this agent's service. a is nil if it has no key. Before the client
 // sees the response, callService places the key that it may have, and then calls onResponse.
-func (f *frontend) callService(b *backend, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation, onResponse func(*http.Response)) {
+func (f *frontend) callService(
+	b *backend, w http.ResponseWriter, req *http.Request, a *lookupclient.Activation, onResponse func(*http.Response),
+) {
 	begin := time.Now()
 	b.proxy.serve(w, req, a, func(resp *http.Response) error {
 		f.report.serviceSeconds.Observe(time.Since(begin).Seconds())

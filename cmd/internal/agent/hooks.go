@@ -208,7 +208,12 @@ func (h *hooks) retryDeactivate(key *loadedKey, save bool) error {
 	ctx, cancel := h.service.WithSilenceLimit(timeout, h.plan.hookLimit(timeout))
 	defer cancel()
 	defer context.AfterFunc(h.exited, cancel)()
-	delays := &backoff.ExponentialBackOff{InitialInterval: retryDelayMin, MaxInterval: retryDelayMax, Multiplier: 2, RandomizationFactor: 0.5}
+	delays := &backoff.ExponentialBackOff{
+		InitialInterval:     retryDelayMin,
+		MaxInterval:         retryDelayMax,
+		Multiplier:          2,
+		RandomizationFactor: 0.5,
+	}
 	drops, lastDrop := h.drops.Load(), time.Now()
 	for {
 		_, err := h.post(ctx, "deactivate", key, &save)

@@ -110,7 +110,8 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 // forward sends req to a member. The extra time for a long body lasts only while that member is live.
 func (t anyCopyTransport) forward(req *http.Request, to placement.Incarnation) (*http.Response, error) {
 	return t.transport.RoundTripWhile(req, func() bool {
-		return slices.ContainsFunc(t.peers.others(req.Context(), t.kind), func(m lookupclient.MemberInfo) bool { return m.Incarnation == to })
+		others := t.peers.others(req.Context(), t.kind)
+		return slices.ContainsFunc(others, func(m lookupclient.MemberInfo) bool { return m.Incarnation == to })
 	})
 }
 

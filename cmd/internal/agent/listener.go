@@ -18,7 +18,11 @@ const (
 	// refusalTimeout and refusalBytes limit what such a connection costs.
 	refusalTimeout, refusalBytes = time.Second, 1 << 20
 
-	refusal = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Length: 34\r\n\r\nberth agent: too many connections\n"
+	refusal = "HTTP/1.1 503 Service Unavailable\r\n" +
+		"Connection: close\r\n" +
+		"Retry-After: 1\r\n" +
+		"Content-Length: 34\r\n\r\n" +
+		"berth agent: too many connections\n"
 )
 
 // limitListener refuses connections beyond a limit. Unlike http.Server, it also counts WebSockets.

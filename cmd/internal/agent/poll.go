@@ -73,7 +73,10 @@ func (f *frontend) warnIfOthersWaited(req *http.Request, a *lookupclient.Activat
 		return
 	}
 	if waited := f.keys.LongestWait(a); waited >= noticeableWait {
-		f.report.warn("requests have waited behind this one while its key stopped; if it is a long poll or a feed, declare it with --poll",
-			"method", fmt.Sprintf("%.32s", req.Method), "path", fmt.Sprintf("%.1024s", req.URL.EscapedPath()), "waited", waited.Round(time.Millisecond))
+		f.report.warn("requests have waited behind this one while its key stopped; "+
+			"if it is a long poll or a feed, declare it with --poll",
+			"method", fmt.Sprintf("%.32s", req.Method),
+			"path", fmt.Sprintf("%.1024s", req.URL.EscapedPath()),
+			"waited", waited.Round(time.Millisecond))
 	}
 }

@@ -33,7 +33,8 @@ type serviceProxy struct {
 // newPool returns a pool that has no Dial yet.
 func newPool(responseTimeout time.Duration, report *reporter) *connpool.Pool {
 	return &connpool.Pool{Timeout: responseTimeout, Unread: connpool.Unread, OnStrayBytes: func(err error) {
-		report.log.Warn("opening a new connection for each request until the service restarts; fix the service, or set --upstream-close", "error", err)
+		report.log.Warn("opening a new connection for each request until the service restarts; "+
+			"fix the service, or set --upstream-close", "error", err)
 	}}
 }
 

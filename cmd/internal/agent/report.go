@@ -45,15 +45,22 @@ func newReporter(logger *slog.Logger) *reporter {
 	r := &reporter{
 		log: logger, httpLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug), warnings: throttle.New[string](10 * time.Second),
 
-		registry:     prometheus.NewRegistry(),
-		received:     counters("berth_agent_requests_total", "Requests from clients and other agents.").WithLabelValues(),
-		served:       counters("berth_agent_service_requests_total", "Requests that were passed to this agent's service.").WithLabelValues(),
-		errors:       counters("berth_agent_errors_total", "Error responses of the agent itself, by HTTP status.", "status"),
-		restarts:     counters("berth_agent_restarts_total", "Restarts of the service, by reason: exited, unhealthy, lease_lost, hook_failed or start_failed.", "reason"),
+		registry: prometheus.NewRegistry(),
+		received: counters("berth_agent_requests_total", "Requests from clients and other agents.").WithLabelValues(),
+		served:   counters("berth_agent_service_requests_total", "Requests that were passed to this agent's service.").WithLabelValues(),
+		errors:   counters("berth_agent_errors_total", "Error responses of the agent itself, by HTTP status.", "status"),
+		restarts: counters("berth_agent_restarts_total",
+			"Restarts of the service, by reason: exited, unhealthy, lease_lost, hook_failed or start_failed.", "reason"),
 		hookFailures: counters("berth_agent_hook_failures_total", "Hooks that failed or timed out.", "hook"),
-		connections:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "berth_agent_connections", Help: "Open connections of clients and other agents."}),
+		connections: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "berth_agent_connections",
+			Help: "Open connections of clients and other agents.",
+		}),
 	}
-	for _, reason := range []string{service.ReasonExited, service.ReasonUnhealthy, service.ReasonLeaseLost, service.ReasonHook, service.ReasonStart} {
+	reasons := []string{
+		service.ReasonExited, service.ReasonUnhealthy, service.ReasonLeaseLost, service.ReasonHook, service.ReasonStart,
+	}
+	for _, reason := range reasons {
 		r.restarts.WithLabelValues(reason) // so that a rate shows the first restart
 	}
 	r.registry.MustRegister(r.received, r.served, r.errors, r.restarts, r.hookFailures, r.connections,
@@ -86,7 +93,8 @@ func (r *reporter) addRequestMetrics() {
 	r.cut = counters("berth_agent_cut_responses_total", "Responses that ended early while their client was connected.").WithLabelValues()
 	r.created = counters("berth_agent_created_keys_total", "Keys that the service generated, by result: placed or failed.", "result")
 	r.created.WithLabelValues("failed") // so that a rate shows the first failure
-	r.released = counters("berth_agent_released_keys_total", "Keys that were released after a response, by reason: rejected or service.", "reason")
+	r.released = counters("berth_agent_released_keys_total",
+		"Keys that were released after a response, by reason: rejected or service.", "reason")
 	r.registry.MustRegister(requests, service, r.waiting, r.cut, r.created, r.released)
 }
 

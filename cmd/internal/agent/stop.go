@@ -175,7 +175,8 @@ func (r *run) terminate() (runState, error) {
 	limit := max(r.plan.Step, r.until(r.plan.Exit))
 	killed, err := r.service.Terminate(limit)
 	if killed {
-		r.report.log.Error("killed the service, which did not exit after SIGTERM and may not have saved; if it needs longer, raise --stop-timeout", "waited", limit.Round(time.Millisecond))
+		r.report.log.Error("killed the service, which did not exit after SIGTERM and may not have saved; "+
+			"if it needs longer, raise --stop-timeout", "waited", limit.Round(time.Millisecond))
 	}
 	if err != nil {
 		return stateEnded, err

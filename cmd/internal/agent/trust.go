@@ -30,8 +30,10 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	descUsable = desc("berth_agent_tls_files_usable", "0 if the TLS files cannot be loaded or the CRL is outdated, otherwise 1.")
-	descWeaker = desc("berth_agent_trust_weaker", "1 if the agent's roles or revocations may admit a certificate that the servers reject, otherwise 0.")
-	descTrust  = desc("berth_agent_trust_info", "1 for the CAs and revocations in force, summarized as by the servers. The labels are empty without TLS.", "ca", "crl")
+	descWeaker = desc("berth_agent_trust_weaker",
+		"1 if the agent's roles or revocations may admit a certificate that the servers reject, otherwise 0.")
+	descTrust = desc("berth_agent_trust_info",
+		"1 for the CAs and revocations in force, summarized as by the servers. The labels are empty without TLS.", "ca", "crl")
 )
 
 // addTrustMetrics exports the status of the TLS files. It also logs their problem, which trust does
@@ -65,7 +67,8 @@ func (a *Agent) compareTrust(ctx context.Context, cluster apiv1.ClusterClient, t
 		}
 		weaker := a.config.weakerFlags(trust.Status().Revoked, server.Settings)
 		if len(weaker) > 0 && !slices.Equal(weaker, reported) {
-			a.report.log.Warn("this agent may accept certificates that the servers reject; give it their settings", "flags", strings.Join(weaker, " "), "server", server.Name)
+			a.report.log.Warn("this agent may accept certificates that the servers reject; give it their settings",
+				"flags", strings.Join(weaker, " "), "server", server.Name)
 		}
 		a.report.weakerTrust.Store(len(weaker) > 0)
 		reported = weaker

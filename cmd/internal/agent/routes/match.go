@@ -141,7 +141,9 @@ func (t *Table) find(segments []string, equal func(a, b string) bool) *route {
 // explainMiss tells a path that lacks only its key from one that has no route.
 func (t *Table) explainMiss(segments []string) *Rejection {
 	for _, r := range t.routes {
-		if i := r.keySegment; i >= 0 && hasPrefix(segments, r.segments[:i], strings.EqualFold) && (len(segments) == i || segments[i] == "") {
+		i := r.keySegment
+		matchesUpToKey := i >= 0 && hasPrefix(segments, r.segments[:i], strings.EqualFold)
+		if matchesUpToKey && (len(segments) == i || segments[i] == "") {
 			return badRequest("the key is missing from the path")
 		}
 	}

@@ -32,7 +32,8 @@ func (u Address) claim(ctx context.Context) error {
 		_ = conn.Close()
 	}
 	if err == nil || errors.Is(err, syscall.EAGAIN) {
-		return fmt.Errorf("another process already listens at --upstream %s; stop it, because the agent must start the service itself", u.Address)
+		return fmt.Errorf("another process already listens at --upstream %s; "+
+			"stop it, because the agent must start the service itself", u.Address)
 	}
 	if u.Network == "unix" && errors.Is(err, syscall.ECONNREFUSED) {
 		if info, err := os.Lstat(u.Address); err == nil && info.Mode().Type() == fs.ModeSocket {
@@ -66,7 +67,8 @@ func ParseAddress(text string) (Address, error) {
 	text = strings.TrimSuffix(strings.TrimPrefix(text, "http://"), "/")
 	host, _, _ := net.SplitHostPort(text)
 	ip, _ := netip.ParseAddr(host)
-	if port := PortOf(text); port == "" || port == "0" || host != "localhost" && !ip.IsLoopback() {
+	isLoopback := host == "localhost" || ip.IsLoopback()
+	if port := PortOf(text); port == "" || port == "0" || !isLoopback {
 		return Address{}, errors.New("must be a loopback address such as 127.0.0.1:3000, or unix:PATH")
 	}
 	return Address{"tcp", text}, nil

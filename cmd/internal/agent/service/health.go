@@ -37,7 +37,8 @@ func (s *Service) AwaitReady(ctx context.Context) error {
 		case <-time.After(readyInterval):
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the service was not ready at --upstream %s within --start-timeout %v: %w", s.config.Upstream.Address, s.config.StartTimeout, err)
+			return fmt.Errorf("the service was not ready at --upstream %s within --start-timeout %v: %w",
+				s.config.Upstream.Address, s.config.StartTimeout, err)
 		}
 	}
 }

@@ -64,7 +64,14 @@ func startProcess(command, env []string, signalDelay time.Duration, onExit func(
 }
 
 // watchTree reaps children, and returns when the tree has exited after SIGTERM, or must be killed.
-func watchTree(tree *proctree.Tree, children <-chan os.Signal, terminate, kill <-chan struct{}, signalDelay time.Duration, onExit func(int)) {
+func watchTree(
+	tree *proctree.Tree,
+	children <-chan os.Signal,
+	terminate,
+	kill <-chan struct{},
+	signalDelay time.Duration,
+	onExit func(int),
+) {
 	for {
 		select {
 		case <-children:
@@ -113,7 +120,8 @@ func killTree(tree *proctree.Tree) error {
 			return nil
 		}
 		if round == int(killTimeout/pollInterval) {
-			return fmt.Errorf("cannot kill the service (pids %v): it belongs to another user, or is blocked in the kernel", proctree.PIDs(left))
+			return fmt.Errorf("cannot kill the service (pids %v): it belongs to another user, or is blocked in the kernel",
+				proctree.PIDs(left))
 		}
 		proctree.SignalAll(left, syscall.SIGKILL)
 		time.Sleep(pollInterval)
