@@ -121,7 +121,7 @@ func (r *runner) callNext(ctx context.Context) bool {
 		// The schedule does not slip if all callers are busy, so that wait counts as latency.
 		offset := r.offset(first)
 		intended = r.start.Add(offset)
-		if wait := time.Until(intended); offset >= r.Duration || wait > 0 && !ctxtime.Wait(ctx, wait) {
+		if wait := time.Until(intended); offset >= r.Duration || (wait > 0 && !ctxtime.Wait(ctx, wait)) {
 			return false
 		}
 	}
