@@ -17,10 +17,14 @@ import (
 // AddClientFlags adds the flags that select a cluster and configure the connection to it.
 func (a *App) AddClientFlags(cs ...*cobra.Command) {
 	for _, c := range cs {
-		c.Flags().StringSliceVar(&a.servers, "server", nil, "gRPC addresses of the cluster's servers (default: the context's, the berth dev cluster, or "+lookupclient.DefaultServer+")")
+		c.Flags().StringSliceVar(&a.servers, "server", nil,
+			"gRPC addresses of the cluster's servers "+
+				"(default: the context's, the berth dev cluster, or "+lookupclient.DefaultServer+")")
 		SetSyntax(c.Flags(), Address, "server")
 		SetSyntax(c.Flags(), Words, "server")
-		c.Flags().StringVar(&a.context, "context", "", "take --server, --cluster and the TLS flags from this context, or from none (default: the current one; see berth context)")
+		c.Flags().StringVar(&a.context, "context", "",
+			"take --server, --cluster and the TLS flags from this context, or from none "+
+				"(default: the current one; see berth context)")
 		c.Flags().StringVar(&a.cluster, "cluster", "", "expected cluster ID; any other cluster rejects the call (default: any)")
 		c.Flags().DurationVar(&a.Timeout, "timeout", 10*time.Second, "timeout of each call, including its retries")
 		AddTLSFlags(c.Flags(), &a.tls)

@@ -62,7 +62,12 @@ func applyConfigFile(flags *pflag.FlagSet) error {
 
 // visitConfigKeys calls visit for each flag that a file sets. source is "FILE, line N". It returns
 // the errors of visit together with those for unknown and repeated keys.
-func visitConfigKeys(flags *pflag.FlagSet, path string, pairs []*yaml.Node, visit func(f *pflag.Flag, value *yaml.Node, source string) error) error {
+func visitConfigKeys(
+	flags *pflag.FlagSet,
+	path string,
+	pairs []*yaml.Node,
+	visit func(f *pflag.Flag, value *yaml.Node, source string) error,
+) error {
 	var errs []error
 	lines := map[*pflag.Flag]int{}
 	for i := 0; i < len(pairs); i += 2 {

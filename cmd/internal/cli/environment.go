@@ -110,7 +110,8 @@ func applyEnvironment(flags *pflag.FlagSet) (applied []*pflag.Flag, err error) {
 		if !ok || f.Changed || Variable(f) == "" {
 			return
 		}
-		if v == "" && f.Value.Type() != "string" || serviceLink.MatchString(name+"="+v) {
+		countsAsUnset := v == "" && f.Value.Type() != "string"
+		if countsAsUnset || serviceLink.MatchString(name+"="+v) {
 			return
 		}
 		if err := flags.Set(f.Name, v); err != nil {

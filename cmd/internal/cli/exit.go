@@ -179,11 +179,13 @@ func hintFor(e *lookupclient.Error) string {
 	fix := info.Fix
 	switch permits := e.Metadata["permits"]; {
 	case IsTLSFailure(e):
-		fix = "Check --server, --tls-cert, --tls-key and --tls-ca: either both sides have certificates from a CA that the other trusts, or neither uses TLS."
+		fix = "Check --server, --tls-cert, --tls-key and --tls-ca: " +
+			"either both sides have certificates from a CA that the other trusts, or neither uses TLS."
 	case e.Reason == apiv1.ReasonLockHeld && permits == "0":
 		fix = "Omit --permits, or use another lock. This lock can become a semaphore only when it has no holders or waiters."
 	case e.Reason == apiv1.ReasonLockHeld && permits != "":
-		fix = "Use --permits " + permits + ", or another lock. The size of this semaphore can change only when it has no holders or waiters."
+		fix = "Use --permits " + permits + ", or another lock. " +
+			"The size of this semaphore can change only when it has no holders or waiters."
 	}
 	if e.RetryAfter > 0 {
 		fix = strings.Replace(fix, "Retry in a moment", fmt.Sprintf("Retry in %v", e.RetryAfter), 1)

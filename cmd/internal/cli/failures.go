@@ -42,5 +42,9 @@ func (f *Failures) Err() error {
 	if f.n == 0 {
 		return nil
 	}
-	return &ExitError{Status: ExitStatus(f.first), Err: fmt.Errorf("%d of the identities failed", f.n), Hint: "berth explain " + string(f.first)}
+	return &ExitError{
+		Status: ExitStatus(f.first),
+		Err:    fmt.Errorf("%d of the identities failed", f.n),
+		Hint:   "berth explain " + string(f.first),
+	}
 }

@@ -19,12 +19,32 @@ func FlagErrors(err error) error {
 		return err
 	}
 	flags := map[string]string{
-		"Name": "name", "DataDir": "data-dir", "RaftAddress": "raft-addr", "GRPCAddress": "grpc-addr", "HTTPAddress": "http-addr", "Advertise": "advertise",
-		"AllowedHosts": "allowed-hosts", "Join": "join", "Expect": "expect", "Timing": "timing", "MemberTTL": "member-ttl", "ActivationTimeout": "activation-timeout",
-		"PlacementsMax": "max-placements", "ReadLease": "read-lease", "TLS.Cert": "tls-cert", "TLS.Key": "tls-key", "TLS.CA": "tls-ca",
-		"AlarmsMax": "max-alarms",
-		"Slot":      "slot", "Grants": "grant", "RequireRoles": "require-roles", "JoinCluster": "join-cluster", "ConnectionsMax": "max-connections",
-		"TLS.CRL": "tls-crl", "BackupAgeMax": "max-backup-age", "HistoryMiB": "history-mib",
+		"Name":              "name",
+		"DataDir":           "data-dir",
+		"RaftAddress":       "raft-addr",
+		"GRPCAddress":       "grpc-addr",
+		"HTTPAddress":       "http-addr",
+		"Advertise":         "advertise",
+		"AllowedHosts":      "allowed-hosts",
+		"Join":              "join",
+		"Expect":            "expect",
+		"Timing":            "timing",
+		"MemberTTL":         "member-ttl",
+		"ActivationTimeout": "activation-timeout",
+		"PlacementsMax":     "max-placements",
+		"ReadLease":         "read-lease",
+		"TLS.Cert":          "tls-cert",
+		"TLS.Key":           "tls-key",
+		"TLS.CA":            "tls-ca",
+		"AlarmsMax":         "max-alarms",
+		"Slot":              "slot",
+		"Grants":            "grant",
+		"RequireRoles":      "require-roles",
+		"JoinCluster":       "join-cluster",
+		"ConnectionsMax":    "max-connections",
+		"TLS.CRL":           "tls-crl",
+		"BackupAgeMax":      "max-backup-age",
+		"HistoryMiB":        "history-mib",
 	}
 	var out []error
 	for _, e := range list.Unwrap() {

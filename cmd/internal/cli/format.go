@@ -17,9 +17,11 @@ func PrintHold(r *output.Rows, h *apiv1.Hold) {
 	left := func(d *durationpb.Duration) time.Duration { return d.AsDuration().Round(10 * time.Millisecond) }
 	switch {
 	case h.Former != nil:
-		r.Line("removals are waiting (oldest: %v): read leases granted by previous leaders may last another %v", left(h.Waited), left(h.Former))
+		r.Line("removals are waiting (oldest: %v): read leases granted by previous leaders may last another %v",
+			left(h.Waited), left(h.Former))
 	case h.Server != "":
-		r.Line("removals are waiting (oldest: %v) for %s, last known at index %d: its read lease lasts another %v", left(h.Waited), h.Server, h.Index, left(h.Left))
+		r.Line("removals are waiting (oldest: %v) for %s, last known at index %d: its read lease lasts another %v",
+			left(h.Waited), h.Server, h.Index, left(h.Left))
 	default:
 		r.Line("removals are waiting (oldest: %v): the next log entry completes them", left(h.Waited))
 	}

@@ -42,7 +42,15 @@ type Progress struct {
 // NewProgress returns a progress bar with a label. A total of zero means unknown.
 func (a *App) NewProgress(label string, total int64, options ...progressbar.Option) *Progress {
 	now := time.Now()
-	return &Progress{app: a, label: safetext.Line(label), total: total, options: options, start: now, lastLog: now, drawBar: a.isTerminal(a.Err)}
+	return &Progress{
+		app:     a,
+		label:   safetext.Line(label),
+		total:   total,
+		options: options,
+		start:   now,
+		lastLog: now,
+		drawBar: a.isTerminal(a.Err),
+	}
 }
 
 // NewIdentityProgress returns a progress bar that counts identities. Without a terminal, it logs a
@@ -130,8 +138,12 @@ func (p *Progress) draw() {
 	if total <= 0 {
 		total = -1
 	}
-	p.bar = progressbar.NewOptions64(total, append(p.options, progressbar.OptionSetWriter(p.app.Err), progressbar.OptionSetDescription(p.label),
-		progressbar.OptionThrottle(50*time.Millisecond), progressbar.OptionFullWidth(), progressbar.OptionSetPredictTime(total > 0),
+	p.bar = progressbar.NewOptions64(total, append(p.options,
+		progressbar.OptionSetWriter(p.app.Err),
+		progressbar.OptionSetDescription(p.label),
+		progressbar.OptionThrottle(50*time.Millisecond),
+		progressbar.OptionFullWidth(),
+		progressbar.OptionSetPredictTime(total > 0),
 		progressbar.OptionSetSpinnerChangeInterval(0), // advance only in Add, without a goroutine
 	)...)
 	_ = p.bar.Set64(p.n)

@@ -13,7 +13,8 @@ import (
 // a pipe. An unknown or repeated key is an error, as it is at the start. It does not change the flag.
 func RereadFlag(flags *pflag.FlagSet, name string) (string, error) {
 	f, path := flags.Lookup(name), flags.Lookup(configFlag).Value.String()
-	if path == "" || f.Changed && f.Annotations[configSource] == nil || isPipe(path) {
+	overridesFile := f.Changed && f.Annotations[configSource] == nil
+	if path == "" || overridesFile || isPipe(path) {
 		return f.Value.String(), nil
 	}
 	pairs, err := readConfigFile(path)

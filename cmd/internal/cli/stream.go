@@ -121,7 +121,13 @@ type Batch[R any] struct {
 // concurrently. A batch is whatever has arrived when it can be sent, so a typed line is sent
 // immediately and bulk input is sent in full batches. emit receives the batches in input order.
 // Stream returns at the first error.
-func Stream[R any](ctx context.Context, a *App, from IdentitySource, call func(context.Context, []placement.Identity) (R, error), emit func(*Batch[R]) error) error {
+func Stream[R any](
+	ctx context.Context,
+	a *App,
+	from IdentitySource,
+	call func(context.Context, []placement.Identity) (R, error),
+	emit func(*Batch[R]) error,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	lines := make(chan inputLine, lookupclient.BatchMax)
@@ -171,7 +177,9 @@ func Stream[R any](ctx context.Context, a *App, from IdentitySource, call func(c
 
 // ForEachBatch calls do with the command's identities, one batch at a time. It reports the bad
 // lines of standard input, and counts them in failed. It returns at the first error of do.
-func (a *App) ForEachBatch(ctx context.Context, from IdentitySource, args []string, failed *Failures, do func([]placement.Identity) error) error {
+func (a *App) ForEachBatch(
+	ctx context.Context, from IdentitySource, args []string, failed *Failures, do func([]placement.Identity) error,
+) error {
 	if !from.Stdin {
 		ids, err := ParseIdentities(args)
 		if err != nil {

@@ -16,7 +16,9 @@ func (a *App) WaitContext(ctx context.Context, wait time.Duration) (within conte
 }
 
 // WaitContextFunc is like [App.WaitContext], but calls log to report what is being waited for.
-func WaitContextFunc(ctx context.Context, wait time.Duration, log func(string)) (within context.Context, waiting func(what string), cancel func()) {
+func WaitContextFunc(
+	ctx context.Context, wait time.Duration, log func(string),
+) (within context.Context, waiting func(what string), cancel func()) {
 	within, end := context.WithCancelCause(ctx)
 	begin := time.Now()
 	waiting = func(what string) {
