@@ -50,8 +50,8 @@ func consistencyText(r *apiv1.Read) string {
 	at := fmt.Sprintf("index %d, term %d", r.GetIndex(), r.GetTerm())
 	switch r.GetLevel() {
 	case apiv1.Level_LEASED:
-		return fmt.Sprintf("leased: linearizable as of %s, under the read lease that %s granted in term %d: %v left, floor %d", at, r.GrantedBy, r.GrantedTerm,
-			r.LeaseLeft.AsDuration().Round(10*time.Millisecond), r.Floor)
+		return fmt.Sprintf("leased: linearizable as of %s, under the read lease that %s granted in term %d: %v left, floor %d",
+			at, r.GrantedBy, r.GrantedTerm, r.LeaseLeft.AsDuration().Round(10*time.Millisecond), r.Floor)
 	case apiv1.Level_STALE:
 		return fmt.Sprintf("stale: as of %s, %s", at, ageText(r))
 	}

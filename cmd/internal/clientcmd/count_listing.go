@@ -13,7 +13,9 @@ import (
 )
 
 // countByListing computes the response to req from lists, of which it holds one page at a time.
-func (cmd *countCmd) countByListing(ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.CountRequest) (*apiv1.CountResponse, error) {
+func (cmd *countCmd) countByListing(
+	ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.CountRequest,
+) (*apiv1.CountResponse, error) {
 	in := &tally.Input{Counts: map[tally.Cell]uint32{}}
 	list := &apiv1.ListRequest{
 		Kind: req.Kind, Member: req.Member, Phase: req.Phase, Prefix: req.Prefix, Unsettled: req.Unsettled, PageSize: pageMax,

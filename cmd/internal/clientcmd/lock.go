@@ -31,8 +31,8 @@ type lockCmd struct {
 func Lock(a *cli.App) *cobra.Command {
 	cmd := &lockCmd{App: a}
 	return cli.NewGroup("lock", "Use and inspect locks with fencing tokens",
-		lockRunCommand(a), cmd.acquireCommand(), cmd.renewCommand(), cmd.releaseCommand(), cmd.getCommand(), cmd.listCommand(), cmd.breakCommand(),
-		cmd.sessionsCommand())
+		lockRunCommand(a), cmd.acquireCommand(), cmd.renewCommand(), cmd.releaseCommand(),
+		cmd.getCommand(), cmd.listCommand(), cmd.breakCommand(), cmd.sessionsCommand())
 }
 
 // lockFlags holds the flags for acquiring a lock.
@@ -80,13 +80,14 @@ func (f *lockFlags) mode() (placement.LockMode, error) {
 
 func (cmd *lockCmd) acquireCommand() *cobra.Command {
 	var f lockFlags
-	c := cli.NewCommand("acquire NAME", "Acquire a lock in a new session", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		mode, err := f.mode()
-		if err != nil {
-			return err
-		}
-		return cmd.WithClient(func(c *lookupclient.Client) error { return cmd.acquireLock(ctx, c, args[0], mode, &f) })
-	})
+	c := cli.NewCommand("acquire NAME", "Acquire a lock in a new session", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			mode, err := f.mode()
+			if err != nil {
+				return err
+			}
+			return cmd.WithClient(func(c *lookupclient.Client) error { return cmd.acquireLock(ctx, c, args[0], mode, &f) })
+		})
 	c.Long = `Acquire a lock for a script. The lock gets its own session, which lasts for --ttl from the grant and
 from each berth lock renew.
 
@@ -168,26 +169,27 @@ func sessionFlag(c *cobra.Command, session *uint64) {
 
 func (cmd *lockCmd) releaseCommand() *cobra.Command {
 	req := apiv1.ReleaseLockRequest{Close: true}
-	c := cli.NewCommand("release NAME", "Release a lock and close its session", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		req.Name = args[0]
-		return cmd.WithClient(func(c *lookupclient.Client) error {
-			ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
-			defer cancel()
-			resp, err := apiv1.NewLocksClient(c.Conn()).ReleaseLock(ctx, &req)
-			var call *lookupclient.Error
-			// the session still holds the lock, so a script must not see LOCK_LOST
-			if errors.As(err, &call) && call.Metadata["ownToken"] != "" {
-				call.Reason = apiv1.ReasonInvalidArgument
-			}
-			if err != nil {
-				return err
-			}
-			return cmd.Printer.Print(resp, func(r *output.Rows) {
-				r.Row("LOCK", "SESSION", "STATE")
-				r.Row(req.Name, req.Session, "released")
+	c := cli.NewCommand("release NAME", "Release a lock and close its session", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			req.Name = args[0]
+			return cmd.WithClient(func(c *lookupclient.Client) error {
+				ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
+				defer cancel()
+				resp, err := apiv1.NewLocksClient(c.Conn()).ReleaseLock(ctx, &req)
+				var call *lookupclient.Error
+				// the session still holds the lock, so a script must not see LOCK_LOST
+				if errors.As(err, &call) && call.Metadata["ownToken"] != "" {
+					call.Reason = apiv1.ReasonInvalidArgument
+				}
+				if err != nil {
+					return err
+				}
+				return cmd.Printer.Print(resp, func(r *output.Rows) {
+					r.Row("LOCK", "SESSION", "STATE")
+					r.Row(req.Name, req.Session, "released")
+				})
 			})
 		})
-	})
 	c.Long = `Release a lock and close its session. Run this only after the protected work has stopped, because
 the next waiter is granted the lock immediately.
 
@@ -201,17 +203,18 @@ is 2 if the session holds the lock under another token.`
 
 func (cmd *lockCmd) getCommand() *cobra.Command {
 	var from source.Flags
-	c := cli.NewCommand("get NAME", "Show the holders and waiters of a lock", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		return from.Read(cmd.App, func(conn grpc.ClientConnInterface) error {
-			ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
-			defer cancel()
-			resp, err := apiv1.NewLocksClient(conn).GetLock(ctx, &apiv1.GetLockRequest{Name: args[0]})
-			if err != nil {
-				return err
-			}
-			return cmd.Printer.Print(resp, func(r *output.Rows) { lockTable(r, resp.Lock) })
+	c := cli.NewCommand("get NAME", "Show the holders and waiters of a lock", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			return from.Read(cmd.App, func(conn grpc.ClientConnInterface) error {
+				ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
+				defer cancel()
+				resp, err := apiv1.NewLocksClient(conn).GetLock(ctx, &apiv1.GetLockRequest{Name: args[0]})
+				if err != nil {
+					return err
+				}
+				return cmd.Printer.Print(resp, func(r *output.Rows) { lockTable(r, resp.Lock) })
+			})
 		})
-	})
 	from.AddTo(c)
 	cmd.AddClientFlags(c)
 	return c
@@ -275,7 +278,9 @@ pages may show different states.`
 	return c
 }
 
-func (cmd *lockCmd) listLocks(ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.ListLocksRequest, limit uint32, showAll bool) error {
+func (cmd *lockCmd) listLocks(
+	ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.ListLocksRequest, limit uint32, showAll bool,
+) error {
 	var all apiv1.ListLocksResponse
 	err := paginate(limit, showAll, func(size uint32) (n int, more bool, err error) {
 		ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
@@ -300,7 +305,8 @@ func (cmd *lockCmd) listLocks(ctx context.Context, conn grpc.ClientConnInterface
 		}
 	})
 	if err == nil && all.NextPageToken != "" {
-		noteMore(cmd.App, "showing %s; for more, use --page %s, or --all", humanize.Comma(int64(len(all.Locks))), safetext.Shell(all.NextPageToken))
+		noteMore(cmd.App, "showing %s; for more, use --page %s, or --all",
+			humanize.Comma(int64(len(all.Locks))), safetext.Shell(all.NextPageToken))
 	}
 	return err
 }
@@ -317,7 +323,8 @@ func (cmd *lockCmd) breakCommand() *cobra.Command {
 				return err
 			}
 			if resp.FreeIn != nil {
-				cmd.Logf("the lock becomes free when its holder releases it, or in %v at the latest", resp.FreeIn.AsDuration().Round(100*time.Millisecond))
+				cmd.Logf("the lock becomes free when its holder releases it, or in %v at the latest",
+					resp.FreeIn.AsDuration().Round(100*time.Millisecond))
 			}
 			return cmd.Printer.Print(resp, func(r *output.Rows) {
 				if resp.Lock == nil {

@@ -23,7 +23,8 @@ import (
 
 func lockRunCommand(a *cli.App) *cobra.Command {
 	r := &lockRunCmd{App: a}
-	c := cli.NewCommand("run NAME -- COMMAND…", "Run a command while holding a lock", r.parseArgs, func(ctx context.Context, _ []string) error { return r.run(ctx) })
+	c := cli.NewCommand("run NAME -- COMMAND…", "Run a command while holding a lock", r.parseArgs,
+		func(ctx context.Context, _ []string) error { return r.run(ctx) })
 	c.Flags().SetInterspersed(false)
 	c.Long = `Acquire a lock, waiting up to --wait, run a command while the lock is held, and release the lock
 when the command exits. The command gets the lock's name in BERTH_LOCK and its token in
@@ -59,10 +60,12 @@ command, even without the dashes before it.`
   berth lock run builds --permits 3 -- make`
 	r.flags.addTo(c, lookupclient.SessionTTLDefault)
 	c.Flags().DurationVar(&r.grace, "grace", 5*time.Second, "time between SIGTERM and SIGKILL when the job is stopped, at most 1m")
-	c.Flags().BoolVar(&r.noNewCommands, "no-new-commands", false, "also send SIGTERM to the commands that a stopped job starts, including those of a trap")
+	c.Flags().BoolVar(&r.noNewCommands, "no-new-commands", false,
+		"also send SIGTERM to the commands that a stopped job starts, including those of a trap")
 	c.Flags().BoolVarP(&r.quiet, "quiet", "q", false, "print nothing if the lock is acquired, released or busy")
 	cli.IgnoreEnvironment(c.Flags(), "quiet") // scripts set BERTH_QUIET for berth place
-	c.Flags().IntVar(&r.conflictStatus, "conflict-exit-code", cli.ExitLost, "exit status if the lock is busy, or still busy after --wait, 0 to 255")
+	c.Flags().IntVar(&r.conflictStatus, "conflict-exit-code", cli.ExitLost,
+		"exit status if the lock is busy, or still busy after --wait, 0 to 255")
 	a.AddClientFlags(c)
 	return c
 }
@@ -154,7 +157,11 @@ func (r *lockRunCmd) runLocked(ctx context.Context, c *lookupclient.Client, mode
 		r.logProgress("lock %s released after %v", r.name, took)
 	}
 	if lost != nil {
-		return &cli.ExitError{Status: cli.ExitLost, Err: fmt.Errorf("lock %s was lost after %v: %w", r.name, took, lost), Hint: "resources that check the token reject the command's later writes; run it again"}
+		return &cli.ExitError{
+			Status: cli.ExitLost,
+			Err:    fmt.Errorf("lock %s was lost after %v: %w", r.name, took, lost),
+			Hint:   "resources that check the token reject the command's later writes; run it again",
+		}
 	}
 	return runErr
 }
@@ -215,7 +222,8 @@ func (r *lockRunCmd) noteRestore(ctx context.Context, c *lookupclient.Client, bu
 
 func (r *lockRunCmd) noteNewCommand() {
 	if r.Printer.Format == output.Table { // programs parse a JSON error
-		r.logProgress("note: the stopped job has started a command, which may run until --grace ends; --no-new-commands would stop it, even if it is a cleanup")
+		r.logProgress("note: the stopped job has started a command, which may run until --grace ends; " +
+			"--no-new-commands would stop it, even if it is a cleanup")
 	}
 }
 

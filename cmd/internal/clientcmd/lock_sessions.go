@@ -39,7 +39,9 @@ two holders. A session without a CALLER has no such protection.`
 	return c
 }
 
-func (cmd *lockCmd) listSessions(ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.ListSessionsRequest, limit uint32, showAll bool) error {
+func (cmd *lockCmd) listSessions(
+	ctx context.Context, conn grpc.ClientConnInterface, req *apiv1.ListSessionsRequest, limit uint32, showAll bool,
+) error {
 	var all apiv1.ListSessionsResponse
 	err := paginate(limit, showAll, func(size uint32) (n int, more bool, err error) {
 		ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)

@@ -158,7 +158,12 @@ func (l *lookupCmd) lookupOne(ctx context.Context, id placement.Identity) error 
 func (l *lookupCmd) lookupBatch(ctx context.Context, ids []placement.Identity) (*apiv1.BatchLookupResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.Timeout)
 	defer cancel()
-	return l.api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: identityMessages(ids), Level: l.level, MaxStaleness: l.staleness(), MinIndex: l.minIndex})
+	return l.api.BatchLookup(ctx, &apiv1.BatchLookupRequest{
+		Identities:   identityMessages(ids),
+		Level:        l.level,
+		MaxStaleness: l.staleness(),
+		MinIndex:     l.minIndex,
+	})
 }
 
 func (l *lookupCmd) request(id placement.Identity) *apiv1.LookupRequest {

@@ -26,17 +26,18 @@ func Move(a *cli.App) *cobra.Command {
 	var to string
 	var epoch uint64
 	var wait time.Duration
-	c := cli.NewCommand("move ID", "Move an identity to another member, with a new epoch", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		ids, err := cli.ParseIdentities(args)
-		if err != nil {
-			return err
-		}
-		if to == "" {
-			return cli.Usagef("--to is required: name a member from berth member list")
-		}
-		r := lookupclient.MoveRequest{Identity: ids[0], To: placement.MemberID(to), Epoch: placement.Epoch(epoch)}
-		return a.WithClient(func(c *lookupclient.Client) error { return cmd.move(ctx, c, r, wait) })
-	})
+	c := cli.NewCommand("move ID", "Move an identity to another member, with a new epoch", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			ids, err := cli.ParseIdentities(args)
+			if err != nil {
+				return err
+			}
+			if to == "" {
+				return cli.Usagef("--to is required: name a member from berth member list")
+			}
+			r := lookupclient.MoveRequest{Identity: ids[0], To: placement.MemberID(to), Epoch: placement.Epoch(epoch)}
+			return a.WithClient(func(c *lookupclient.Client) error { return cmd.move(ctx, c, r, wait) })
+		})
 	c.Long = `Ask the owner of an identity to stop and release it, then place it on the given member. berth never
 takes an identity from a member that may still act, so if the owner does not respond, the move waits
 until its lease expires. The command reports what it is waiting for.
@@ -59,7 +60,11 @@ func (cmd *moveCmd) move(ctx context.Context, c *lookupclient.Client, r lookupcl
 	r.OnWaiting = waiting
 	p, err := c.Move(ctx, r)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return &cli.ExitError{Status: cli.ExitUnsettled, Err: fmt.Errorf("timed out after %v: %w", wait, err), Hint: "run the command again to keep waiting, or check the owner: berth member list"}
+		return &cli.ExitError{
+			Status: cli.ExitUnsettled,
+			Err:    fmt.Errorf("timed out after %v: %w", wait, err),
+			Hint:   "run the command again to keep waiting, or check the owner: berth member list",
+		}
 	}
 	if err != nil {
 		return err
@@ -68,7 +73,12 @@ func (cmd *moveCmd) move(ctx context.Context, c *lookupclient.Client, r lookupcl
 		cmd.Logf("note: %s was no longer eligible, so the identity was placed on %s", r.To, p.Member)
 	}
 	resp := &apiv1.MoveResponse{Done: true, Placement: &apiv1.Placement{
-		Kind: p.Identity.Kind, Key: p.Identity.Key, Phase: apiv1.Placement_SETTLED, Member: string(p.Member), Address: p.Address, Epoch: uint64(p.Epoch),
+		Kind:     p.Identity.Kind,
+		Key:      p.Identity.Key,
+		Phase:    apiv1.Placement_SETTLED,
+		Member:   string(p.Member),
+		Address:  p.Address,
+		Epoch:    uint64(p.Epoch),
 		Draining: p.Draining,
 	}}
 	return cmd.Printer.Print(resp, func(rows *output.Rows) {

@@ -22,7 +22,8 @@ func paginate(limit uint32, showAll bool, next func(size uint32) (n int, more bo
 			return err
 		}
 		have += uint32(n)
-		if !more || !showAll && have >= limit {
+		reachedLimit := !showAll && have >= limit
+		if !more || reachedLimit {
 			return nil
 		}
 	}

@@ -22,12 +22,20 @@ func Place(a *cli.App) *cobra.Command {
 	var total int64
 	var near string
 	var quiet, keep bool
-	c := cli.NewCommand("place ID…", "Assign owners to identities, or show their current owners", nil, func(ctx context.Context, args []string) error {
-		return a.WithClient(func(c *lookupclient.Client) error {
-			p := &placeCmd{App: a, api: apiv1.NewPlacementsClient(c.Conn()), total: total, near: cli.ParseNear(near), quiet: quiet, keep: keep}
-			return p.run(ctx, ids, args)
+	c := cli.NewCommand("place ID…", "Assign owners to identities, or show their current owners", nil,
+		func(ctx context.Context, args []string) error {
+			return a.WithClient(func(c *lookupclient.Client) error {
+				p := &placeCmd{
+					App:   a,
+					api:   apiv1.NewPlacementsClient(c.Conn()),
+					total: total,
+					near:  cli.ParseNear(near),
+					quiet: quiet,
+					keep:  keep,
+				}
+				return p.run(ctx, ids, args)
+			})
 		})
-	})
 	c.Long = `Assign an owner to each identity (kind/key), and wait until the owner has confirmed. An identity
 that has an owner keeps it: placing is idempotent, so it is safe to retry after an unknown outcome.
 

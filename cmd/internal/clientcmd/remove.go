@@ -60,12 +60,18 @@ other error stops the command.`
 	return c
 }
 
-func (cmd *removeCmd) remove(ctx context.Context, c *lookupclient.Client, id placement.Identity, epoch placement.Epoch, wait time.Duration) error {
+func (cmd *removeCmd) remove(
+	ctx context.Context, c *lookupclient.Client, id placement.Identity, epoch placement.Epoch, wait time.Duration,
+) error {
 	ctx, waiting, cancel := cmd.WaitContext(ctx, wait)
 	defer cancel()
 	err := c.Remove(ctx, id, epoch, waiting)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return &cli.ExitError{Status: cli.ExitUnsettled, Err: fmt.Errorf("timed out after %v: %w", wait, err), Hint: "run the command again to keep waiting, or check the owner: berth member list"}
+		return &cli.ExitError{
+			Status: cli.ExitUnsettled,
+			Err:    fmt.Errorf("timed out after %v: %w", wait, err),
+			Hint:   "run the command again to keep waiting, or check the owner: berth member list",
+		}
 	}
 	if err != nil {
 		return err

@@ -114,7 +114,10 @@ func (b *bulkRemoval) printBatch(ids []placement.Identity, errs []error) error {
 		var result proto.Message
 		if err == nil {
 			removed = append(removed, id)
-			result = &apiv1.RemoveResponse{Done: true, Placement: &apiv1.Placement{Kind: id.Kind, Key: id.Key, Phase: apiv1.Placement_ABSENT}}
+			result = &apiv1.RemoveResponse{
+				Done:      true,
+				Placement: &apiv1.Placement{Kind: id.Kind, Key: id.Key, Phase: apiv1.Placement_ABSENT},
+			}
 		} else {
 			e := removalError(id, err)
 			result = &apiv1.LookupResult{Error: e} // {"error":…}, as place and lookup print it

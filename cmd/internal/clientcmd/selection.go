@@ -51,7 +51,13 @@ func (s *selection) parse(args []string) error {
 
 // keptRequest returns the request for the kept identities that pass the filters of req.
 func keptRequest(req *apiv1.ListRequest) *apiv1.ListKeptRequest {
-	return &apiv1.ListKeptRequest{Kind: req.Kind, Prefix: req.Prefix, Member: req.Member, Unsettled: req.Unsettled, PageToken: req.PageToken}
+	return &apiv1.ListKeptRequest{
+		Kind:      req.Kind,
+		Prefix:    req.Prefix,
+		Member:    req.Member,
+		Unsettled: req.Unsettled,
+		PageToken: req.PageToken,
+	}
 }
 
 // checkListArgs runs before the environment is read, so KIND overrides BERTH_KIND.

@@ -104,8 +104,11 @@ type watchCmd struct {
 func (w *watchCmd) run(ctx context.Context, client *lookupclient.Client) error {
 	for u, err := range client.Watch(ctx, w.config) {
 		if ctx.Err() == nil && err == nil {
-			if err := w.printUpdate(&u); err != nil || w.count > 0 && w.shown == w.count {
+			if err := w.printUpdate(&u); err != nil {
 				return err
+			}
+			if w.count > 0 && w.shown == w.count {
+				return nil
 			}
 			continue
 		}
@@ -154,7 +157,8 @@ func (w *watchCmd) printUpdate(u *lookupclient.Update) error {
 		lines = append(lines, e)
 	}
 	if w.marks && !u.Partial {
-		lines = append(lines, &apiv1.WatchResponse{Mark: &apiv1.WatchMark{Index: u.Position.Index, Generation: u.Position.Generation, ServedBy: u.ServedBy}})
+		mark := &apiv1.WatchMark{Index: u.Position.Index, Generation: u.Position.Generation, ServedBy: u.ServedBy}
+		lines = append(lines, &apiv1.WatchResponse{Mark: mark})
 	}
 	var err error
 	for _, line := range lines {
