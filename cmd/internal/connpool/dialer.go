@@ -42,7 +42,7 @@ func (d *Dialer) Dial(ctx context.Context) (net.Conn, error) {
 		dialer := net.Dialer{Deadline: time.Now().Add(limit), Control: beginHandshake, KeepAlive: -1, FallbackDelay: -1}
 		conn, err := dialer.DialContext(ctx, d.network, d.address)
 		// If localhost has two addresses, the error is that of the first, even if the second timed out.
-		if err == nil || !os.IsTimeout(err) && time.Now().Before(dialer.Deadline) {
+		if err == nil || (!os.IsTimeout(err) && time.Now().Before(dialer.Deadline)) {
 			return conn, err
 		}
 		if errors.Is(err, syscall.EAGAIN) {

@@ -148,7 +148,7 @@ func (u *upload) recordProgress() {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.reading || u.responded && u.hasEnded() { // the connection may already have another use
+	if u.reading || (u.responded && u.hasEnded()) { // the connection may already have another use
 		return
 	}
 	if timeout := u.conn.pool.Timeout; u.responded {
