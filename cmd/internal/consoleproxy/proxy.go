@@ -109,8 +109,8 @@ func isCrossSite(r *http.Request) bool {
 // isConsolePath reports whether the console reads a path. It excludes the reads of an admin: the
 // snapshot and the profiler. A server does not clean paths, so it sees the same one.
 func isConsolePath(path string) bool {
-	return path == "/console" || strings.HasPrefix(path, "/console/") || path == "/metrics" ||
-		strings.HasPrefix(path, "/v1/") && !strings.HasPrefix(path, "/v1/snapshot")
+	isAPIRead := strings.HasPrefix(path, "/v1/") && !strings.HasPrefix(path, "/v1/snapshot")
+	return path == "/console" || strings.HasPrefix(path, "/console/") || path == "/metrics" || isAPIRead
 }
 
 // writeUnreachable responds with an error in the API's form, which the console shows in its banner.
