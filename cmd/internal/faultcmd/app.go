@@ -44,9 +44,11 @@ the service does not work as described even without faults.`
 	f.StringVar(&x.config.Read, "read", "", "request that shows {key}: 'METHOD PATH [BODY]' (default: the write's response shows it)")
 	f.StringVar(&x.config.Count, "count", "", "regular expression whose group finds a counter in the response (default: the whole body)")
 	f.StringArrayVar(&x.config.Headers, "header", nil, "'NAME: VALUE' for each request; repeatable, and never recorded")
-	f.StringVar(&x.config.Prepare, "prepare", "", "shell command that runs for each $KEY, with an instance at $URL; it may print headers, and KEY=ANOTHER")
+	f.StringVar(&x.config.Prepare, "prepare", "",
+		"shell command that runs for each $KEY, with an instance at $URL; it may print headers, and KEY=ANOTHER")
 	f.StringVar(&x.config.Database, "database", "", "HOST:PORT of a test database, which the service must reach at {database}")
-	f.StringSliceVar(&x.config.Faults, "faults", nil, "experiments to run: concurrent, move, kill, reset, partition, freeze, deploy (default: all)")
+	f.StringSliceVar(&x.config.Faults, "faults", nil,
+		"experiments to run: concurrent, move, kill, reset, partition, freeze, deploy (default: all)")
 	cli.SetSyntax(f, cli.Words, "faults")
 	cli.SetEnum(f, "faults", runner.AppExperiments()...)
 	f.DurationVar(&x.config.Lease, "lease", 2*time.Second, "duration of the instances' leases")

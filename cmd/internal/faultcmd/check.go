@@ -204,7 +204,8 @@ func checkTable(r *output.Rows, x *checkedHistory) {
 		return
 	}
 	r.Line("verdict  %s   %s seed %d, %s operations: %s ok, %s rejected, %s unknown", verdict(x.Results), x.Scenario, x.Seed,
-		humanize.Comma(int64(x.Results.Ops)), humanize.Comma(int64(x.Results.OK)), humanize.Comma(int64(x.Results.Fail)), humanize.Comma(int64(x.Results.Unknown)))
+		humanize.Comma(int64(x.Results.Ops)), humanize.Comma(int64(x.Results.OK)),
+		humanize.Comma(int64(x.Results.Fail)), humanize.Comma(int64(x.Results.Unknown)))
 	r.Row("CHECKER", "VALID", "CHECKED", "TOOK", "SUBJECT", "DETAIL")
 	for _, c := range x.Results.Checkers {
 		r.Row(c.Checker, c.Valid, humanize.Comma(int64(c.Looked)), c.Took.Round(10*time.Microsecond), c.Subject, checkerDetail(c))

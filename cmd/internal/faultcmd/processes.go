@@ -32,12 +32,14 @@ func processCommands(a *cli.App) []*cobra.Command {
 	disk := cli.NewCommand("disk", "Serve a file system that simulates power loss", cobra.NoArgs, func(context.Context, []string) error {
 		return lossyfs.Serve(os.Stdin, a.Out)
 	})
-	service := cli.NewCommand("service CONFIG", "Run the service behind an agent of a fault test", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-		return cli.DuringShutdown(runner.RunService(ctx, args[0]))
-	})
-	sweep := cli.NewCommand("sweep MARK", "Kill the processes of berth fault app when it has exited", cobra.ExactArgs(1), func(_ context.Context, args []string) error {
-		return runner.SweepApp(a.In, args[0])
-	})
+	service := cli.NewCommand("service CONFIG", "Run the service behind an agent of a fault test", cobra.ExactArgs(1),
+		func(ctx context.Context, args []string) error {
+			return cli.DuringShutdown(runner.RunService(ctx, args[0]))
+		})
+	sweep := cli.NewCommand("sweep MARK", "Kill the processes of berth fault app when it has exited", cobra.ExactArgs(1),
+		func(_ context.Context, args []string) error {
+			return runner.SweepApp(a.In, args[0])
+		})
 	var unguarded string // clients accept --resource but do not use it
 	for _, x := range []struct {
 		c                   *cobra.Command
@@ -70,7 +72,8 @@ func processCommands(a *cli.App) []*cobra.Command {
 	member.Flags().StringVar(&m.RunDir, "run-dir", "", "directory that a reaper watches")
 	f := locker.Flags()
 	f.StringSliceVar(&l.Locks, "locks", nil, "locks to compete for")
-	f.StringSliceVar(&l.Careless, "careless", nil, "lock holders that each keep one contended lock and write without checking that they still hold it")
+	f.StringSliceVar(&l.Careless, "careless", nil,
+		"lock holders that each keep one contended lock and write without checking that they still hold it")
 	f.StringSliceVar(&l.Pinned, "pinned", nil, "lock holders that each keep one contended lock")
 	f.DurationVar(&l.TTL, "ttl", 2*time.Second, "session TTL")
 	f.Uint64Var(&l.Seed, "seed", 0, "seed for the workload")

@@ -229,7 +229,13 @@ func (f *runCmd) skipUnsupported(scenarios []runner.Scenario) (rest []runner.Sce
 			continue
 		}
 		c := f.configFor(s)
-		r := runResult{Scenario: s.Label(), Seed: c.Seed, Tier: c.Tier, Verdict: verdictUnavailable, Why: fmt.Sprintf(needsOwnBuild, c.Binary)}
+		r := runResult{
+			Scenario: s.Label(),
+			Seed:     c.Seed,
+			Tier:     c.Tier,
+			Verdict:  verdictUnavailable,
+			Why:      fmt.Sprintf(needsOwnBuild, c.Binary),
+		}
 		f.Logf("%s: %s  %s", r.Scenario, r.Verdict, r.Why)
 		skipped = append(skipped, r)
 	}
@@ -339,7 +345,8 @@ func (f *runCmd) printSummary(results []runResult) error {
 		t.Row("SCENARIO", "TIER", "SEED", "VERDICT", "OPERATIONS", "FAULTS", "SECONDS", "FOLDER")
 		for _, r := range results {
 			faults := check.FaultCount{Injected: r.Faults, Scenario: r.ScenarioFaults, Missing: r.MissingFaults}
-			t.Row(r.Scenario, fmt.Sprint(r.Tier), fmt.Sprint(r.Seed), r.Verdict, fmt.Sprint(r.Operations), faults.String(), fmt.Sprintf("%.1f", r.Seconds), r.Folder)
+			t.Row(r.Scenario, fmt.Sprint(r.Tier), fmt.Sprint(r.Seed), r.Verdict, fmt.Sprint(r.Operations),
+				faults.String(), fmt.Sprintf("%.1f", r.Seconds), r.Folder)
 		}
 	})
 	f.Logf("\n%s", passedSummary(results))

@@ -86,8 +86,13 @@ func (f *runCmd) runInSubprocess(ctx context.Context, s runner.Scenario) (r runR
 	c, begin := f.configFor(s), time.Now()
 	lost := func(err error) runResult {
 		return runResult{
-			Scenario: s.Label(), Seed: c.Seed, Tier: c.Tier, Verdict: verdictFailed, Why: fmt.Sprintf("subprocess reported no result: %v", err),
-			Seconds: time.Since(begin).Seconds(), Again: f.replayCommand(c),
+			Scenario: s.Label(),
+			Seed:     c.Seed,
+			Tier:     c.Tier,
+			Verdict:  verdictFailed,
+			Why:      fmt.Sprintf("subprocess reported no result: %v", err),
+			Seconds:  time.Since(begin).Seconds(),
+			Again:    f.replayCommand(c),
 		}
 	}
 	program, err := os.Executable()
