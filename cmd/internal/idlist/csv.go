@@ -89,7 +89,8 @@ func (p *parser) row(text string) (id placement.Identity, err error) {
 	case allBlank(cells):
 		return id, errSkip
 	case len(cells) <= max(c.kind, c.identity), len(cells) > c.count && !allBlank(cells[c.identity+1:]):
-		return id, fmt.Errorf("the row has %d cells and the header has %d; put a cell that contains %q in double quotes", len(cells), c.count, c.comma)
+		return id, fmt.Errorf("the row has %d cells and the header has %d; put a cell that contains %q in double quotes",
+			len(cells), c.count, c.comma)
 	}
 	cell := cells[c.identity]
 	quoted := strings.Contains(text, `"`+strings.ReplaceAll(cell, `"`, `""`)+`"`)

@@ -49,7 +49,8 @@ func (p *parser) line(text string) (id placement.Identity, err error) {
 		return p.quoted(text)
 	case tableRow.MatchString(text):
 		p.plain = false
-		return id, fmt.Errorf("%.80q is a row of berth's table, which does not show keys exactly; use -o jsonl, or --literal if it is one identity", text)
+		return id, fmt.Errorf("%.80q is a row of berth's table, which does not show keys exactly; "+
+			"use -o jsonl, or --literal if it is one identity", text)
 	case !utf8.ValidString(text):
 		return id, fmt.Errorf("%.80q is not valid UTF-8; save the list as UTF-8 or UTF-16", text)
 	case strings.Contains(text, "\t"):
@@ -100,7 +101,8 @@ func (p *parser) checkOneColumn(text string, id placement.Identity) error {
 // phase, or another identity of the same kind.
 func hasCSVCell(text string, id placement.Identity) bool {
 	cells := strings.Split(strings.ReplaceAll(text, ";", ","), ",")[1:]
-	return len(cells) > 0 && cells[len(cells)-1] == "" || slices.ContainsFunc(cells, func(cell string) bool {
+	endsWithEmptyCell := len(cells) > 0 && cells[len(cells)-1] == ""
+	return endsWithEmptyCell || slices.ContainsFunc(cells, func(cell string) bool {
 		cell = strings.TrimSpace(cell)
 		return strings.HasPrefix(cell, `"`) || strings.HasPrefix(cell, id.Kind+"/") || phaseCell.MatchString(cell)
 	})
