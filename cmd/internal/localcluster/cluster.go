@@ -160,7 +160,8 @@ func (c *Config) prepare() (*State, error) {
 	case err != nil:
 		return nil, err
 	case len(s.Servers) != c.Servers && c.FixedServers:
-		return nil, fmt.Errorf("the cluster in %s has %d servers, not %d: use the same number, or choose another directory", c.Dir, len(s.Servers), c.Servers)
+		return nil, fmt.Errorf("the cluster in %s has %d servers, not %d: "+
+			"use the same number, or choose another directory", c.Dir, len(s.Servers), c.Servers)
 	}
 	s.Ephemeral = c.Ephemeral // overrides the setting of the previous start
 	s.Started = time.Now()
@@ -183,7 +184,15 @@ func (c *Config) assignCommands(s *State) error {
 	}
 	for i := range s.Servers {
 		x := &s.Servers[i]
-		serve := child.Server{Name: x.Name, DataDir: filepath.Join(s.Directory, x.Name), Raft: x.Raft, GRPC: x.GRPC, HTTP: x.HTTP, Join: raft, Expect: len(s.Servers)}
+		serve := child.Server{
+			Name:    x.Name,
+			DataDir: filepath.Join(s.Directory, x.Name),
+			Raft:    x.Raft,
+			GRPC:    x.GRPC,
+			HTTP:    x.HTTP,
+			Join:    raft,
+			Expect:  len(s.Servers),
+		}
 		x.Args = append([]string{berth}, serve.Args(sharedFlags...)...)
 	}
 	s.Kinds, s.Hosts = c.Kinds, nil
@@ -213,7 +222,13 @@ func (c *Cluster) launch(config *Config) error {
 		reservation = c.ports.Files()
 	}
 	process := func(name string, args []string) *Process {
-		return &Process{Name: name, Args: args, log: filepath.Join(c.state.Directory, name+".log"), pipe: c.inherited, reservation: reservation}
+		return &Process{
+			Name:        name,
+			Args:        args,
+			log:         filepath.Join(c.state.Directory, name+".log"),
+			pipe:        c.inherited,
+			reservation: reservation,
+		}
 	}
 	for i := range c.state.Servers {
 		x := &c.state.Servers[i]

@@ -17,7 +17,8 @@ const readyTimeout = time.Minute
 
 // awaitReady waits until all servers and members have joined.
 func (c *Cluster) awaitReady(ctx context.Context, config *Config) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("the cluster was not ready within %v; the logs are in %s", readyTimeout, c.state.Directory))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout,
+		fmt.Errorf("the cluster was not ready within %v; the logs are in %s", readyTimeout, c.state.Directory))
 	defer cancel()
 	client, err := c.Client()
 	if err != nil {
