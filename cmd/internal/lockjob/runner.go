@@ -184,7 +184,8 @@ func (r *Runner) stop(ctx context.Context) error {
 			return nil
 		}
 		now, lost := time.Now(), r.Lock.Check() != nil
-		if termAt.IsZero() || lost && now.Before(termAt) {
+		lostBeforeTerm := lost && now.Before(termAt)
+		if termAt.IsZero() || lostBeforeTerm {
 			termAt = now
 		}
 		elapsed := now.Sub(termAt)
@@ -192,8 +193,9 @@ func (r *Runner) stop(ctx context.Context) error {
 		if isTimeUp && !lost { // after a loss, the next holder starts soon
 			isTimeUp = !terminator.reprieves(left, elapsed-r.Grace)
 		}
+		skipsGrace := r.overdue || (lost && r.suspended)
 		switch {
-		case isTimeUp || r.overdue || lost && r.suspended:
+		case isTimeUp || skipsGrace:
 			proctree.SignalAll(left, syscall.SIGKILL)
 		case elapsed >= 0:
 			terminator.signal(left)
