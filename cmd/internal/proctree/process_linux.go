@@ -97,9 +97,10 @@ func parseProcess(pid int) (p Process, ok bool) {
 	p.group, _ = strconv.Atoi(fields[statGroup])
 	p.start, _ = strconv.ParseUint(fields[statStart], 10, 64)
 	p.ignored, p.caught = parseSignalSet(fields[statIgnored]), parseSignalSet(fields[statCaught])
-	// The state is also Z if only the main thread has exited.
 	state := fields[statState]
-	p.Idle = state == "T" || state == "t" || state == "Z" && fields[statThreads] == "1"
+	// The state is also Z if only the main thread has exited.
+	hasExited := state == "Z" && fields[statThreads] == "1"
+	p.Idle = state == "T" || state == "t" || hasExited
 	p.uninterruptible = state == "D"
 	flags, _ := strconv.ParseUint(fields[statFlags], 10, 64)
 	p.beforeExec = flags&flagForkNoExec != 0

@@ -153,7 +153,7 @@ func (t *Tree) List() (found []Process) {
 	var roots []Process
 	for _, p := range all {
 		children[p.parent] = append(children[p.parent], p)
-		if p.parent == self || p.start >= started && hasEnv(p.pid, t.mark) {
+		if p.parent == self || (p.start >= started && hasEnv(p.pid, t.mark)) {
 			roots = append(roots, p)
 		}
 	}
