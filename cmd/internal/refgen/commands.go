@@ -100,8 +100,18 @@ var statedDefault = regexp.MustCompile(` \(default(?:: ([^()]+)| (\d[^()]*))\)`)
 
 // typeNames translates the types of pflag.
 var typeNames = map[string]string{
-	"bool": "boolean", "stringSlice": "list", "stringArray": "repeatable string", "stringToString": "list", "float64": "number",
-	"int": "integer", "int32": "integer", "int64": "integer", "uint": "integer", "uint16": "integer", "uint32": "integer", "uint64": "integer",
+	"bool":           "boolean",
+	"stringSlice":    "list",
+	"stringArray":    "repeatable string",
+	"stringToString": "list",
+	"float64":        "number",
+	"int":            "integer",
+	"int32":          "integer",
+	"int64":          "integer",
+	"uint":           "integer",
+	"uint16":         "integer",
+	"uint32":         "integer",
+	"uint64":         "integer",
 }
 
 func flagRow(f *pflag.Flag, names ...string) []string {
@@ -119,9 +129,11 @@ func flagRow(f *pflag.Flag, names ...string) []string {
 }
 
 func configurationPage() *page {
-	p := newPage("Configuration keys", "These are the keys of the YAML file in `--config`. Each is the name of a flag, and takes the same\n"+
-		"[values](cli.md#values). A flag overrides its variable, and both override the file.\nAn empty default is zero, false or no value. "+
-		"[Install](install.md#configuration) describes the file's syntax, and how to check and reload it.")
+	p := newPage("Configuration keys",
+		"These are the keys of the YAML file in `--config`. Each is the name of a flag, and takes the same\n"+
+			"[values](cli.md#values). A flag overrides its variable, and both override the file.\n"+
+			"An empty default is zero, false or no value. "+
+			"[Install](install.md#configuration) describes the file's syntax, and how to check and reload it.")
 	for _, c := range cmdtree.New(&cli.App{}).Commands() {
 		if c.Flags().Lookup("config") == nil {
 			continue

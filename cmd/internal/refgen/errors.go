@@ -10,9 +10,10 @@ import (
 )
 
 func errorsPage() *page {
-	p := newPage("Errors", "Each error of the [API](api.md#errors) has one of these reasons. `berth explain REASON` prints the same advice.\n"+
-		"*Retry* says whether a client should repeat the call without first looking at the cause. If an HTTP request itself is\n"+
-		"invalid, `INVALID_ARGUMENT` can have a more specific status, such as 404, 405, 408 or 413.")
+	p := newPage("Errors",
+		"Each error of the [API](api.md#errors) has one of these reasons. `berth explain REASON` prints the same advice.\n"+
+			"*Retry* says whether a client should repeat the call without first looking at the cause. If an HTTP request itself is\n"+
+			"invalid, `INVALID_ARGUMENT` can have a more specific status, such as 404, 405, 408 or 413.")
 	var rows [][]string
 	for _, r := range apiv1.Reasons() {
 		retry := "no"
@@ -20,7 +21,11 @@ func errorsPage() *page {
 			retry = "yes"
 		}
 		rows = append(rows, []string{
-			link(string(r.Reason)), code(r.Code.String()), strconv.Itoa(runtime.HTTPStatusFromCode(r.Code)), strconv.Itoa(cli.ExitStatus(r.Reason)), retry,
+			link(string(r.Reason)),
+			code(r.Code.String()),
+			strconv.Itoa(runtime.HTTPStatusFromCode(r.Code)),
+			strconv.Itoa(cli.ExitStatus(r.Reason)),
+			retry,
 		})
 	}
 	p.table(rows, "Reason", "gRPC code", "HTTP status", "Exit status", "Retry")

@@ -19,9 +19,10 @@ var metricSections = []struct {
 }{
 	{"Servers", "A server has these at `/metrics` on its HTTP port.", []string{"raftnode", "raftnode/internal/api/diagnosis"}},
 	{"The agent", "The [agent](agent.md) has these at `/metrics` on `--admin-listen`.", []string{"cmd/internal/agent"}},
-	{"Clients and members", "The [Go client](go-client.md) reports these to the OpenTelemetry provider in `Config.MeterProvider`. Durations and the\n" +
-		"lease are in seconds. No label holds a key. Package `prommetrics` serves them under Prometheus names, such as\n" +
-		"`berth_member_starts_total` and `berth_client_call_duration_seconds`.", []string{"lookupclient"}},
+	{"Clients and members",
+		"The [Go client](go-client.md) reports these to the OpenTelemetry provider in `Config.MeterProvider`. Durations and the\n" +
+			"lease are in seconds. No label holds a key. Package `prommetrics` serves them under Prometheus names, such as\n" +
+			"`berth_member_starts_total` and `berth_client_call_duration_seconds`.", []string{"lookupclient"}},
 	{"The demo member", "`berth host` sends this to `--otlp-endpoint`.", []string{"cmd/internal/servecmd"}},
 }
 
@@ -117,7 +118,8 @@ func metricRow(call *ast.CallExpr, args []string) []string {
 	}
 	if kind := otelConstructors[function]; kind != "" {
 		help, attributes, _ := strings.Cut(args[len(args)-1], " Attributes: ")
-		return []string{code(args[0]), kind, attributeName.ReplaceAllString(text(strings.TrimSuffix(attributes, ".")), "`$1`$2"), text(help)}
+		labels := attributeName.ReplaceAllString(text(strings.TrimSuffix(attributes, ".")), "`$1`$2")
+		return []string{code(args[0]), kind, labels, text(help)}
 	}
 	return nil
 }
