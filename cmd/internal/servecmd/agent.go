@@ -37,15 +37,16 @@ func Agent(a *cli.App) *cobra.Command {
 		}
 		return nil
 	}
-	c = cli.NewCommand("agent --route KIND=PATTERN [-- COMMAND...]", "Run an HTTP or WebSocket service as a member", afterDash, func(ctx context.Context, args []string) error {
-		g.config.Command = args
-		g.config.LeaveTimeoutIsSet = c.Flags().Changed("leave-timeout")
-		err := cli.RejectZero(c.Flags(), "weight")
-		if err == nil {
-			err = g.run(ctx, c.Flags())
-		}
-		return cli.LocateInConfigFile(c.Flags(), err)
-	})
+	c = cli.NewCommand("agent --route KIND=PATTERN [-- COMMAND...]", "Run an HTTP or WebSocket service as a member",
+		afterDash, func(ctx context.Context, args []string) error {
+			g.config.Command = args
+			g.config.LeaveTimeoutIsSet = c.Flags().Changed("leave-timeout")
+			err := cli.RejectZero(c.Flags(), "weight")
+			if err == nil {
+				err = g.run(ctx, c.Flags())
+			}
+			return cli.LocateInConfigFile(c.Flags(), err)
+		})
 	c.Long = `Run a service in any language, and send all requests for one key to one instance of it. Every
 agent accepts every request, and forwards it to the key's owner. Without a command, it is only a gateway.
 
@@ -83,7 +84,10 @@ to each other's --peer-listen with mutual TLS.`
 		cli.FlagGroup{Title: "Basics", Flags: "name listen upstream route config check"},
 		cli.FlagGroup{Title: "Cluster", Flags: "server context cluster timeout advertise label weight capacity"},
 		cli.FlagGroup{Title: "Keys", Flags: "pass create release idle-timeout created-idle-timeout owner-hints"},
-		cli.FlagGroup{Title: "Service", Flags: "health health-interval start-timeout response-timeout upstream-close max-connections run-dir"},
+		cli.FlagGroup{
+			Title: "Service",
+			Flags: "health health-interval start-timeout response-timeout upstream-close max-connections run-dir",
+		},
 		cli.FlagGroup{Title: "Hooks", Flags: "hooks hook-timeout max-hooks release-not-found alarms"},
 		cli.FlagGroup{Title: "Shutdown", Flags: "stop-timeout leave-timeout leave-rate linger shutdown-delay poll repeat-get-after"},
 		cli.FlagGroup{Title: "Security", Flags: "tls-cert tls-key tls-ca peer-listen tls-crl require-roles grant"},
@@ -105,43 +109,70 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	cli.AddConfigFlag(f)
 	f.StringVar((*string)(&c.Member.Name), "name", "", "member name, unique among the agents (required with a command)")
 	f.StringSliceVar(&c.Routes, "route", nil, "KIND=PATTERN: which requests have a key, and where it is; repeatable (required)")
-	f.StringSliceVar(&c.Pass, "pass", nil, "path prefix whose requests need no key, and go to this agent's service or else to any ready instance; repeatable")
-	f.StringSliceVar(&c.Create, "create", nil, "'KIND=[METHOD] PATH SOURCE': a request whose response has a key that the service generated; repeatable")
-	f.StringSliceVar(&c.Release, "release", nil, "'METHOD PATH': a request that releases its key if the response has status 2xx; repeatable")
+	f.StringSliceVar(&c.Pass, "pass", nil,
+		"path prefix whose requests need no key, and go to this agent's service or else to any ready instance; repeatable")
+	f.StringSliceVar(&c.Create, "create", nil,
+		"'KIND=[METHOD] PATH SOURCE': a request whose response has a key that the service generated; repeatable")
+	f.StringSliceVar(&c.Release, "release", nil,
+		"'METHOD PATH': a request that releases its key if the response has status 2xx; repeatable")
 	f.DurationVar(&c.CreatedIdleTimeout, "created-idle-timeout", 0, "replaces --idle-timeout for the keys of --create (0: never)")
 	f.BoolVar(&c.AccessLog, "access-log", false, "log each request, at level info")
-	f.BoolVar(&c.OwnerHints, "owner-hints", false, "add Berth-Receiver and Berth-Owner to responses, so that a load balancer can learn each key's owner")
+	f.BoolVar(&c.OwnerHints, "owner-hints", false,
+		"add Berth-Receiver and Berth-Owner to responses, so that a load balancer can learn each key's owner")
 	f.StringVar(&c.Upstream, "upstream", "", "where the service listens: a loopback HOST:PORT, or unix:PATH (required with a command)")
-	f.BoolVar(&c.UpstreamClose, "upstream-close", false, "open a new connection to the service for each request; slower, but safe if its keep-alive is faulty")
+	f.BoolVar(&c.UpstreamClose, "upstream-close", false,
+		"open a new connection to the service for each request; slower, but safe if its keep-alive is faulty")
 	f.StringVar(&c.Hooks, "hooks", "", "path prefix of the service's hooks (default: none)")
-	f.BoolVar(&c.Alarms, "alarms", false, "let the service set alarms at $BERTH_ALARM_URL, and call its alarm hook when they are due; needs --hooks")
+	f.BoolVar(&c.Alarms, "alarms", false,
+		"let the service set alarms at $BERTH_ALARM_URL, and call its alarm hook when they are due; needs --hooks")
 	f.StringVar(&c.Health, "health", "", "path that returns 2xx while the service is healthy (default: any response to GET /)")
 	f.StringVar(&c.Listen, "listen", "127.0.0.1:8080", "HTTP listen address for clients")
 	f.StringVar(&c.PeerListen, "peer-listen", "", "listen address for other agents; required with TLS (default: they use --listen)")
 	addTrustFlags(f, &c.CRLFile, &c.RequireRoles, &c.Grants)
 	f.StringVar(&c.AdminListen, "admin-listen", "", "HTTP listen address for /livez, /readyz, /metrics and /busiest-keys (default: none)")
-	f.StringVar(&c.Advertise, "advertise", "", "host to advertise to other agents (default: the listen host, or an IP address of this machine)")
+	f.StringVar(&c.Advertise, "advertise", "",
+		"host to advertise to other agents (default: the listen host, or an IP address of this machine)")
 	cli.SetSyntax(f, cli.Host, "advertise")
 	f.IntVar(&c.MaxConnections, "max-connections", 10_000, "maximum open connections of --listen, and of --peer-listen")
 	f.StringToStringVar(&c.Member.Labels, "label", nil, "labels, KEY=VALUE")
 	f.Uint32Var(&c.Member.Weight, "weight", placement.WeightDefault, "share of keys, relative to other members")
 	f.Uint32Var(&c.Member.Capacity, "capacity", 0, "maximum number of keys (0: no limit)")
-	f.Uint32Var(&c.Member.LeaveRate, "leave-rate", 0, "maximum keys released per second while leaving (0: no limit); without --hooks, any other value also releases the keys before the service gets SIGTERM and can save")
+	f.Uint32Var(&c.Member.LeaveRate, "leave-rate", 0,
+		"maximum keys released per second while leaving (0: no limit); "+
+			"without --hooks, any other value also releases the keys before the service gets SIGTERM and can save")
 	f.DurationVar(&c.StartTimeout, "start-timeout", time.Minute, "time for the service to become ready")
-	f.DurationVar(&c.HealthInterval, "health-interval", 2*time.Second, "time between health checks, and the timeout of each; three failures restart the service, unless it is busy")
+	f.DurationVar(&c.HealthInterval, "health-interval", 2*time.Second,
+		"time between health checks, and the timeout of each; three failures restart the service, unless it is busy")
 	f.DurationVar(&c.HookTimeout, "hook-timeout", 10*time.Second, "timeout of the activate, start and alarm hooks")
 	f.DurationVar(&c.ResponseTimeout, "response-timeout", 30*time.Second, "time for the service to send a response's headers")
-	f.DurationVar(&c.IdleTimeout, "idle-timeout", 10*time.Minute, "release a key that has had no request or open connection for this long (0: never)")
-	f.DurationVar(&c.StopTimeout, "stop-timeout", agent.StopTimeoutDefault, "time for each step of a shutdown: running requests, the deactivate hook, and the service's exit; from 10s up, requests and the exit may use more of --leave-timeout")
-	f.DurationVar(&c.Member.Linger, "linger", 0, "after SIGTERM, take no new keys, and wait this long for keys to become idle and connections to close; a second SIGTERM ends the wait")
-	f.DurationVar(&c.LeaveTimeout, "leave-timeout", agent.LeaveTimeoutDefault, "time to release all keys after SIGTERM and --linger, within which the save begins; unless it is set, it grows with --stop-timeout and --shutdown-delay")
-	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second, "keep forwarding requests for this long after a shutdown has released the keys, until load balancers and other agents have noticed")
-	f.StringSliceVar(&c.Poll, "poll", nil, "'[METHOD] PATH': a long poll or a feed, which ends when its key stops, as an event stream does; repeatable")
-	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", 0, "send a GET to the next owner if it has no response this long after its key began to stop, and other requests wait (0: let it run)")
-	f.BoolVar(&c.ReleaseNotFound, "release-not-found", false, "release a key that has only had status 404 or 410, even with --hooks, so that its next request loads it again")
-	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations, "maximum concurrent activate hooks of a kind, and deactivate hooks")
-	f.StringVar(&c.RunDir, "run-dir", "", "directory of this container alone that outlasts its restart, so that the next agent frees the keys of a killed one; needs PID 1 (default: none)")
-	f.BoolVar(&g.check, "check", false, "validate the settings, the TLS files and the command, print the time limits of a shutdown, and exit without starting")
+	f.DurationVar(&c.IdleTimeout, "idle-timeout", 10*time.Minute,
+		"release a key that has had no request or open connection for this long (0: never)")
+	f.DurationVar(&c.StopTimeout, "stop-timeout", agent.StopTimeoutDefault,
+		"time for each step of a shutdown: running requests, the deactivate hook, and the service's exit; "+
+			"from 10s up, requests and the exit may use more of --leave-timeout")
+	f.DurationVar(&c.Member.Linger, "linger", 0,
+		"after SIGTERM, take no new keys, and wait this long for keys to become idle and connections to close; "+
+			"a second SIGTERM ends the wait")
+	f.DurationVar(&c.LeaveTimeout, "leave-timeout", agent.LeaveTimeoutDefault,
+		"time to release all keys after SIGTERM and --linger, within which the save begins; "+
+			"unless it is set, it grows with --stop-timeout and --shutdown-delay")
+	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", 5*time.Second,
+		"keep forwarding requests for this long after a shutdown has released the keys, "+
+			"until load balancers and other agents have noticed")
+	f.StringSliceVar(&c.Poll, "poll", nil,
+		"'[METHOD] PATH': a long poll or a feed, which ends when its key stops, as an event stream does; repeatable")
+	f.DurationVar(&c.RepeatGetAfter, "repeat-get-after", 0,
+		"send a GET to the next owner if it has no response this long after its key began to stop, "+
+			"and other requests wait (0: let it run)")
+	f.BoolVar(&c.ReleaseNotFound, "release-not-found", false,
+		"release a key that has only had status 404 or 410, even with --hooks, so that its next request loads it again")
+	f.IntVar(&c.MaxHooks, "max-hooks", lookupclient.MaxConcurrentActivations,
+		"maximum concurrent activate hooks of a kind, and deactivate hooks")
+	f.StringVar(&c.RunDir, "run-dir", "",
+		"directory of this container alone that outlasts its restart, so that the next agent frees the keys of a killed one; "+
+			"needs PID 1 (default: none)")
+	f.BoolVar(&g.check, "check", false,
+		"validate the settings, the TLS files and the command, print the time limits of a shutdown, and exit without starting")
 	cli.IgnoreEnvironment(f, "check")
 	addOTLPFlag(f, &g.otlp)
 	f.StringVar(&g.level, "log-level", "info", "trace, debug, info, warn or error")

@@ -33,9 +33,10 @@ import (
 // Demo returns the command berth demo.
 func Demo(a *cli.App) *cobra.Command {
 	d := &demoCmd{App: a, placed: map[placement.Identity]owner{}}
-	c := cli.NewCommand("demo", "Run a demo: place real files, kill the leader and a member, verify that nothing was lost", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return d.run(ctx)
-	})
+	c := cli.NewCommand("demo", "Run a demo: place real files, kill the leader and a member, verify that nothing was lost",
+		cobra.NoArgs, func(ctx context.Context, _ []string) error {
+			return d.run(ctx)
+		})
 	c.Long = `Run three servers and three demo members as separate processes, place every file in Go's source
 tree, and query the placement snapshot. Then kill the leader with SIGKILL while lookups and
 placements are running, restart it with the same command line, and verify that all servers have the
@@ -142,7 +143,13 @@ func (d *demoCmd) cleanUp() error {
 func (d *demoCmd) start(ctx context.Context) error {
 	begin := time.Now()
 	c, err := localcluster.Start(ctx, localcluster.Config{
-		Dir: filepath.Join(d.dir, "cluster"), Servers: 3, Hosts: 3, Kinds: []string{"file"}, Port: localcluster.PortAny, Ephemeral: true, Note: d.Logf,
+		Dir:       filepath.Join(d.dir, "cluster"),
+		Servers:   3,
+		Hosts:     3,
+		Kinds:     []string{"file"},
+		Port:      localcluster.PortAny,
+		Ephemeral: true,
+		Note:      d.Logf,
 	})
 	if err != nil {
 		return err
@@ -193,7 +200,8 @@ func (d *demoCmd) place(ctx context.Context, files []string) error {
 	}
 	for _, m := range slices.Sorted(maps.Keys(d.result.Spread)) {
 		n := d.result.Spread[m]
-		d.Logf("   %s  %6s  %4.1f%%  %s", m, humanize.Comma(int64(n)), 100*float64(n)/float64(len(files)), strings.Repeat("▇", 60*n/len(files)))
+		percent := 100 * float64(n) / float64(len(files))
+		d.Logf("   %s  %6s  %4.1f%%  %s", m, humanize.Comma(int64(n)), percent, strings.Repeat("▇", 60*n/len(files)))
 	}
 	return nil
 }
@@ -278,7 +286,8 @@ func (d *demoCmd) verify(ctx context.Context) error {
 		}
 	}
 	d.result.Checked = len(ids)
-	d.Logf("   found all %s acknowledged placements, with the same member and epoch, on each of the %d servers", humanize.Comma(int64(len(ids))), len(state.Servers))
+	d.Logf("   found all %s acknowledged placements, with the same member and epoch, on each of the %d servers",
+		humanize.Comma(int64(len(ids))), len(state.Servers))
 	return nil
 }
 

@@ -54,7 +54,10 @@ func treeFiles(tree string) (ids []string, err error) {
 
 // sampleFiles returns the identities of a made-up file server, about as many as Go's source has.
 func sampleFiles() (ids []string) {
-	for _, team := range []string{"billing", "design", "legal", "marketing", "platform", "research", "sales", "security", "shipping", "support"} {
+	teams := []string{
+		"billing", "design", "legal", "marketing", "platform", "research", "sales", "security", "shipping", "support",
+	}
+	for _, team := range teams {
 		for _, name := range []string{"notes-%03d.md", "photo-%03d.jpg", "report-%03d.pdf", "table-%03d.csv"} {
 			for n := range 250 {
 				ids = append(ids, "file/samples/"+team+"/"+fmt.Sprintf(name, n+1))

@@ -45,7 +45,8 @@ func (d *demoCmd) killMember(ctx context.Context) error {
 		return err
 	}
 	d.result.KilledMember, d.result.Unserved = name, unserved.Seconds()
-	d.Logf("   the first key had a new owner after %v, and all after %v", unserved.Round(time.Millisecond), time.Since(killed).Round(time.Millisecond))
+	d.Logf("   the first key had a new owner after %v, and all after %v",
+		unserved.Round(time.Millisecond), time.Since(killed).Round(time.Millisecond))
 	return nil
 }
 

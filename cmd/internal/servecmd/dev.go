@@ -26,16 +26,18 @@ var devKinds = []string{"cart", "room", "device", "file"}
 func Dev(a *cli.App) *cobra.Command {
 	d := &devCmd{App: a}
 	var c *cobra.Command
-	c = cli.NewCommand("dev", "Run a local cluster of servers and demo members", cli.OnlySubcommands, func(ctx context.Context, _ []string) error {
-		d.config.FixedPort, d.config.FixedServers = c.Flags().Changed("port"), c.Flags().Changed("servers")
-		return d.run(ctx)
-	})
+	c = cli.NewCommand("dev", "Run a local cluster of servers and demo members", cli.OnlySubcommands,
+		func(ctx context.Context, _ []string) error {
+			d.config.FixedPort, d.config.FixedServers = c.Flags().Changed("port"), c.Flags().Changed("servers")
+			return d.run(ctx)
+		})
 	f := c.Flags()
 	f.IntVar(&d.config.Servers, "servers", 3, "number of servers")
 	f.IntVar(&d.config.Hosts, "hosts", 3, "number of demo members")
 	f.StringSliceVar(&d.config.Kinds, "kinds", devKinds, "kinds that the demo members host")
 	cli.SetSyntax(f, cli.Words, "kinds")
-	f.IntVar(&d.config.Port, "port", localcluster.PortDefault, "first port; server N uses three ports from PORT+10·(N-1) (0: any free ports); if set, a port in use is an error")
+	f.IntVar(&d.config.Port, "port", localcluster.PortDefault,
+		"first port; server N uses three ports from PORT+10·(N-1) (0: any free ports); if set, a port in use is an error")
 	f.BoolVar(&d.config.Ephemeral, "ephemeral", false, "remove the data when the cluster stops")
 	addOTLPFlag(f, &d.config.OTLP)
 	f.BoolVar(&d.config.Detach, "detach", false, "return when the cluster is ready and leave it running in the background")
@@ -53,10 +55,12 @@ With -o json, the addresses of all processes are printed as one document once th
   berth dev --detach && berth place cart/42 && berth dev stop`
 	stop := cli.NewCommand("stop", "Stop the cluster", cobra.NoArgs, func(context.Context, []string) error { return d.stop() })
 	status := cli.NewCommand("status", "Show the cluster's processes", cobra.NoArgs, d.status)
-	reset := cli.NewCommand("reset", "Stop the cluster and remove its data", cobra.NoArgs, func(context.Context, []string) error { return d.reset() })
+	reset := cli.NewCommand("reset", "Stop the cluster and remove its data", cobra.NoArgs,
+		func(context.Context, []string) error { return d.reset() })
 	c.AddCommand(stop, status, reset)
 	for _, each := range []*cobra.Command{c, stop, status, reset} {
-		each.Flags().StringVar(&d.dir, "data-dir", "", "directory of the cluster (default: berth/dev below $XDG_DATA_HOME or ~/.local/share)")
+		each.Flags().StringVar(&d.dir, "data-dir", "",
+			"directory of the cluster (default: berth/dev below $XDG_DATA_HOME or ~/.local/share)")
 	}
 	return c
 }
@@ -94,7 +98,11 @@ func (d *devCmd) run(ctx context.Context) error {
 		d.Logf("\nThe cluster is running in the background: berth dev status%[1]s, berth dev stop%[1]s.", d.dirFlag())
 		return nil
 	}
-	d.Logf("\nCtrl-C stops the cluster%s.", map[bool]string{true: " and removes its data", false: " and keeps its data; berth dev reset removes it"}[c.State().Ephemeral])
+	andData := " and keeps its data; berth dev reset removes it"
+	if c.State().Ephemeral {
+		andData = " and removes its data"
+	}
+	d.Logf("\nCtrl-C stops the cluster%s.", andData)
 	d.waitForProcesses(ctx, c)
 	d.Logf("stopping …")
 	return cli.DuringShutdown(c.Stop())
@@ -126,7 +134,11 @@ func (d *devCmd) startError(err error) error {
 	case errors.Is(err, localcluster.ErrRunning):
 		return &cli.ExitError{Status: cli.ExitOther, Err: err, Hint: "berth dev status shows it, berth dev stop stops it"}
 	case errors.Is(err, localcluster.ErrExited):
-		return &cli.ExitError{Status: cli.ExitOther, Err: err, Hint: "if the cluster's data is no longer usable, remove it with berth dev reset"}
+		return &cli.ExitError{
+			Status: cli.ExitOther,
+			Err:    err,
+			Hint:   "if the cluster's data is no longer usable, remove it with berth dev reset",
+		}
 	case errors.Is(err, localcluster.ErrSize):
 		return &cli.ExitError{Status: cli.ExitUsage, Err: err}
 	case errors.Is(err, localcluster.ErrForeignFiles):

@@ -114,7 +114,8 @@ func (h *hostCmd) run(ctx context.Context) error {
 // metrics returns the member's metrics.
 func (h *hostCmd) metrics() prometheus.Gatherer {
 	r := prometheus.NewRegistry()
-	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "berth_member_activations", Help: "Activations that the member currently holds.",
 	}, func() float64 {
 		if m := h.member.Load(); m != nil {
@@ -204,7 +205,12 @@ func (h *hostCmd) handler() http.Handler {
 			http.Error(w, err.Error(), http.StatusNotFound)
 			return
 		}
-		b, err := output.Marshal(activationStatus{id.String(), uint64(a.Epoch), h.name, a.LeaseLeft().Round(time.Millisecond).String()}, false)
+		b, err := output.Marshal(activationStatus{
+			Identity:  id.String(),
+			Epoch:     uint64(a.Epoch),
+			Member:    h.name,
+			LeaseLeft: a.LeaseLeft().Round(time.Millisecond).String(),
+		}, false)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return

@@ -39,7 +39,8 @@ func newServerLog(a *cli.App, name string, level hclog.Level, json bool) *server
 	}
 	l.server, l.audit = logger(l.serverLines), logger(l.auditLines).Named("audit")
 	l.stderr.OnRecovery = func(dropped uint64) {
-		l.server.Error("log lines were dropped, because the log's reader was too slow or gone", "lines", dropped, "audit_lines_since_start", l.auditLines.Dropped())
+		l.server.Error("log lines were dropped, because the log's reader was too slow or gone",
+			"lines", dropped, "audit_lines_since_start", l.auditLines.Dropped())
 	}
 	if a.Err == os.Stderr {
 		l.takeOverProcess()

@@ -31,7 +31,8 @@ func openNode(ctx context.Context, c raftnode.Config) (*raftnode.Node, error) {
 			return node, err
 		}
 		if time.Since(start) >= resolveTimeout {
-			return nil, fmt.Errorf("%w; the host did not resolve within %v: correct it, or listen on :PORT and pass the host in --advertise", err, resolveTimeout)
+			return nil, fmt.Errorf("%w; the host did not resolve within %v: "+
+				"correct it, or listen on :PORT and pass the host in --advertise", err, resolveTimeout)
 		}
 		if time.Since(logged) >= resolveLogInterval {
 			c.Logger.Warn("a listen address does not resolve yet; retrying", "error", err)

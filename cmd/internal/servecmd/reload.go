@@ -75,5 +75,6 @@ func reloadLogLevel(flags *pflag.FlagSet, log *serverLog) {
 	} else {
 		log.setLevel(level)
 	}
-	log.server.Info("handled SIGHUP; settings other than the TLS files and the log level need a restart", "log_level", log.server.GetLevel().String())
+	log.server.Info("handled SIGHUP; settings other than the TLS files and the log level need a restart",
+		"log_level", log.server.GetLevel().String())
 }

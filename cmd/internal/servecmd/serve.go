@@ -81,7 +81,9 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	f.BoolVar(&s.check, "check", false, "validate the settings and the TLS files, and exit without starting")
 	cli.IgnoreEnvironment(f, "check")
 	f.StringVar(&s.config.Name, "name", "", "permanent name of the server (required, unless --slot is set)")
-	f.StringVar(&s.config.Slot, "slot", "", "name that outlives the data directory, such as a pod's; a server with a new directory replaces the slot's previous one")
+	f.StringVar(&s.config.Slot, "slot", "",
+		"name that outlives the data directory, such as a pod's; "+
+			"a server with a new directory replaces the slot's previous one")
 	f.StringVar(&s.config.DataDir, "data-dir", "", "data directory (required)")
 	f.StringVar(&s.config.RaftAddress, "raft-addr", "127.0.0.1:7421", "listen address for Raft traffic between servers")
 	f.StringVar(&s.config.GRPCAddress, "grpc-addr", "127.0.0.1:7420", "gRPC listen address")
@@ -89,24 +91,34 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	cli.SetSyntax(f, cli.Address, "raft-addr", "grpc-addr", "http-addr")
 	f.StringVar(&s.config.Advertise, "advertise", "", "host to advertise to other processes (default: the listen host)")
 	cli.SetSyntax(f, cli.Host, "advertise")
-	f.StringSliceVar(&s.config.AllowedHosts, "allowed-hosts", nil, "host names that the HTTP port serves besides localhost, IP addresses and the advertised host; * for any")
+	f.StringSliceVar(&s.config.AllowedHosts, "allowed-hosts", nil,
+		"host names that the HTTP port serves besides localhost, IP addresses and the advertised host; * for any")
 	f.StringSliceVar(&s.config.Join, "join", nil, "Raft addresses of one or more of the cluster's servers; may include this server")
 	cli.SetSyntax(f, cli.Address, "join")
 	cli.SetSyntax(f, cli.Words, "join")
-	f.StringVar(&s.config.JoinCluster, "join-cluster", "", "ID of the only cluster that the server may belong to; it then never bootstraps one")
+	f.StringVar(&s.config.JoinCluster, "join-cluster", "",
+		"ID of the only cluster that the server may belong to; it then never bootstraps one")
 	f.IntVar(&s.config.Expect, "expect", 0, "number of servers that bootstrap a new cluster (default 1 without --join)")
 	cli.AddAlias(f, "expect", "bootstrap-expect")
 	f.StringVar(&s.config.Timing, "timing", "lan", "timeout profile: lan, local or wan; use the same value on all servers")
 	cli.SetEnum(f, "timing", "lan", "local", "wan")
 	f.DurationVar(&s.config.MemberTTL, "member-ttl", 0, "duration of a member's lease (default 5s, or 10s with --timing wan)")
-	f.DurationVar(&s.config.ActivationTimeout, "activation-timeout", raftnode.ActivationTimeoutDefault, "confirmation timeout: time for a member to confirm an activation, unless its kind has --confirm-within")
-	f.IntVar(&s.config.PlacementsMax, "max-placements", raftnode.PlacementsMaxDefault, "maximum number of placements, enforced by the leader; use the same value on all servers")
-	f.IntVar(&s.config.AlarmsMax, "max-alarms", raftnode.AlarmsMaxDefault, "maximum number of alarms, enforced by the leader; use the same value on all servers")
-	f.DurationVar(&s.config.BackupAgeMax, "max-backup-age", 36*time.Hour, "age at which the status and the alerts report the newest backup as too old; 0 for never")
-	f.IntVar(&s.config.HistoryMiB, "history-mib", 0, "disk space in MiB, up to 8192, to record how placements ended, for berth lookup --history (default: none)")
-	f.IntVar(&s.config.ConnectionsMax, "max-connections", 0, "maximum number of gRPC and HTTP connections (default and at most: the open-file limit less a reserve)")
-	f.DurationVar(&s.config.ReadLease, "read-lease", raftnode.ReadLeaseDefault, "duration of the read lease under which a server serves lookups locally")
-	f.StringVar(&s.leases, "read-leases", "on", "on or off; if off, every lookup goes to the leader; use off if pausing a machine can stop its clock")
+	f.DurationVar(&s.config.ActivationTimeout, "activation-timeout", raftnode.ActivationTimeoutDefault,
+		"confirmation timeout: time for a member to confirm an activation, unless its kind has --confirm-within")
+	f.IntVar(&s.config.PlacementsMax, "max-placements", raftnode.PlacementsMaxDefault,
+		"maximum number of placements, enforced by the leader; use the same value on all servers")
+	f.IntVar(&s.config.AlarmsMax, "max-alarms", raftnode.AlarmsMaxDefault,
+		"maximum number of alarms, enforced by the leader; use the same value on all servers")
+	f.DurationVar(&s.config.BackupAgeMax, "max-backup-age", 36*time.Hour,
+		"age at which the status and the alerts report the newest backup as too old; 0 for never")
+	f.IntVar(&s.config.HistoryMiB, "history-mib", 0,
+		"disk space in MiB, up to 8192, to record how placements ended, for berth lookup --history (default: none)")
+	f.IntVar(&s.config.ConnectionsMax, "max-connections", 0,
+		"maximum number of gRPC and HTTP connections (default and at most: the open-file limit less a reserve)")
+	f.DurationVar(&s.config.ReadLease, "read-lease", raftnode.ReadLeaseDefault,
+		"duration of the read lease under which a server serves lookups locally")
+	f.StringVar(&s.leases, "read-leases", "on",
+		"on or off; if off, every lookup goes to the leader; use off if pausing a machine can stop its clock")
 	cli.SetEnum(f, "read-leases", "on", "off")
 	cli.AddTLSFlags(f, &s.config.TLS)
 	addTrustFlags(f, &s.config.CRLFile, &s.config.RequireRoles, &s.config.Grants)
@@ -219,7 +231,8 @@ func (s *serveCmd) label() string { return cmp.Or(s.config.Name, s.config.Slot) 
 
 // explainSlot amends a hint that asks for another --name, which a server in a slot does not take.
 func (s *serveCmd) explainSlot(err error) error {
-	if refused, ok := errors.AsType[*raftnode.RefusedError](err); ok && s.config.Slot != "" && strings.Contains(refused.Next, "under a new") {
+	refused, ok := errors.AsType[*raftnode.RefusedError](err)
+	if ok && s.config.Slot != "" && strings.Contains(refused.Next, "under a new") {
 		refused.Next += "; with --slot, an empty --data-dir is enough: the server takes a new name, and the leader removes the old one"
 	}
 	return err

@@ -9,7 +9,9 @@ import (
 
 // addOTLPFlag adds --otlp-endpoint.
 func addOTLPFlag(f *pflag.FlagSet, to *string) {
-	f.StringVar(to, "otlp-endpoint", "", "OpenTelemetry collector for traces and metrics (OTLP over gRPC), http://HOST:PORT or https://HOST:PORT (default: from the OTEL_ variables, or none)")
+	f.StringVar(to, "otlp-endpoint", "",
+		"OpenTelemetry collector for traces and metrics (OTLP over gRPC), http://HOST:PORT or https://HOST:PORT "+
+			"(default: from the OTEL_ variables, or none)")
 }
 
 // startTelemetry starts to export traces and metrics if the flag or the environment names a
@@ -18,7 +20,13 @@ func startTelemetry(endpoint, service, instance string, warn func(string)) (*tel
 	if err := telemetry.CheckEndpoint(endpoint); err != nil {
 		return nil, cli.Usagef("invalid --otlp-endpoint %w", err)
 	}
-	t, err := telemetry.Start(telemetry.Config{Endpoint: endpoint, Service: service, Instance: instance, Version: cli.BuildVersion().Version, Warn: warn})
+	t, err := telemetry.Start(telemetry.Config{
+		Endpoint: endpoint,
+		Service:  service,
+		Instance: instance,
+		Version:  cli.BuildVersion().Version,
+		Warn:     warn,
+	})
 	if err != nil {
 		return nil, cli.Usagef("%w", err)
 	}
