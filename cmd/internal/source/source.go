@@ -37,7 +37,8 @@ func (f *Flags) AddTo(c *cobra.Command) {
 // AddConsistencyTo adds only --consistency.
 func (f *Flags) AddConsistencyTo(c *cobra.Command) {
 	f.set = c.Flags()
-	f.set.StringVar(&f.consistency, "consistency", "leased", "consistency level: leased or leader (linearizable), or stale (needs no majority, and may be old)")
+	f.set.StringVar(&f.consistency, "consistency", "leased",
+		"consistency level: leased or leader (linearizable), or stale (needs no majority, and may be old)")
 	cli.SetEnum(f.set, "consistency", "leased", "leader", "stale")
 	cli.IgnoreEnvironment(f.set, "consistency")
 }
@@ -91,7 +92,10 @@ func (f *Flags) readFile(a *cli.App, query func(grpc.ClientConnInterface) error)
 	v := file.View
 	// The ID of a context does not count: an old backup may belong to the cluster before a restore.
 	if want := a.ExpectedCluster(); f.set.Changed("cluster") && want != "" && want != v.Cluster.ID {
-		return &lookupclient.Error{Reason: apiv1.ReasonClusterMismatch, Message: fmt.Sprintf("%s belongs to cluster %s, but --cluster is %.80q", file.Path, v.Cluster.ID, want)}
+		return &lookupclient.Error{
+			Reason:  apiv1.ReasonClusterMismatch,
+			Message: fmt.Sprintf("%s belongs to cluster %s, but --cluster is %.80q", file.Path, v.Cluster.ID, want),
+		}
 	}
 	conn := &staleConn{ClientConnInterface: raftnode.SnapshotConn(v)}
 	return conn.run(a, query, func(*apiv1.Read) string { return file.Origin() })
