@@ -155,8 +155,13 @@ func CheckEndpoint(s string) error {
 		return nil
 	}
 	u, err := url.Parse(s)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" && u.Scheme == "http" {
+	if err != nil || !isCollectorURL(u) {
 		return fmt.Errorf("%.80q: must be the collector's OTLP gRPC address, http://HOST:PORT or https://HOST:PORT", s)
 	}
 	return nil
+}
+
+func isCollectorURL(u *url.URL) bool {
+	hasPort := u.Port() != ""
+	return u.Hostname() != "" && (u.Scheme == "https" || (u.Scheme == "http" && hasPort))
 }

@@ -65,7 +65,9 @@ func Start(c Config) (*Telemetry, error) {
 	otel.SetLogger(funcr.New(func(_, text string) { c.Warn("telemetry: " + text) }, funcr.Options{Verbosity: 1})) // errors and warnings
 	ctx := context.Background()
 	r, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(
-		attribute.String("service.name", c.Service), attribute.String("service.instance.id", c.Instance), attribute.String("service.version", c.Version),
+		attribute.String("service.name", c.Service),
+		attribute.String("service.instance.id", c.Instance),
+		attribute.String("service.version", c.Version),
 	), resource.WithFromEnv())
 	if err != nil { // r has the valid attributes.
 		c.Warn("ignoring a part of OTEL_RESOURCE_ATTRIBUTES: " + err.Error())
@@ -83,14 +85,20 @@ func Start(c Config) (*Telemetry, error) {
 		if err != nil {
 			return nil, errors.Join(err, t.stop(ctx))
 		}
-		t.metrics = sdkmetric.NewMeterProvider(sdkmetric.WithResource(r),
-			sdkmetric.WithReader(sdkmetric.NewPeriodicReader(e, sdkmetric.WithProducer(bridge.NewMetricProducer(bridge.WithGatherer(&t.source))))))
+		producer := bridge.NewMetricProducer(bridge.WithGatherer(&t.source))
+		reader := sdkmetric.NewPeriodicReader(e, sdkmetric.WithProducer(producer))
+		t.metrics = sdkmetric.NewMeterProvider(sdkmetric.WithResource(r), sdkmetric.WithReader(reader))
 	}
 	return t, nil
 }
 
 func (c *Config) spanExporter(ctx context.Context, to export) (sdktrace.SpanExporter, error) {
-	options := []otlptracegrpc.Option{otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: true, InitialInterval: retryIntervalMin, MaxInterval: retryIntervalMax, MaxElapsedTime: retryTimeout})}
+	options := []otlptracegrpc.Option{otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{
+		Enabled:         true,
+		InitialInterval: retryIntervalMin,
+		MaxInterval:     retryIntervalMax,
+		MaxElapsedTime:  retryTimeout,
+	})}
 	if to.endpoint != "" { // Also from the environment, where OTEL_EXPORTER_OTLP_INSECURE would override https://.
 		options = append(options, otlptracegrpc.WithEndpointURL(to.endpoint))
 	}
@@ -105,7 +113,12 @@ func (c *Config) spanExporter(ctx context.Context, to export) (sdktrace.SpanExpo
 }
 
 func (c *Config) metricExporter(ctx context.Context, to export) (sdkmetric.Exporter, error) {
-	options := []otlpmetricgrpc.Option{otlpmetricgrpc.WithRetry(otlpmetricgrpc.RetryConfig{Enabled: true, InitialInterval: retryIntervalMin, MaxInterval: retryIntervalMax, MaxElapsedTime: retryTimeout})}
+	options := []otlpmetricgrpc.Option{otlpmetricgrpc.WithRetry(otlpmetricgrpc.RetryConfig{
+		Enabled:         true,
+		InitialInterval: retryIntervalMin,
+		MaxInterval:     retryIntervalMax,
+		MaxElapsedTime:  retryTimeout,
+	})}
 	if to.endpoint != "" {
 		options = append(options, otlpmetricgrpc.WithEndpointURL(to.endpoint))
 	}
