@@ -50,7 +50,8 @@ var patches = []patch{
 	{"time_nofake.go", "func nanotime() int64 {\n\treturn nanotime1()\n}", "func nanotime() int64 {\n\treturn skewedNano(nanotime1())\n}"},
 	// time.Now reads both clocks in assembly. Rename that function to realNow and wrap it.
 	{"time_linux_amd64.s", "TEXT time·now<ABIInternal>(SB)", "TEXT runtime·realNow<ABIInternal>(SB)"},
-	{"timeasm.go", "//go:linkname time_now time.now\nfunc time_now() (sec int64, nsec int32, mono int64)\n", `func realNow() (sec int64, nsec int32, mono int64)
+	{"timeasm.go", "//go:linkname time_now time.now\nfunc time_now() (sec int64, nsec int32, mono int64)\n",
+		`func realNow() (sec int64, nsec int32, mono int64)
 
 //go:linkname time_now time.now
 //go:nosplit
@@ -61,7 +62,8 @@ func time_now() (sec int64, nsec int32, mono int64) {
 }
 `},
 	// The kernel times the wait for the next timer, so convert the delay to real time.
-	{"netpoll_epoll.go", "func netpoll(delay int64) (gList, int32) {\n", "func netpoll(delay int64) (gList, int32) {\n\tdelay = trueWait(delay)\n"},
+	{"netpoll_epoll.go", "func netpoll(delay int64) (gList, int32) {\n",
+		"func netpoll(delay int64) (gList, int32) {\n\tdelay = trueWait(delay)\n"},
 }
 
 const berthModule = "github.com/berth/berth"
