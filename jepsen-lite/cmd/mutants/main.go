@@ -31,7 +31,8 @@ func main() {
 	flag.StringVar(&h.store, "store", "berth-faults", "directory in which to create the run directories")
 	flag.Uint64Var(&h.seeds, "seeds", 3, "maximum number of seeds for a scenario on real processes")
 	flag.Uint64Var(&h.simulated, "simulated", 0, "maximum number of simulation seeds; 0 uses each mutant's own limit")
-	flag.IntVar(&h.sample, "sample", 0, "test at most this many mutants, chosen by the time of day from those that this machine must detect; 0 tests all")
+	flag.IntVar(&h.sample, "sample", 0,
+		"test at most this many mutants, chosen by the time of day from those that this machine must detect; 0 tests all")
 	table := flag.String("table", "", "seed file to read; each mutant starts with its recorded seed")
 	only := flag.String("only", "", "comma-separated mutants to test; none is the unmodified code")
 	scenario := flag.String("scenario", "", "scenario to run, or sim; empty uses each mutant's own")
@@ -186,7 +187,8 @@ func (h *search) sampleFor(all []mutants.Mutant, now time.Time) []mutants.Mutant
 		return all
 	}
 	all = slices.DeleteFunc(all, func(m mutants.Mutant) bool {
-		return m.Name == control.Name || m.Test == "" && (m.Scenario != "" && !h.processes || m.Gap != "")
+		cannotRunHere := m.Scenario != "" && !h.processes
+		return m.Name == control.Name || (m.Test == "" && (cannotRunHere || m.Gap != ""))
 	})
 	parts := sampleCount(len(all), h.sample)
 	var some []mutants.Mutant

@@ -63,7 +63,8 @@ func (h *search) runScenario(ctx context.Context, m *mutants.Mutant, binary stri
 		}
 		for i := range results.Checkers {
 			c := &results.Checkers[i]
-			if c.Valid != check.False || aborted && c.Checker == "run" {
+			reportsAbort := aborted && c.Checker == "run"
+			if c.Valid != check.False || reportsAbort {
 				continue
 			}
 			if m.Name == control.Name || slices.Contains(m.Checkers, c.Checker) {

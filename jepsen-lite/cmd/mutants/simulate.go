@@ -154,8 +154,10 @@ func panicLine(out string) string {
 // firstFailure returns the first failure in a seed's output, or else the text of err.
 func firstFailure(out string, err error) string {
 	for line := range strings.Lines(out) {
-		if strings.Contains(line, ".go:") && strings.Contains(line, "seed ") && !strings.Contains(line, "operations, trace") ||
-			strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") {
+		aboutSeed := strings.Contains(line, ".go:") && strings.Contains(line, "seed ")
+		isSummary := strings.Contains(line, "operations, trace")
+		crashed := strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ")
+		if (aboutSeed && !isSummary) || crashed {
 			return strings.TrimSpace(line)
 		}
 	}
