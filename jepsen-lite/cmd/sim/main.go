@@ -41,7 +41,8 @@ func main() {
 	}
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, cancel) // a second signal kills the process immediately
-	switch err := (&seedRunner{drop: *drop, mutant: *mutant, until: *until, timeBudget: *lasts, store: *store, build: build}).runAll(ctx, *first, *seeds, *jobs); {
+	runner := &seedRunner{drop: *drop, mutant: *mutant, until: *until, timeBudget: *lasts, store: *store, build: build}
+	switch err := runner.runAll(ctx, *first, *seeds, *jobs); {
 	case ctx.Err() != nil:
 		fmt.Fprintln(os.Stderr, "sim: interrupted")
 		os.Exit(exitInterrupted)
