@@ -123,7 +123,8 @@ func (w *Watch) validate() error {
 	if w.Stream == 0 || w.Position < 0 {
 		return fmt.Errorf("invalid stream %d or position %d", w.Stream, w.Position)
 	}
-	return checkLengths("server", w.Server, "kind", w.Kind, "prefix", w.Prefix, "type", w.Type, "identity", w.Identity, "lock", w.Lock, "member", w.Member, "request", w.Request)
+	return checkLengths("server", w.Server, "kind", w.Kind, "prefix", w.Prefix, "type", w.Type,
+		"identity", w.Identity, "lock", w.Lock, "member", w.Member, "request", w.Request)
 }
 
 // Server is the status that a server reports.

@@ -107,7 +107,11 @@ func (c *Call) validate() error {
 	case c.Mode != "" && c.Mode != Exclusive && c.Mode != Shared && c.Mode != Semaphore:
 		return fmt.Errorf("unknown lock mode %.40q", c.Mode)
 	}
-	return cmp.Or(checkRequired("client", c.Client), checkLengths("identity", c.Identity, "lock", c.Lock, "server", c.Server, "request", c.Request, "to", c.To, "subject", c.Subject))
+	return cmp.Or(
+		checkRequired("client", c.Client),
+		checkLengths("identity", c.Identity, "lock", c.Lock, "server", c.Server,
+			"request", c.Request, "to", c.To, "subject", c.Subject),
+	)
 }
 
 // The phases that a result can report for an identity.

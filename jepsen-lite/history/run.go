@@ -67,8 +67,16 @@ func (r *Run) validate() error {
 	if min(r.Bounds.Progress, r.Bounds.Gap, r.Bounds.Outage, int64(r.Bounds.Goroutines), int64(r.Bounds.Descriptors)) < 0 {
 		return fmt.Errorf("bounds must not be negative")
 	}
-	return cmp.Or(checkRequired("scenario", r.Scenario), checkList("workload", r.Workload), checkList("faults", r.Faults), checkList("servers", r.Servers), checkList("members", r.Members), checkList("breaks", r.Breaks),
-		checkLengths("version", r.Version, "commit", r.Commit, "go", r.Go, "kernel", r.Kernel, "mutant", r.Mutant, "command", r.Command))
+	return cmp.Or(
+		checkRequired("scenario", r.Scenario),
+		checkList("workload", r.Workload),
+		checkList("faults", r.Faults),
+		checkList("servers", r.Servers),
+		checkList("members", r.Members),
+		checkList("breaks", r.Breaks),
+		checkLengths("version", r.Version, "commit", r.Commit, "go", r.Go, "kernel", r.Kernel,
+			"mutant", r.Mutant, "command", r.Command),
+	)
 }
 
 // The phases of a run.
