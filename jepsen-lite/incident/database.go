@@ -47,7 +47,9 @@ func (s *Stage) Load(ctx context.Context, member, job string) error {
 	if !reminder { // it needs neither memory nor a slow query
 		m.loads++
 	}
-	fatal := active && (x.Kind == OutOfMemory && m.loads > x.Memory || x.Kind == FatalIdentity && job == culprit.String())
+	exceedsMemory := x.Kind == OutOfMemory && m.loads > x.Memory
+	loadsCulprit := x.Kind == FatalIdentity && job == culprit.String()
+	fatal := active && (exceedsMemory || loadsCulprit)
 	if fatal {
 		m.doom()
 	}
