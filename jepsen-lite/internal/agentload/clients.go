@@ -82,7 +82,8 @@ func (c *Clients) increment(ctx context.Context, transport http.RoundTripper, ga
 		return fmt.Errorf("increment %v: status %d: %q", identity(i), status, body)
 	}
 	if last := c.last[i].Swap(next); last != nil && next.value <= last.value {
-		return fmt.Errorf("increment %v: %s acknowledged %d after %s had acknowledged %d", identity(i), next.agent, next.value, last.agent, last.value)
+		return fmt.Errorf("increment %v: %s acknowledged %d after %s had acknowledged %d",
+			identity(i), next.agent, next.value, last.agent, last.value)
 	}
 	return nil
 }
@@ -104,7 +105,10 @@ func (c *Clients) Owner(draw uint64) string { return c.last[draw%counterCount].L
 func Move(ctx context.Context, r *rand.Rand, c *lookupclient.Client, agents []string) {
 	for ctxtime.Wait(ctx, moveInterval) {
 		moving, cancel := context.WithTimeout(ctx, requestTimeout)
-		_, _ = c.Move(moving, lookupclient.MoveRequest{Identity: identity(r.IntN(counterCount)), To: placement.MemberID(agents[r.IntN(len(agents))])})
+		_, _ = c.Move(moving, lookupclient.MoveRequest{
+			Identity: identity(r.IntN(counterCount)),
+			To:       placement.MemberID(agents[r.IntN(len(agents))]),
+		})
 		cancel()
 	}
 }
