@@ -106,17 +106,17 @@ func kill(a *attempt) string {
 		english.Plural(len(keys), "key", ""), english.Plural(len(held), "write", ""))
 }
 
-// partition cuts an owner off from berth while its writes are held, and delivers them in each order.
+// partition cuts an owner off from berth while its writes are held, and delivers them in each interleaving.
 func partition(a *attempt) string {
 	t := &takeover{attempt: a, fault: "is cut off from berth", isolate: func(in *instance) { in.link.Cut() }}
-	t.runEachOrder()
+	t.runEachInterleaving()
 	return t.risk()
 }
 
 // freeze is like partition, but stops the owner's process group. An agent's service keeps running.
 func freeze(a *attempt) string {
 	t := &takeover{attempt: a, fault: "is frozen", isolate: func(in *instance) { in.signal(syscall.SIGSTOP) }}
-	t.runEachOrder()
+	t.runEachInterleaving()
 	t.repeatPreempted()
 	t.repeatRaces()
 	return t.risk()
