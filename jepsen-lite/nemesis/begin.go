@@ -75,7 +75,8 @@ func Begin(ctx context.Context, w World, s Step) (*Begun, error) {
 		drain := func(ctx context.Context, on bool) error {
 			return forEach(targets, func(name string) error { return w.Drain(ctx, name, on) })(ctx)
 		}
-		return &Begun{Targets: targets, Detail: "drained", End: func(ctx context.Context) error { return drain(ctx, false) }}, drain(ctx, true)
+		undrain := func(ctx context.Context) error { return drain(ctx, false) }
+		return &Begun{Targets: targets, Detail: "drained", End: undrain}, drain(ctx, true)
 	case Cordon:
 		return beginCordon(ctx, w, targets)
 	case Overload:
@@ -185,7 +186,11 @@ func beginFlap(ctx context.Context, w World, s Step, targets []string) (*Begun, 
 		undo, err = w.Degrade(l.change)
 		return err
 	})
-	return &Begun{Targets: targets, Detail: fmt.Sprintf("every %v", flapInterval), End: func(context.Context) error { return errors.Join(stop(), undo()) }}, nil
+	return &Begun{
+		Targets: targets,
+		Detail:  fmt.Sprintf("every %v", flapInterval),
+		End:     func(context.Context) error { return errors.Join(stop(), undo()) },
+	}, nil
 }
 
 // transferInterval is the time between leadership transfers.

@@ -70,7 +70,8 @@ func beginClockFault(w World, s Step, targets []string) (*Begun, error) {
 			f.Step = time.Duration(rng.Int64N(int64(forwardMax)))
 		}
 		faults[name] = f
-		b.Detail += fmt.Sprintf("%s %+.1f %% %v %v; ", name, float64(f.RatePPM)/10_000, f.Step.Round(time.Millisecond), f.Wall.Round(time.Second))
+		b.Detail += fmt.Sprintf("%s %+.1f %% %v %v; ",
+			name, float64(f.RatePPM)/10_000, f.Step.Round(time.Millisecond), f.Wall.Round(time.Second))
 	}
 	undo, err := skewClocks(w, targets, func(name string) ClockFault { return faults[name] })
 	b.End = func(context.Context) error { return undo() }

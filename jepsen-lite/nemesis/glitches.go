@@ -44,7 +44,11 @@ func beginProxyRestarts(ctx context.Context, w World) (*Begun, error) {
 // repeatGlitch returns a fault that calls glitch, which takes length, until End.
 func repeatGlitch(ctx context.Context, targets []string, length time.Duration, glitch func(n int) error) *Begun {
 	stop := repeat(ctx, glitchInterval, glitch)
-	return &Begun{Targets: targets, Detail: fmt.Sprintf("for %v every %v", length, glitchInterval), End: func(context.Context) error { return stop() }}
+	return &Begun{
+		Targets: targets,
+		Detail:  fmt.Sprintf("for %v every %v", length, glitchInterval),
+		End:     func(context.Context) error { return stop() },
+	}
 }
 
 // beginSilentDNS partitions the name server and stops the targets, so that their clients need new

@@ -23,7 +23,8 @@ func beginSlowLeader(w World, s Step) (*Begun, error) {
 	undo, err := w.Disk(leader, DiskFault{Sync: sync})
 	end := func(context.Context) (err error) {
 		if w.Leader() == leader {
-			err = fmt.Errorf("%s is still the leader after %v in which each of its syncs took %v", leader, s.Lasts.Round(time.Millisecond), sync)
+			err = fmt.Errorf("%s is still the leader after %v in which each of its syncs took %v",
+				leader, s.Lasts.Round(time.Millisecond), sync)
 		}
 		return errors.Join(err, undo())
 	}
@@ -65,7 +66,9 @@ func beginOneWayLink(w World, s Step) (*Begun, error) {
 	if s.Target == Follower {
 		source, target = target, source
 	}
-	undo, err := w.Degrade(func(from, to string, l *switchnet.Link) { l.Cut = l.Cut || from == source && to == target })
+	undo, err := w.Degrade(func(from, to string, l *switchnet.Link) {
+		l.Cut = l.Cut || (from == source && to == target)
+	})
 	detail := fmt.Sprintf("traffic from %s to %s dropped", source, target)
 	end := func(context.Context) (err error) {
 		if now := w.Leader(); now != leader {

@@ -137,6 +137,8 @@ func splitBridge(w World, rng *rand.Rand) linkFault {
 	}
 	left, right := servers[1:1+(len(servers)-1)/2], servers[1+(len(servers)-1)/2:]
 	return cutLinks(servers[:1], "the only server that reaches both halves", func(from, to string) bool {
-		return slices.Contains(left, from) && slices.Contains(right, to) || slices.Contains(right, from) && slices.Contains(left, to)
+		leftToRight := slices.Contains(left, from) && slices.Contains(right, to)
+		rightToLeft := slices.Contains(right, from) && slices.Contains(left, to)
+		return leftToRight || rightToLeft
 	})
 }
