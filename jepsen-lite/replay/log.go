@@ -59,7 +59,9 @@ func Read(r io.Reader) ([]Entry, error) {
 		if err := d.Decode(&e); err != nil {
 			return nil, fmt.Errorf("%w: line %d: %w", ErrBadLog, len(entries)+1, err)
 		}
-		if n := len(entries); e.Index == 0 || n > 0 && e.Index != entries[n-1].Index+1 || n >= EntriesMax {
+		n := len(entries)
+		outOfSequence := n > 0 && e.Index != entries[n-1].Index+1
+		if e.Index == 0 || outOfSequence || n >= EntriesMax {
 			return nil, fmt.Errorf("%w: line %d has the unexpected index %d", ErrBadLog, n+1, e.Index)
 		}
 		entries = append(entries, e)

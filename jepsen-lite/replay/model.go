@@ -19,8 +19,10 @@ type model struct {
 
 func newModel() *model {
 	return &model{
-		current: map[placement.Identity]Version{}, owned: map[placement.Incarnation]map[placement.Identity]bool{}, tombstones: map[placement.Identity]uint64{},
-		blocks: map[snapshot.Subject]snapshot.Block{},
+		current:    map[placement.Identity]Version{},
+		owned:      map[placement.Incarnation]map[placement.Identity]bool{},
+		tombstones: map[placement.Identity]uint64{},
+		blocks:     map[snapshot.Subject]snapshot.Block{},
 	}
 }
 
@@ -63,7 +65,10 @@ func (m *model) apply(t *Timeline, index uint64, c *fsm.Change, barrier uint64) 
 	case fsm.PlacementChanged:
 		m.applyPlacement(t, index, c)
 	case fsm.MemberJoined:
-		t.Events = append(t.Events, Event{Index: index, Position: c.Position, Type: MemberJoined, Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation)})
+		t.Events = append(t.Events, Event{
+			Index: index, Position: c.Position, Type: MemberJoined,
+			Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation),
+		})
 	case fsm.MemberChanged:
 		m.memberChanged(t, index, c)
 	case fsm.MemberEnded:
@@ -104,7 +109,8 @@ func (m *model) applyBlock(t *Timeline, index uint64, c *fsm.Change) {
 }
 
 func (m *model) applyPlacement(t *Timeline, index uint64, c *fsm.Change) {
-	before, after := m.current[c.Identity], Version{From: index, Phase: c.Entry.Phase, Epoch: uint64(c.Entry.Epoch), Incarnation: uint64(c.Entry.Owner)}
+	before := m.current[c.Identity]
+	after := Version{From: index, Phase: c.Entry.Phase, Epoch: uint64(c.Entry.Epoch), Incarnation: uint64(c.Entry.Owner)}
 	event := Event{Index: index, Position: c.Position, Identity: c.Identity.String()}
 	emit := func(what string, v *Version) {
 		event.Type, event.Member, event.Incarnation, event.Epoch = what, v.Member, v.Incarnation, v.Epoch
@@ -156,7 +162,10 @@ func (m *model) memberChanged(t *Timeline, index uint64, c *fsm.Change) {
 			what = MemberCordoned
 		}
 	}
-	t.Events = append(t.Events, Event{Index: index, Position: c.Position, Type: what, Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation)})
+	t.Events = append(t.Events, Event{
+		Index: index, Position: c.Position, Type: what,
+		Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation),
+	})
 }
 
 // memberEnded ends a member's placements. Settled ones become tombstones, and pending ones become
@@ -175,7 +184,10 @@ func (m *model) memberEnded(t *Timeline, index uint64, c *fsm.Change) {
 	slices.SortFunc(ids, placement.Identity.Compare)
 	for _, id := range ids {
 		v := m.current[id]
-		gone := Event{Index: index, Position: c.Position, Type: Removed, Identity: id.String(), Member: v.Member, Incarnation: v.Incarnation, Epoch: v.Epoch}
+		gone := Event{
+			Index: index, Position: c.Position, Type: Removed,
+			Identity: id.String(), Member: v.Member, Incarnation: v.Incarnation, Epoch: v.Epoch,
+		}
 		v.From = index
 		if v.Phase == placement.Settled {
 			v.Phase = placement.Tombstone
@@ -201,7 +213,10 @@ func (m *model) completeRemovals(t *Timeline, index, barrier uint64) {
 	slices.SortFunc(ids, placement.Identity.Compare)
 	for _, id := range ids {
 		v := m.current[id]
-		t.Events = append(t.Events, Event{Index: index, Type: Removed, Identity: id.String(), Member: v.Member, Incarnation: v.Incarnation, Epoch: v.Epoch})
+		t.Events = append(t.Events, Event{
+			Index: index, Type: Removed,
+			Identity: id.String(), Member: v.Member, Incarnation: v.Incarnation, Epoch: v.Epoch,
+		})
 		delete(m.tombstones, id)
 		m.set(t, id, Version{From: index})
 	}

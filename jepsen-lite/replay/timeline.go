@@ -163,8 +163,12 @@ func Replay(entries []Entry, base *snapshot.View, committed uint64) (*Timeline, 
 	r := &replayer{
 		pending: map[placement.Identity]string{},
 		Timeline: &Timeline{
-			First: base.Index + 1, Identities: map[string][]Version{}, Claims: map[uint64]*Claim{}, Requests: map[string][]Carried{}, Digests: map[uint64]string{},
-			Evictions: map[string][]Eviction{},
+			First:      base.Index + 1,
+			Identities: map[string][]Version{},
+			Claims:     map[uint64]*Claim{},
+			Requests:   map[string][]Carried{},
+			Digests:    map[uint64]string{},
+			Evictions:  map[string][]Eviction{},
 		},
 		machine: fsm.New(base), model: newModel(),
 	}
@@ -262,11 +266,13 @@ func (r *replayer) apply(e *Entry) error {
 func (r *replayer) compareBlocks() error {
 	for b := range r.view.Blocks() {
 		if got, ok := r.model.blocks[b.Subject]; !ok || got != b {
-			return fmt.Errorf("%w at index %d: the block list has %+v in the model, and %+v in the state machine", ErrDiffer, r.view.Index, got, b)
+			return fmt.Errorf("%w at index %d: the block list has %+v in the model, and %+v in the state machine",
+				ErrDiffer, r.view.Index, got, b)
 		}
 	}
 	if got, want := len(r.model.blocks), r.view.BlockCount(); got != want {
-		return fmt.Errorf("%w at index %d: the block list has %d entries in the model, and %d in the state machine", ErrDiffer, r.view.Index, got, want)
+		return fmt.Errorf("%w at index %d: the block list has %d entries in the model, and %d in the state machine",
+			ErrDiffer, r.view.Index, got, want)
 	}
 	return nil
 }
