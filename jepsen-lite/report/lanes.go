@@ -57,7 +57,10 @@ func serverGroup(h *history.History, end int64) group {
 			g.Rows = append(g.Rows, r)
 		}
 	}
-	g.Keys = []key{{"leader", "leader"}, {"follower", "follower"}, {"other role", "other"}, {"read lease", "lease"}, {"paused", "stopped"}, {"down", "down"}}
+	g.Keys = []key{
+		{"leader", "leader"}, {"follower", "follower"}, {"other role", "other"},
+		{"read lease", "lease"}, {"paused", "stopped"}, {"down", "down"},
+	}
 	return g
 }
 
@@ -83,7 +86,8 @@ func (r *row) addRoles(list []*history.Timed[history.Server], end int64) {
 		}
 		r.Spans = append(r.Spans, span{
 			ms(first.At), max(ms(until-first.At), ms(end)/3000), 18, 44, class,
-			fmt.Sprintf("%s: %s of term %d, from %s to %s, applied %d to %d", r.Name, first.V.Role, first.V.Term, formatTime(first.At), formatTime(until), first.V.Applied, last.V.Applied),
+			fmt.Sprintf("%s: %s of term %d, from %s to %s, applied %d to %d",
+				r.Name, first.V.Role, first.V.Term, formatTime(first.At), formatTime(until), first.V.Applied, last.V.Applied),
 			fmt.Sprintf("%s of term %d", first.V.Role, first.V.Term),
 		})
 	}
@@ -116,7 +120,8 @@ func (r *row) addLeases(list []*history.Timed[history.Server], end int64) {
 			until = max(until, list[i].V.LeaseUntil)
 		}
 		until = min(until, end)
-		r.Spans = append(r.Spans, span{ms(first.At), ms(until - first.At), 70, 14, "lease", fmt.Sprintf("%s: read lease from %s to %s", r.Name, formatTime(first.At), formatTime(until)), ""})
+		title := fmt.Sprintf("%s: read lease from %s to %s", r.Name, formatTime(first.At), formatTime(until))
+		r.Spans = append(r.Spans, span{ms(first.At), ms(until - first.At), 70, 14, "lease", title, ""})
 	}
 }
 
@@ -125,7 +130,8 @@ func (r *row) addDowntime(h *history.History, name string, end int64) {
 	since, class := int64(-1), ""
 	draw := func(until int64) {
 		if since >= 0 {
-			r.Marks = append(r.Marks, span{ms(since), max(ms(until-since), ms(end)/2000), 10, 80, class, fmt.Sprintf("%s: %s from %s to %s", name, class, formatTime(since), formatTime(until)), class})
+			title := fmt.Sprintf("%s: %s from %s to %s", name, class, formatTime(since), formatTime(until))
+			r.Marks = append(r.Marks, span{ms(since), max(ms(until-since), ms(end)/2000), 10, 80, class, title, class})
 		}
 		since = -1
 	}
@@ -193,12 +199,18 @@ func holdGroup(h *history.History, title string, of func(*history.Hold) string) 
 		for i := range joined {
 			x := &joined[i]
 			if i < SpansMax {
-				r.Spans = append(r.Spans, span{ms(x.From), max(ms(x.To-x.From), ms(h.Last)/4000), 20, 60, colours[x.Member], describeHold(x), ""})
+				length := max(ms(x.To-x.From), ms(h.Last)/4000)
+				r.Spans = append(r.Spans, span{ms(x.From), length, 20, 60, colours[x.Member], describeHold(x), ""})
 			}
 			for j := range joined[:i] {
-				if y := &joined[j]; y.To > x.From && (y.Epoch != x.Epoch || y.Member != x.Member) && !(x.Mode == history.Shared && y.Mode == history.Shared) && x.Mode != history.Semaphore {
+				y := &joined[j]
+				otherHolder := y.Epoch != x.Epoch || y.Member != x.Member
+				mayOverlap := (x.Mode == history.Shared && y.Mode == history.Shared) || x.Mode == history.Semaphore
+				if y.To > x.From && otherHolder && !mayOverlap {
 					r.overlaps++
-					r.Marks = append(r.Marks, span{ms(x.From), max(ms(min(x.To, y.To)-x.From), ms(h.Last)/1000), 6, 88, "overlap", describeHold(y) + ", and " + describeHold(x), ""})
+					length := max(ms(min(x.To, y.To)-x.From), ms(h.Last)/1000)
+					both := describeHold(y) + ", and " + describeHold(x)
+					r.Marks = append(r.Marks, span{ms(x.From), length, 6, 88, "overlap", both, ""})
 				}
 			}
 		}

@@ -89,13 +89,16 @@ func newPage(h *history.History, r *check.Results, o Options) *view {
 	p.Rate = newRate(h, end)
 	p.Latency = newLatency(h)
 	p.Groups = append(p.Groups, serverGroup(h, end))
-	p.Groups = append(p.Groups, holdGroup(h, "Owners", func(x *history.Hold) string { return x.Identity }), holdGroup(h, "Lock holders", func(x *history.Hold) string { return x.Lock }))
+	p.Groups = append(p.Groups,
+		holdGroup(h, "Owners", func(x *history.Hold) string { return x.Identity }),
+		holdGroup(h, "Lock holders", func(x *history.Hold) string { return x.Lock }))
 	p.Groups = slices.DeleteFunc(p.Groups, func(g group) bool { return len(g.Rows) == 0 })
 	if h.Torn {
 		p.Notes = append(p.Notes, "the last line of the history was incomplete and was skipped")
 	}
 	if n := len(h.Ops); n > PointsMax {
-		p.Notes = append(p.Notes, fmt.Sprintf("the latency plot shows %s of %s operations", humanize.Comma(PointsMax), humanize.Comma(int64(n))))
+		p.Notes = append(p.Notes, fmt.Sprintf("the latency plot shows %s of %s operations",
+			humanize.Comma(PointsMax), humanize.Comma(int64(n))))
 	}
 	return p
 }
@@ -171,11 +174,15 @@ func (p *view) setVerdict(h *history.History, r *check.Results) {
 		p.Verdict, p.Class = "The machine was too slow to judge", "unknown"
 		p.Sentence = "The run missed a time limit while the machine held up the test itself. Repeat it with less load on the machine."
 	case r.ExpectedToFail && r.Passed:
-		p.Verdict, p.Class, p.Sentence = "Expected violation found", "good", "This run violates a guarantee on purpose, and the checkers detected it."
+		p.Verdict, p.Class = "Expected violation found", "good"
+		p.Sentence = "This run violates a guarantee on purpose, and the checkers detected it."
 	case r.ExpectedToFail && r.Valid == check.False:
-		p.Verdict, p.Class, p.Sentence = "A guarantee was violated", "bad", fmt.Sprintf("Only %s should report a violation in this run, but another checker did not pass.", strings.Join(h.Run.Breaks, " or "))
+		p.Verdict, p.Class = "A guarantee was violated", "bad"
+		p.Sentence = fmt.Sprintf("Only %s should report a violation in this run, but another checker did not pass.",
+			strings.Join(h.Run.Breaks, " or "))
 	case r.ExpectedToFail:
-		p.Verdict, p.Class, p.Sentence = "Expected violation not found", "bad", "This run violates a guarantee on purpose, but no checker detected it. The test itself is faulty."
+		p.Verdict, p.Class = "Expected violation not found", "bad"
+		p.Sentence = "This run violates a guarantee on purpose, but no checker detected it. The test itself is faulty."
 	case r.Valid == check.True:
 		p.Verdict, p.Class = "All checks passed", "good"
 		p.Sentence = fmt.Sprintf("%s operations, %s, %s.", humanize.Comma(int64(r.Ops)), r.Faults, plural(len(h.Run.Servers), "server"))
@@ -187,7 +194,8 @@ func (p *view) setVerdict(h *history.History, r *check.Results) {
 		p.Sentence = fmt.Sprintf("%s found a violation.", plural(broken, "checker"))
 	}
 	if r.Valid == check.True && r.Faults.Injected > 0 {
-		p.Sentence = fmt.Sprintf("%s operations on %s, with %s. An operation may fail or time out during a fault; that is no violation.", humanize.Comma(int64(r.Ops)), plural(len(h.Run.Servers), "server"), r.Faults)
+		p.Sentence = fmt.Sprintf("%s operations on %s, with %s. An operation may fail or time out during a fault; that is no violation.",
+			humanize.Comma(int64(r.Ops)), plural(len(h.Run.Servers), "server"), r.Faults)
 	}
 }
 
@@ -324,7 +332,8 @@ func (p *view) addBands(h *history.History, end int64) {
 			p.FaultKeys = append(p.FaultKeys, key{kind, classes[kind]})
 		}
 		b := band{
-			From: ms(s.from), Length: max(ms(s.to-s.from), p.End/2000), Left: percent(s.from, end), Width: max(percent(s.to-s.from, end), 0.15),
+			From: ms(s.from), Length: max(ms(s.to-s.from), p.End/2000),
+			Left: percent(s.from, end), Width: max(percent(s.to-s.from, end), 0.15),
 			Kind: faultLabel(s.f), Class: classes[kind],
 		}
 		b.Title = s.title()

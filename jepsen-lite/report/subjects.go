@@ -89,7 +89,8 @@ func addStream(h *history.History, r *check.Result, name string, from, to int64,
 		}
 	}
 	for i, w := range records {
-		what := fmt.Sprintf("%s %s, epoch %d, at index %d", cmp.Or(w.V.Type, w.V.What), cmp.Or(w.V.Identity, w.V.Lock, w.V.Member), w.V.Epoch, w.V.Index)
+		what := fmt.Sprintf("%s %s, epoch %d, at index %d",
+			cmp.Or(w.V.Type, w.V.What), cmp.Or(w.V.Identity, w.V.Lock, w.V.Member), w.V.Epoch, w.V.Index)
 		title := fmt.Sprintf("%s: %s, from %s at %s", name, what, w.V.Server, formatTime(w.At))
 		b := bar{Class: "event", Title: title, Named: strings.Contains(r.Why, what)}
 		if b.Named {

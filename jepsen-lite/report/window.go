@@ -70,7 +70,9 @@ func newFailure(h *history.History, r *check.Result, o Options) failure {
 	var around []*history.Op
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if named[op.Op] || len(r.Ops) > 0 && len(r.Subject) > 0 && subjectOf(op) == strings.TrimPrefix(r.Subject, "lock ") && op.Begin <= to && op.End >= from {
+		inWindow := op.Begin <= to && op.End >= from
+		hasSubject := len(r.Ops) > 0 && len(r.Subject) > 0
+		if named[op.Op] || (hasSubject && subjectOf(op) == strings.TrimPrefix(r.Subject, "lock ") && inWindow) {
 			around = append(around, op)
 		}
 	}
@@ -95,7 +97,9 @@ func newFailure(h *history.History, r *check.Result, o Options) failure {
 		}
 		for _, v := range mergeHolds(holds) {
 			// Give each epoch its own lane, so that two holds of one member do not hide each other.
-			add(fmt.Sprintf("%s\x00%020d", v.Member, v.Epoch), bar{Class: "hold", Title: describeHold(&v), Text: fmt.Sprintf("epoch %d", v.Epoch), Named: true}, v.From, v.To)
+			laneName := fmt.Sprintf("%s\x00%020d", v.Member, v.Epoch)
+			held := bar{Class: "hold", Title: describeHold(&v), Text: fmt.Sprintf("epoch %d", v.Epoch), Named: true}
+			add(laneName, held, v.From, v.To)
 		}
 	}
 	addSubjectLanes(h, r, from, to, add)
