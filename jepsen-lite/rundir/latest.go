@@ -67,7 +67,12 @@ func newestRun(root, except string) (newest string) {
 			continue
 		}
 		fi, err := os.Stat(filepath.Join(root, path))
-		if at := name[:len(timeLayout)]; err == nil && (at > started || at == started && fi.ModTime().After(modified)) {
+		if err != nil {
+			continue
+		}
+		at := name[:len(timeLayout)]
+		isNewer := at > started || (at == started && fi.ModTime().After(modified))
+		if isNewer {
 			newest, started, modified = path, at, fi.ModTime()
 		}
 	}

@@ -116,7 +116,8 @@ func (d Dir) Remove() error {
 func removeEmptyDirs(path, created string) error {
 	for ; created != ""; path = filepath.Dir(path) {
 		list, err := os.ReadDir(path)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) || len(list) > 0 {
+		unreadable := err != nil && !errors.Is(err, fs.ErrNotExist)
+		if unreadable || len(list) > 0 {
 			return err // nil if the directory is in use
 		}
 		if err := removeIfExists(path); err != nil || path == created {
@@ -130,7 +131,8 @@ func removeEmptyDirs(path, created string) error {
 func Open(path string) (Dir, error) {
 	d := Dir{path: path}
 	fi, err := os.Stat(d.History())
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !fi.Mode().IsRegular() {
+	notAFile := err == nil && !fi.Mode().IsRegular()
+	if errors.Is(err, fs.ErrNotExist) || notAFile {
 		return d, fmt.Errorf("%s: %w", path, ErrNoRun)
 	}
 	return d, err
