@@ -85,12 +85,16 @@ func (k *cluster) addAgents(servers []string) error {
 		if err := w.Site.Do(dropKillCapability); err != nil { // see agentload.Crash
 			return &UnavailableError{fmt.Errorf("drop CAP_KILL for %s: %w", name, err)}
 		}
-		w.Args = append(w.Args, "--name", name, "--upstream", agentload.Upstream, "--peer-listen", net.JoinHostPort(w.Site.Address(), "8081"),
+		w.Args = append(w.Args, "--name", name, "--upstream", agentload.Upstream,
+			"--peer-listen", net.JoinHostPort(w.Site.Address(), "8081"),
 			"--idle-timeout", "0", "--stop-timeout", "2s")
 		if c.Scenario.hooks {
 			w.Args = append(w.Args, "--hooks", agentload.Hooks)
 		}
-		service := agentload.Config{Name: name, Hooks: c.Scenario.hooks, Resource: k.resourceSocket, Dir: filepath.Dir(w.Log), Start: k.start}
+		service := agentload.Config{
+			Name: name, Hooks: c.Scenario.hooks,
+			Resource: k.resourceSocket, Dir: filepath.Dir(w.Log), Start: k.start,
+		}
 		w.Args = slices.Concat(w.Args, []string{"--", c.Binary}, c.Command, []string{"service", service.Arg()})
 	}
 	_, err := k.addAgent("gateway", k.site(nemesis.ClientsHost), role.Client, servers)

@@ -27,7 +27,8 @@ func (r *run) buildSkewed(ctx context.Context) error {
 		return nil
 	}
 	if c.Source == "" {
-		return &UnavailableError{errors.New("clock faults need Go and berth's source to build a special binary: run this in the source directory")}
+		return &UnavailableError{errors.New("clock faults need Go and berth's source to build a special binary: " +
+			"run this in the source directory")}
 	}
 	binary := filepath.Join(r.tmp, "berth-skewed")
 	c.Note("building berth with skewable clocks; the first build takes a minute or two")

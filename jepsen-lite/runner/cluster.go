@@ -112,7 +112,9 @@ func newCluster(r *run) (*cluster, error) {
 	}
 	for i := range c.Members {
 		name := fmt.Sprintf("m%d", i+1)
-		m, err := k.newWorker(name, "member", append(slices.Concat(c.workloadArgs(), k.chatArgs(name), r.jobArgs()), "--kinds", kinds, "--summons", c.Scenario.summoned(), "--servers", strings.Join(first, ","))...)
+		args := slices.Concat(c.workloadArgs(), k.chatArgs(name), r.jobArgs())
+		args = append(args, "--kinds", kinds, "--summons", c.Scenario.summoned(), "--servers", strings.Join(first, ","))
+		m, err := k.newWorker(name, "member", args...)
 		if err != nil {
 			return k, err
 		}
@@ -126,8 +128,11 @@ func newCluster(r *run) (*cluster, error) {
 		keepers = []string{pinnedFlag, lockers}
 	}
 	for i := range c.Lockers {
-		l, err := k.newWorker(fmt.Sprintf("l%d", i+1), "locker", append([]string{"--locks", strings.Join(lockNames, ","), "--ttl", sessionTTL.String(),
-			"--seed", fmt.Sprint(c.Seed + uint64(i)), "--servers", strings.Join(first, ",")}, keepers...)...)
+		args := []string{
+			"--locks", strings.Join(lockNames, ","), "--ttl", sessionTTL.String(),
+			"--seed", fmt.Sprint(c.Seed + uint64(i)), "--servers", strings.Join(first, ","),
+		}
+		l, err := k.newWorker(fmt.Sprintf("l%d", i+1), "locker", append(args, keepers...)...)
 		if err != nil {
 			return k, err
 		}
@@ -135,7 +140,8 @@ func newCluster(r *run) (*cluster, error) {
 		k.lockers = append(k.lockers, l)
 	}
 	for i := range c.Askers {
-		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker", "--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", max(clientInterval, c.Rest).String(),
+		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker",
+			"--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", max(clientInterval, c.Rest).String(),
 			"--seed", fmt.Sprint(c.Seed+uint64(i)), "--servers", strings.Join(first, ","))
 		if err != nil {
 			return k, err
@@ -190,7 +196,11 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 			return nil, errors.Join(err, s.disk.Close())
 		}
 	}
-	serve := child.Server{Name: name, DataDir: s.data, Raft: k.resolve(s.raft), GRPC: k.resolve(s.grpc), HTTP: k.resolve(s.http), Join: joined, Expect: expect}
+	serve := child.Server{
+		Name: name, DataDir: s.data,
+		Raft: k.resolve(s.raft), GRPC: k.resolve(s.grpc), HTTP: k.resolve(s.http),
+		Join: joined, Expect: expect,
+	}
 	if k.config.Scenario.proxied() {
 		serve.Raft = proxiedRaft
 		s.proxy = newSidecar(k.site(name))
@@ -216,7 +226,11 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 		args = append(args, "--pprof")
 	}
 	args = append(args, "--snapshot-entries", fmt.Sprint(entries))
-	s.worker = &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: args, Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.env(name)}}}
+	process := procs.Config{
+		Name: name, Args: args, Log: filepath.Join(dir, "stdout.log"),
+		Site: k.site(name), Env: k.env(name),
+	}
+	s.worker = &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: process}}
 	if s.proxy != nil {
 		return s, s.proxy.start()
 	}
@@ -235,7 +249,10 @@ func (s *Scenario) timingArgs() []string {
 	if s.Available {
 		return args
 	}
-	return append(args, "--member-ttl", memberTTL.String(), "--read-lease", cmp.Or(s.ReadLease, readLease).String(), "--activation-timeout", "1s")
+	return append(args,
+		"--member-ttl", memberTTL.String(),
+		"--read-lease", cmp.Or(s.ReadLease, readLease).String(),
+		"--activation-timeout", "1s")
 }
 
 // env returns the additional environment of a process.
@@ -260,7 +277,14 @@ func (k *cluster) newWorker(name, what string, args ...string) (*worker, error) 
 	args = append(args, security...)
 	line := append([]string{k.config.Binary}, k.config.Command...)
 	line = append(line, what, "--name", name, "--resource", k.resourceSocket, "--dir", dir, "--start", fmt.Sprint(k.start))
-	return &worker{kind: what, mustExitCleanly: k.config.Scenario.orderly(), Process: &procs.Process{Config: procs.Config{Name: name, Args: append(line, args...), Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.env(name)}}}, nil
+	return &worker{
+		kind:            what,
+		mustExitCleanly: k.config.Scenario.orderly(),
+		Process: &procs.Process{Config: procs.Config{
+			Name: name, Args: append(line, args...), Log: filepath.Join(dir, "stdout.log"),
+			Site: k.site(name), Env: k.env(name),
+		}},
+	}, nil
 }
 
 // launch starts a process and records the start. When the process exits, launch records a crash
@@ -391,7 +415,9 @@ func (k *cluster) recordCrashes() error {
 		lines, err := w.Crashes()
 		errs = append(errs, err)
 		for _, line := range lines {
-			k.rec.Record(history.Event{Process: &history.Process{Name: w.Name, Kind: w.kind, What: history.ProcessCrash, Status: line[:min(len(line), 300)]}})
+			k.rec.Record(history.Event{Process: &history.Process{
+				Name: w.Name, Kind: w.kind, What: history.ProcessCrash, Status: line[:min(len(line), 300)],
+			}})
 			k.config.Note("%s crashed: %s", w.Name, line)
 		}
 	}

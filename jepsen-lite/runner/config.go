@@ -122,14 +122,18 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	fault(c.Scenario.Name == "" || c.Scenario.Servers < 1 || c.Scenario.Servers > 9, "scenario %q has %d servers: must be between 1 and 9", c.Scenario.Name, c.Scenario.Servers)
-	fault(c.Duration < DurationMin || c.Duration > DurationMax, "invalid --duration %v: must be between %v and %v", c.Duration, DurationMin, DurationMax)
+	fault(c.Scenario.Name == "" || c.Scenario.Servers < 1 || c.Scenario.Servers > 9,
+		"scenario %q has %d servers: must be between 1 and 9", c.Scenario.Name, c.Scenario.Servers)
+	fault(c.Duration < DurationMin || c.Duration > DurationMax,
+		"invalid --duration %v: must be between %v and %v", c.Duration, DurationMin, DurationMax)
 	if least := nemesis.Certain(c.Scenario.Faults); len(c.Scenario.Faults) > 0 && !c.Scenario.inRounds() {
 		fault(c.Duration < least, "invalid --duration %v: %s needs %v to be sure of at least one fault", c.Duration, c.Scenario.Name, least)
 	}
 	fault(c.Tier != 2 && c.Tier != 3, "invalid --tier %d: must be 2 or 3", c.Tier)
-	fault(c.Tier < c.Scenario.Tier(), "scenario %s needs tier %d because it has network faults or a site", c.Scenario.Name, c.Scenario.Tier())
-	fault(c.Network != "" && c.Network != switchnet.TAP && c.Network != switchnet.Veth, "invalid --network %q: must be %s or %s", c.Network, switchnet.TAP, switchnet.Veth)
+	fault(c.Tier < c.Scenario.Tier(),
+		"scenario %s needs tier %d because it has network faults or a site", c.Scenario.Name, c.Scenario.Tier())
+	fault(c.Network != "" && c.Network != switchnet.TAP && c.Network != switchnet.Veth,
+		"invalid --network %q: must be %s or %s", c.Network, switchnet.TAP, switchnet.Veth)
 	fault(c.Scenario.Available && !c.Scenario.inSite(), "scenario %s needs a site", c.Scenario.Name)
 	hasNoFaults := c.Scenario.Available && len(c.Scenario.Faults) == 0
 	fault(hasNoFaults, "the availability rule covers no fault of %s in site %s", c.Scenario.Name, c.Scenario.Site.Name)
@@ -137,7 +141,8 @@ func (c Config) Validate() error {
 	fault(c.Binary == "", "the binary is required")
 	fault(c.Members < 1 || c.Members > 9, "%d members: must be between 1 and 9", c.Members)
 	fault(c.Lockers < 0 || c.Lockers > 9, "%d lock holders: must be at most 9", c.Lockers)
-	fault(c.Scenario.Unfenced && c.Lockers < 2, "%d lock holders: %s needs two, one that loses a lock and one that acquires it", c.Lockers, c.Scenario.Name)
+	fault(c.Scenario.Unfenced && c.Lockers < 2,
+		"%d lock holders: %s needs two, one that loses a lock and one that acquires it", c.Lockers, c.Scenario.Name)
 	fault(c.Askers < 1 || c.Askers > 3, "%d client processes: must be between 1 and 3", c.Askers)
 	fault(c.Clients < 1 || c.Clients > clientsMax, "invalid --clients %d: must be between 1 and %d", c.Clients, clientsMax)
 	return errors.Join(errs...)

@@ -137,7 +137,10 @@ func (r *run) faultName(ctx context.Context, s nemesis.Step) string {
 // runSteps starts each step at its planned time, and returns when all have finished and duration
 // has passed. A step may take longer than planned. If sequential is set, as in a rolling update,
 // each step waits for the previous one, and a failed step ends the sequence.
-func runSteps(ctx context.Context, steps []nemesis.Step, duration time.Duration, sequential bool, do func(number uint64, s nemesis.Step) error) error {
+func runSteps(
+	ctx context.Context, steps []nemesis.Step, duration time.Duration, sequential bool,
+	do func(number uint64, s nemesis.Step) error,
+) error {
 	begin := time.Now()
 	var group sync.WaitGroup
 	var mu sync.Mutex

@@ -95,7 +95,8 @@ func (r *run) awaitSettled(ctx context.Context, s *server, unsettled []string) e
 		}
 		return err == nil && len(left) == 0
 	}) {
-		return fmt.Errorf("%v after the last request, these identities are still being activated or released: %s", healTimeout, strings.Join(unsettled, ", "))
+		return fmt.Errorf("%v after the last request, these identities are still being activated or released: %s",
+			healTimeout, strings.Join(unsettled, ", "))
 	}
 	return nil
 }

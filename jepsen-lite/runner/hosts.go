@@ -65,7 +65,9 @@ func openHosts(c *Config, names []string, servers int) (*hosts, error) {
 			return nil, &UnavailableError{err}
 		}
 		if c.Scenario.needsShaping() && !h.network.Shapes() {
-			err := fmt.Errorf("%s needs links that drop, delay, duplicate and throttle frames, but a veth network can only cut links: it needs /dev/net/tun (modprobe tun, or sudo if only root may open it)", c.Scenario.Name)
+			err := fmt.Errorf("%s needs links that drop, delay, duplicate and throttle frames, "+
+				"but a veth network can only cut links: "+
+				"it needs /dev/net/tun (modprobe tun, or sudo if only root may open it)", c.Scenario.Name)
 			return nil, errors.Join(&UnavailableError{err}, h.network.Close())
 		}
 		return h, h.recordNamespaces(names)

@@ -71,7 +71,9 @@ func (r *run) runIncident(ctx context.Context) error {
 	x, began := r.config.incident(), time.Now()
 	r.config.Note("%6.2fs %v", r.elapsed().Seconds(), x)
 	record := func(ends bool) {
-		r.rec.Record(history.Event{Fault: &history.Fault{Fault: 1, Name: string(x.Kind), Kind: string(x.Kind), Targets: r.Members(), Detail: x.String(), Ends: ends}})
+		r.rec.Record(history.Event{Fault: &history.Fault{
+			Fault: 1, Name: string(x.Kind), Kind: string(x.Kind), Targets: r.Members(), Detail: x.String(), Ends: ends,
+		}})
 	}
 	record(false)
 	err = r.stage.Run(ctx, client, r.cluster)

@@ -96,7 +96,8 @@ const (
 // expiry assumes an accurate clock. That is good enough, because it is only displayed.
 func (l *lastStatus) next(now int64, status *apiv1.ServerStatusResponse) (history.Server, bool) {
 	s := history.Server{
-		Name: status.Name, Role: strings.ToLower(status.Role.String()), Term: status.Term, Leader: status.Leader, Applied: status.Index, Barrier: status.Barrier,
+		Name: status.Name, Role: strings.ToLower(status.Role.String()),
+		Term: status.Term, Leader: status.Leader, Applied: status.Index, Barrier: status.Barrier,
 	}
 	if left := status.ReadLease.AsDuration(); left > 0 {
 		s.LeaseUntil = now + int64(left)

@@ -35,7 +35,8 @@ func (r *run) runPhases(ctx context.Context) error {
 		return fmt.Errorf("%w: %.0f operations per second, need at least %.0f", ErrNoLoad, r.report.SteadyRate, rateMin)
 	}
 	if !r.clients.Kept() {
-		return fmt.Errorf("%w: not every member owns its pinned identity, or not every caller its lock, after %v", ErrNoLoad, steadyTries*steadyWindow)
+		return fmt.Errorf("%w: not every member owns its pinned identity, or not every caller its lock, after %v",
+			ErrNoLoad, steadyTries*steadyWindow)
 	}
 	if out := nemesis.LeftOut(r.config.Scenario.Faults, r.report.Steps); len(out) > 0 && !r.config.Scenario.Available {
 		names := make([]string, len(out))

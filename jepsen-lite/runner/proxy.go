@@ -33,7 +33,11 @@ type proxy struct {
 
 // newSidecar returns a proxy in front of the Raft port of the server on host.
 func newSidecar(host procs.Site) *proxy {
-	return &proxy{host: host, port: raftPort, connect: func(ctx context.Context) (net.Conn, error) { return host.Dial(ctx, "tcp", proxiedRaft) }}
+	return &proxy{
+		host:    host,
+		port:    raftPort,
+		connect: func(ctx context.Context) (net.Conn, error) { return host.Dial(ctx, "tcp", proxiedRaft) },
+	}
 }
 
 // start opens the port.

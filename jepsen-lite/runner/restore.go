@@ -95,7 +95,10 @@ func (r *run) startRestored(ctx context.Context) (*server, error) {
 	}
 	config := s.Config
 	config.Log = filepath.Join(filepath.Dir(s.Log), "restore.log")
-	config.Args = []string{r.config.Binary, "snapshot", "restore", r.dir.Export(), "--name", s.Name, "--data-dir", s.data, "--holders-ended"}
+	config.Args = []string{
+		r.config.Binary, "snapshot", "restore", r.dir.Export(),
+		"--name", s.Name, "--data-dir", s.data, "--holders-ended",
+	}
 	command := &procs.Process{Config: config}
 	if err := command.Start(); err != nil {
 		return nil, err
@@ -245,7 +248,8 @@ func (r *run) awaitRestoredAlarms(ctx context.Context, s *server, old *snapshot.
 		}
 	}
 	if n := v.AlarmCount(); n > 0 {
-		x.Differs = append(x.Differs, fmt.Sprintf("%d of %d due alarms were not called within %v of the first placement", n, old.AlarmCount(), history.RecoveryLimit))
+		x.Differs = append(x.Differs, fmt.Sprintf("%d of %d due alarms were not called within %v of the first placement",
+			n, old.AlarmCount(), history.RecoveryLimit))
 	}
 	return nil
 }

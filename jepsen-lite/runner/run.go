@@ -135,7 +135,11 @@ func Run(ctx context.Context, c Config) (_ *Report, err error) {
 		return r.report, r.finishError(err)
 	}
 	if err = r.buildSkewed(ctx); err == nil {
-		err = errors.Join(c.detectWorkload(ctx), c.requireMemberFlag(ctx, c.Scenario.Streams, chatsFlag), c.requireMemberFlag(ctx, c.Scenario.Incident != "", jobsFlag))
+		err = errors.Join(
+			c.detectWorkload(ctx),
+			c.requireMemberFlag(ctx, c.Scenario.Streams, chatsFlag),
+			c.requireMemberFlag(ctx, c.Scenario.Incident != "", jobsFlag),
+		)
 	}
 	if err != nil {
 		return r.report, r.finishError(errors.Join(err, r.file.Close()))
@@ -309,9 +313,13 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 		timersUntil = func() bool { return r.healed.Load() && r.resource.Counters.HasTimers() }
 	}
 	r.clients = workload.NewClients(workload.ClientsConfig{
-		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: identities, Summoned: c.Scenario.summoned(), Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
-		Counters: c.counters, Chats: c.Scenario.Streams, Common: history.Clock(r.start), Dial: r.dial(nemesis.ClientsHost), Recorder: r.rec,
-		TimersUntil: timersUntil, TLS: r.certs.own, Arrivals: c.Scenario.hasArrivals(), Routes: r.routes(), RoundTrip: c.Scenario.Site.RoundTrip,
+		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(),
+		Kind: identityKind, Identities: identities, Summoned: c.Scenario.summoned(),
+		Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
+		Counters: c.counters, Chats: c.Scenario.Streams,
+		Common: history.Clock(r.start), Dial: r.dial(nemesis.ClientsHost), Recorder: r.rec,
+		TimersUntil: timersUntil, TLS: r.certs.own, Arrivals: c.Scenario.hasArrivals(),
+		Routes: r.routes(), RoundTrip: c.Scenario.Site.RoundTrip,
 	})
 	r.identities = func() (list []string) {
 		for _, key := range r.clients.Current() {
@@ -355,15 +363,29 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 func (r *run) header() *history.Run {
 	c := r.config
 	h := &history.Run{
-		Format: history.Format, Scenario: c.Scenario.Label(), Workload: []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkOnDemand}, Seed: c.Seed, Tier: c.Tier,
-		Started: time.Now().UTC(), Version: c.Version, Commit: c.Commit, Go: runtime.Version(), Kernel: kernel(), Mutant: c.Mutant, Command: c.Again,
-		Bounds: history.Bounds{Progress: int64(healTimeout), Goroutines: c.Scenario.goroutineGrowthMax(), Descriptors: descriptorSlack}, ExpectedToFail: len(c.Scenario.Breaks) > 0, Breaks: c.Scenario.Breaks,
+		Format: history.Format, Scenario: c.Scenario.Label(),
+		Workload: []string{
+			check.WorkLookup, check.WorkActivation, check.WorkLock,
+			check.WorkWatch, check.WorkExport, check.WorkOnDemand,
+		},
+		Seed: c.Seed, Tier: c.Tier,
+		Started: time.Now().UTC(), Version: c.Version, Commit: c.Commit, Go: runtime.Version(), Kernel: kernel(),
+		Mutant: c.Mutant, Command: c.Again,
+		Bounds: history.Bounds{
+			Progress:    int64(healTimeout),
+			Goroutines:  c.Scenario.goroutineGrowthMax(),
+			Descriptors: descriptorSlack,
+		},
+		ExpectedToFail: len(c.Scenario.Breaks) > 0, Breaks: c.Scenario.Breaks,
 	}
 	if c.Scenario.orderly() {
 		h.Bounds.Gap = int64(gapMax)
 	}
 	if c.Scenario.Available {
-		h.Workload = []string{check.WorkLookup, check.WorkActivation, check.WorkWatch, check.WorkExport, check.WorkAvailability, check.WorkLock, check.WorkRoutes}
+		h.Workload = []string{
+			check.WorkLookup, check.WorkActivation, check.WorkWatch, check.WorkExport,
+			check.WorkAvailability, check.WorkLock, check.WorkRoutes,
+		}
 		h.Bounds.Outage = int64(c.Scenario.Site.Lease)
 	}
 	if c.everyFault {
@@ -393,7 +415,8 @@ func (r *run) header() *history.Run {
 	if slices.ContainsFunc(c.Scenario.Faults, nemesis.Fault.Blocks) {
 		h.Workload = append(h.Workload, check.WorkBlock)
 	}
-	if c.Scenario.orderly() && slices.ContainsFunc(r.report.Steps, func(s nemesis.Step) bool { return s.Kind == nemesis.Drain || s.Kind == nemesis.Cordon }) {
+	drainsOrCordons := func(s nemesis.Step) bool { return s.Kind == nemesis.Drain || s.Kind == nemesis.Cordon }
+	if c.Scenario.orderly() && slices.ContainsFunc(r.report.Steps, drainsOrCordons) {
 		h.Workload = append(h.Workload, check.WorkDrain) // with other faults there may be no member to drain
 	}
 	for _, f := range c.Scenario.Faults {

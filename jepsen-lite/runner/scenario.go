@@ -203,7 +203,10 @@ var (
 		fault(nemesis.Mute, nemesis.Member, 800*ms, pastLeases),
 		fault(nemesis.Deaf, nemesis.Clients, 1000*ms, 2000*ms),
 	}
-	bridges  = []nemesis.Fault{fault(nemesis.Bridge, nemesis.None, 2*time.Second, pastLeases), fault(nemesis.CutPeers, nemesis.Minority, 2*time.Second, pastLeases)}
+	bridges = []nemesis.Fault{
+		fault(nemesis.Bridge, nemesis.None, 2*time.Second, pastLeases),
+		fault(nemesis.CutPeers, nemesis.Minority, 2*time.Second, pastLeases),
+	}
 	badLinks = []nemesis.Fault{
 		fault(nemesis.Flap, nemesis.Leader, 800*ms, pastLeases),
 		fault(nemesis.Flap, nemesis.Member, 800*ms, pastLeases),
@@ -250,7 +253,10 @@ var (
 		fault(nemesis.BlockIdentity, nemesis.None, 500*ms, 2500*ms),
 		fault(nemesis.Kill, nemesis.Leader, 200*ms, 1000*ms),
 	}
-	damages     = []nemesis.Fault{fault(nemesis.Damage, nemesis.Follower, 500*ms, 1000*ms), fault(nemesis.Kill, nemesis.Leader, 200*ms, 1000*ms)}
+	damages = []nemesis.Fault{
+		fault(nemesis.Damage, nemesis.Follower, 500*ms, 1000*ms),
+		fault(nemesis.Kill, nemesis.Leader, 200*ms, 1000*ms),
+	}
 	powerLosses = []nemesis.Fault{
 		fault(nemesis.PowerLoss, nemesis.Servers, 100*ms, 500*ms),
 		fault(nemesis.PowerLoss, nemesis.Leader, 100*ms, 1500*ms),
@@ -298,18 +304,62 @@ func concatFaults(lists ...[]nemesis.Fault) []nemesis.Fault {
 // Scenarios returns all scenarios, starting with the one that has no faults.
 func Scenarios() []Scenario {
 	return []Scenario{
-		{Name: "steady", About: "no faults; every other scenario starts like this", Servers: 3},
-		{Name: "crashes", About: "SIGKILL for the leader, followers, all servers together, members, lock holders and clients", Servers: 3, Faults: crashes, Reapers: true, Timers: true},
-		{Name: "pauses", About: "SIGSTOP for the leader, followers, members, lock holders and clients, for longer than every lease", Servers: 3, Faults: pauses, Reapers: true, witnessed: true},
-		{Name: "pauses-of-owners", About: "SIGSTOP for members and lock holders only, for longer than every lease", Servers: 3, Faults: pausesOfOwners, witnessed: true},
+		{
+			Name:    "steady",
+			About:   "no faults; every other scenario starts like this",
+			Servers: 3,
+		},
+		{
+			Name:    "crashes",
+			About:   "SIGKILL for the leader, followers, all servers together, members, lock holders and clients",
+			Servers: 3,
+			Faults:  crashes, Reapers: true, Timers: true,
+		},
+		{
+			Name:    "pauses",
+			About:   "SIGSTOP for the leader, followers, members, lock holders and clients, for longer than every lease",
+			Servers: 3,
+			Faults:  pauses, Reapers: true, witnessed: true,
+		},
+		{
+			Name:    "pauses-of-owners",
+			About:   "SIGSTOP for members and lock holders only, for longer than every lease",
+			Servers: 3,
+			Faults:  pausesOfOwners, witnessed: true,
+		},
 		streamsScenario(),
-		{Name: "changes", About: "servers are added, removed and gracefully restarted, and leadership is transferred", Servers: 3, Faults: membershipChanges},
-		{Name: "rolling-update", About: "members (some drained or cordoned first), servers, lock holders and clients restart gracefully, one at a time; the cluster must stay available", Servers: 3, Faults: rollingUpdates},
-		{Name: "balanced", About: "crashes and rolling updates, with the strategy balanced and rebalancing by requests", Servers: 3,
-			Faults: concatFaults(crashes, rollingUpdates), Sampled: true, balanced: true},
-		{Name: "blocks", About: "members and identities are blocked and unblocked, and the leader is killed", Servers: 3, Faults: blocks},
-		{Name: "overload", About: "far more placements than the members can absorb; the excess must be shed, with no lost lease and no election", Servers: 3,
-			Faults: []nemesis.Fault{fault(nemesis.Overload, nemesis.None, 4*time.Second, 5*time.Second)}},
+		{
+			Name:    "changes",
+			About:   "servers are added, removed and gracefully restarted, and leadership is transferred",
+			Servers: 3,
+			Faults:  membershipChanges,
+		},
+		{
+			Name: "rolling-update",
+			About: "members (some drained or cordoned first), servers, lock holders and clients restart gracefully, one at a time; " +
+				"the cluster must stay available",
+			Servers: 3,
+			Faults:  rollingUpdates,
+		},
+		{
+			Name:    "balanced",
+			About:   "crashes and rolling updates, with the strategy balanced and rebalancing by requests",
+			Servers: 3,
+			Faults:  concatFaults(crashes, rollingUpdates), Sampled: true, balanced: true,
+		},
+		{
+			Name:    "blocks",
+			About:   "members and identities are blocked and unblocked, and the leader is killed",
+			Servers: 3,
+			Faults:  blocks,
+		},
+		{
+			Name: "overload",
+			About: "far more placements than the members can absorb; " +
+				"the excess must be shed, with no lost lease and no election",
+			Servers: 3,
+			Faults:  []nemesis.Fault{fault(nemesis.Overload, nemesis.None, 4*time.Second, 5*time.Second)},
+		},
 		incidentScenario(incident.BadRelease, "members exit soon after each start, until a rollback"),
 		incidentScenario(incident.OutOfMemory, "members are killed before they have loaded their share, until they get more memory"),
 		incidentScenario(incident.RollingKill, "members are updated one at a time with SIGKILL"),
@@ -317,53 +367,186 @@ func Scenarios() []Scenario {
 		incidentScenario(incident.SickProcess, "one member loses its database, and only its health check moves its activations"),
 		incidentScenario(incident.DatabaseOutage, "all activations fail on all members, until their database is back"),
 		incidentScenario(incident.ColdStart, "all members start together, and load from a slow database"),
-		{Name: "restores", About: "crashes, followed by a restore of an exported snapshot into a new cluster", Servers: 3, Faults: crashes, Restore: true, Timers: true},
-		{Name: "damage", About: "logs and snapshots get flipped bits or are truncated; a server that cannot start is replaced", Servers: 3, Faults: damages, Compact: true},
-		{Name: "compaction", About: "crashes and membership changes, with a snapshot every few hundred entries", Servers: 3, Faults: concatFaults(crashes, membershipChanges), Compact: true},
-		{Name: "power-loss", About: "one or all servers lose power, and with it some or all unsynced data", Servers: 3, Faults: powerLosses},
-		{Name: "bad-disks", About: "disks are full or slow, or fail writes, syncs or reads", Servers: 3, Faults: badDisks, Compact: true},
-		{Name: "slow-leader", About: "the leader's disk is far slower than the others; it must hand over", Servers: 3,
-			Faults: []nemesis.Fault{fault(nemesis.SlowLeader, nemesis.None, 5*time.Second, 6*time.Second)}},
-		{Name: "tls", About: "crashes, pauses and membership changes, with mutual TLS and roles", Servers: 3, TLS: true, Faults: concatFaults(crashes, pauses, membershipChanges)},
-		{Name: "partitions", About: "the network splits in halves, or isolates servers, members, lock holders or clients", Servers: 3,
-			Faults: concatFaults(partitions, isolatedFollower), Readers: true, Reapers: true, Timers: true, witnessed: true},
-		{Name: "one-way", About: "links work in only one direction", Servers: 3, Faults: oneWay, witnessed: true},
-		{Name: "one-way-link", About: "the link between the leader and one follower works in only one direction; the leader must not change", Servers: 3, Faults: []nemesis.Fault{
-			fault(nemesis.OneWayLink, nemesis.Leader, 2*time.Second, 3*time.Second), fault(nemesis.OneWayLink, nemesis.Follower, 2*time.Second, 3*time.Second),
-		}},
-		{Name: "bridges", About: "two halves of the cluster are connected only through one server", Servers: 5, Faults: bridges, witnessed: true},
-		{Name: "bad-links", About: "links flap, are throttled, or drop, delay, duplicate and reorder frames", Servers: 3, Faults: badLinks},
-		{Name: "split-brain", About: "the leader is partitioned or paused, and then returns, or learns late of its successor", Servers: 3,
-			Faults: concatFaults(lostLeaders, overlappingLeaders), witnessed: true},
-		{Name: "no-read-leases", About: "split-brain and an isolated follower, with --read-leases=off", Servers: 3,
-			Faults: concatFaults(lostLeaders, overlappingLeaders, isolatedFollower), witnessed: true, noReadLeases: true},
+		{
+			Name:    "restores",
+			About:   "crashes, followed by a restore of an exported snapshot into a new cluster",
+			Servers: 3,
+			Faults:  crashes, Restore: true, Timers: true,
+		},
+		{
+			Name:    "damage",
+			About:   "logs and snapshots get flipped bits or are truncated; a server that cannot start is replaced",
+			Servers: 3,
+			Faults:  damages, Compact: true,
+		},
+		{
+			Name:    "compaction",
+			About:   "crashes and membership changes, with a snapshot every few hundred entries",
+			Servers: 3,
+			Faults:  concatFaults(crashes, membershipChanges), Compact: true,
+		},
+		{
+			Name:    "power-loss",
+			About:   "one or all servers lose power, and with it some or all unsynced data",
+			Servers: 3,
+			Faults:  powerLosses,
+		},
+		{
+			Name:    "bad-disks",
+			About:   "disks are full or slow, or fail writes, syncs or reads",
+			Servers: 3,
+			Faults:  badDisks, Compact: true,
+		},
+		{
+			Name:    "slow-leader",
+			About:   "the leader's disk is far slower than the others; it must hand over",
+			Servers: 3,
+			Faults:  []nemesis.Fault{fault(nemesis.SlowLeader, nemesis.None, 5*time.Second, 6*time.Second)},
+		},
+		{
+			Name:    "tls",
+			About:   "crashes, pauses and membership changes, with mutual TLS and roles",
+			Servers: 3, TLS: true,
+			Faults: concatFaults(crashes, pauses, membershipChanges),
+		},
+		{
+			Name:    "partitions",
+			About:   "the network splits in halves, or isolates servers, members, lock holders or clients",
+			Servers: 3,
+			Faults:  concatFaults(partitions, isolatedFollower), Readers: true, Reapers: true, Timers: true, witnessed: true,
+		},
+		{
+			Name:    "one-way",
+			About:   "links work in only one direction",
+			Servers: 3,
+			Faults:  oneWay, witnessed: true,
+		},
+		{
+			Name:    "one-way-link",
+			About:   "the link between the leader and one follower works in only one direction; the leader must not change",
+			Servers: 3,
+			Faults: []nemesis.Fault{
+				fault(nemesis.OneWayLink, nemesis.Leader, 2*time.Second, 3*time.Second),
+				fault(nemesis.OneWayLink, nemesis.Follower, 2*time.Second, 3*time.Second),
+			},
+		},
+		{
+			Name:    "bridges",
+			About:   "two halves of the cluster are connected only through one server",
+			Servers: 5,
+			Faults:  bridges, witnessed: true,
+		},
+		{
+			Name:    "bad-links",
+			About:   "links flap, are throttled, or drop, delay, duplicate and reorder frames",
+			Servers: 3,
+			Faults:  badLinks,
+		},
+		{
+			Name:    "split-brain",
+			About:   "the leader is partitioned or paused, and then returns, or learns late of its successor",
+			Servers: 3,
+			Faults:  concatFaults(lostLeaders, overlappingLeaders), witnessed: true,
+		},
+		{
+			Name:    "no-read-leases",
+			About:   "split-brain and an isolated follower, with --read-leases=off",
+			Servers: 3,
+			Faults:  concatFaults(lostLeaders, overlappingLeaders, isolatedFollower), witnessed: true, noReadLeases: true,
+		},
 		agentScenario(false),
 		agentScenario(true),
-		{Name: "everything", About: "all network and process faults, two at a time", Servers: 5, Together: true, Sampled: true,
-			Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates)},
-		{Name: "storm", About: "all network, process, membership and disk faults, two at a time, with a snapshot every few hundred entries",
-			Servers: 5, Together: true, Sampled: true, Compact: true, Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates, powerLosses, badDisks)},
-		{Name: "clocks", About: "clocks drift by up to 10% or jump forward, and wall clocks jump, while members and leaders are paused", Servers: 3,
-			Together: true, Timers: true, Faults: concatFaults(clocks, pauses)},
-		{Name: "clocks-beyond", About: "a partitioned member's clock runs at a tenth of its rate; the checkers must find two owners", Servers: 3,
-			Breaks: []string{"owner"}, Faults: []nemesis.Fault{unsafeFault(nemesis.Crawl, nemesis.Member)}},
-		{Name: "server-clocks-beyond", About: "a partitioned server's clock runs at a tenth of its rate; the checkers must find stale reads", Servers: 3,
-			Readers: true, ReadLease: time.Second, Breaks: staleReadCheckers, Faults: []nemesis.Fault{unsafeFault(nemesis.Crawl, nemesis.Follower)}},
-		{Name: "locks-unfenced", About: "lock holders are paused past their lease and write without fencing; the checkers must find the stale writes", Servers: 3,
-			Unfenced: true, Breaks: []string{"fence"}, Faults: []nemesis.Fault{unsafeFault(nemesis.Pause, nemesis.Locker)}},
-		{Name: "stale-lookups", About: "servers are partitioned and clients treat stale reads as current; the checkers must find them", Servers: 3,
-			Readers: true, Stale: true, Breaks: staleReadCheckers, Faults: []nemesis.Fault{unsafeFault(nemesis.CutPeers, nemesis.Follower), unsafeFault(nemesis.CutPeers, nemesis.Leader)}},
-		{Name: "updates-unclaimed", About: "members load state without raising its fence, and release it while they write; the checkers must find the lost updates", Servers: 3,
-			Unclaimed: true, Breaks: []string{"updates"}},
-		{Name: "turmoil", About: "crashes and pauses, two at a time", Servers: 3, Together: true, Faults: concatFaults(crashes, pauses)},
-		{Name: "failovers", About: "the leader is killed, drops large packets, has its ports closed, or is lost with its zone; leases and locks must last, and calls resume",
-			Servers: 5, Site: regions, Available: true, Faults: failovers},
-		{Name: "slow-failover", About: "the leader is killed while all disks are slow; leases and locks must last, and calls resume",
-			Servers: 3, Site: region, Available: true, Faults: slowFailovers},
-		{Name: "glitches", About: "links stall, a proxy restarts, one path is lost, or a follower loses its peers; leases and locks must last, calls resume, and the leader must not change",
-			Servers: 3, Site: region, Available: true, Faults: glitches},
-		{Name: "planned-steps", About: "servers hand over and restart, also while DNS is down; leases and locks must last, calls resume, and a step may cost one election",
-			Servers: 3, Site: zone, Available: true, Faults: plannedSteps},
+		{
+			Name:    "everything",
+			About:   "all network and process faults, two at a time",
+			Servers: 5, Together: true, Sampled: true,
+			Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates),
+		},
+		{
+			Name:    "storm",
+			About:   "all network, process, membership and disk faults, two at a time, with a snapshot every few hundred entries",
+			Servers: 5, Together: true, Sampled: true, Compact: true,
+			Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates,
+				powerLosses, badDisks),
+		},
+		{
+			Name:    "clocks",
+			About:   "clocks drift by up to 10% or jump forward, and wall clocks jump, while members and leaders are paused",
+			Servers: 3, Together: true, Timers: true,
+			Faults: concatFaults(clocks, pauses),
+		},
+		{
+			Name:    "clocks-beyond",
+			About:   "a partitioned member's clock runs at a tenth of its rate; the checkers must find two owners",
+			Servers: 3,
+			Breaks:  []string{"owner"},
+			Faults:  []nemesis.Fault{unsafeFault(nemesis.Crawl, nemesis.Member)},
+		},
+		{
+			Name:    "server-clocks-beyond",
+			About:   "a partitioned server's clock runs at a tenth of its rate; the checkers must find stale reads",
+			Servers: 3, Readers: true, ReadLease: time.Second,
+			Breaks: staleReadCheckers,
+			Faults: []nemesis.Fault{unsafeFault(nemesis.Crawl, nemesis.Follower)},
+		},
+		{
+			Name: "locks-unfenced",
+			About: "lock holders are paused past their lease and write without fencing; " +
+				"the checkers must find the stale writes",
+			Servers: 3, Unfenced: true,
+			Breaks: []string{"fence"},
+			Faults: []nemesis.Fault{unsafeFault(nemesis.Pause, nemesis.Locker)},
+		},
+		{
+			Name:    "stale-lookups",
+			About:   "servers are partitioned and clients treat stale reads as current; the checkers must find them",
+			Servers: 3, Readers: true, Stale: true,
+			Breaks: staleReadCheckers,
+			Faults: []nemesis.Fault{
+				unsafeFault(nemesis.CutPeers, nemesis.Follower),
+				unsafeFault(nemesis.CutPeers, nemesis.Leader),
+			},
+		},
+		{
+			Name: "updates-unclaimed",
+			About: "members load state without raising its fence, and release it while they write; " +
+				"the checkers must find the lost updates",
+			Servers: 3, Unclaimed: true,
+			Breaks: []string{"updates"},
+		},
+		{
+			Name:    "turmoil",
+			About:   "crashes and pauses, two at a time",
+			Servers: 3, Together: true,
+			Faults: concatFaults(crashes, pauses),
+		},
+		{
+			Name: "failovers",
+			About: "the leader is killed, drops large packets, has its ports closed, or is lost with its zone; " +
+				"leases and locks must last, and calls resume",
+			Servers: 5, Site: regions, Available: true,
+			Faults: failovers,
+		},
+		{
+			Name:    "slow-failover",
+			About:   "the leader is killed while all disks are slow; leases and locks must last, and calls resume",
+			Servers: 3, Site: region, Available: true,
+			Faults: slowFailovers,
+		},
+		{
+			Name: "glitches",
+			About: "links stall, a proxy restarts, one path is lost, or a follower loses its peers; " +
+				"leases and locks must last, calls resume, and the leader must not change",
+			Servers: 3, Site: region, Available: true,
+			Faults: glitches,
+		},
+		{
+			Name: "planned-steps",
+			About: "servers hand over and restart, also while DNS is down; " +
+				"leases and locks must last, calls resume, and a step may cost one election",
+			Servers: 3, Site: zone, Available: true,
+			Faults: plannedSteps,
+		},
 	}
 }
 

@@ -139,7 +139,7 @@ func (r *run) startWatchdog(abort context.CancelCauseFunc) (stop func()) {
 func (r *run) spaceError(errs ...error) *SpaceError {
 	err := errors.Join(errs...)
 	var space *SpaceError
-	if errors.As(err, &space) || err != nil && errors.As(r.checkDirs(spaceFloor), &space) {
+	if errors.As(err, &space) || (err != nil && errors.As(r.checkDirs(spaceFloor), &space)) {
 		return space
 	}
 	return fullDisk(err, r.config.Root)

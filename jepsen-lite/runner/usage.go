@@ -53,7 +53,11 @@ func (k *cluster) getPage(ctx context.Context, s *server, path string) ([]byte, 
 		return nil, err
 	}
 	dial := k.dial(s.Name)
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: security, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx, "tcp", s.http) }}
+	transport := &http.Transport{
+		DisableKeepAlives: true,
+		TLSClientConfig:   security,
+		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx, "tcp", s.http) },
+	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+s.http+path, nil)
 	if err != nil {
 		return nil, err
@@ -122,7 +126,8 @@ func (k *cluster) recordBaselineUsage(ctx context.Context) error {
 			return err
 		}
 		k.mu.Lock()
-		k.mu.baseline.Goroutines, k.mu.baseline.Descriptors = max(k.mu.baseline.Goroutines, u.Goroutines), max(k.mu.baseline.Descriptors, u.Descriptors)
+		k.mu.baseline.Goroutines = max(k.mu.baseline.Goroutines, u.Goroutines)
+		k.mu.baseline.Descriptors = max(k.mu.baseline.Descriptors, u.Descriptors)
 		k.mu.Unlock()
 		k.rec.Record(history.Event{Usage: u})
 	}
