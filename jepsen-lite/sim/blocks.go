@@ -18,7 +18,12 @@ func (p *Plan) addBlocks(r *rand.Rand, from time.Duration) {
 		return
 	}
 	for range 2 + r.IntN(3) {
-		f := Fault{Kind: Block, At: between(r, from, p.Length), For: between(r, 500*time.Millisecond, 8*time.Second), Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)}}
+		f := Fault{
+			Kind:  Block,
+			At:    between(r, from, p.Length),
+			For:   between(r, 500*time.Millisecond, 8*time.Second),
+			Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)},
+		}
 		if r.IntN(2) == 0 {
 			f.Kind, f.Hosts = BlockIdentity, nil
 		}

@@ -9,7 +9,14 @@ import (
 // closingScenes are the scenes that end a run. Each is used for numOpenings consecutive seeds, so
 // the combinations of an opening and a closing repeat every 48 seeds.
 var closingScenes = []func(p *Plan, r *rand.Rand, at time.Duration) []Fault{
-	(*Plan).transferDuringIsolation, (*Plan).staleLeaderServes, (*Plan).contestedElections, (*Plan).lateSessionResponse, (*Plan).blockScene, (*Plan).outdatedCandidate, (*Plan).staleMemberReports, (*Plan).delayedForwarding,
+	(*Plan).transferDuringIsolation,
+	(*Plan).staleLeaderServes,
+	(*Plan).contestedElections,
+	(*Plan).lateSessionResponse,
+	(*Plan).blockScene,
+	(*Plan).outdatedCandidate,
+	(*Plan).staleMemberReports,
+	(*Plan).delayedForwarding,
 }
 
 // addClosingScene appends a scene after all other faults have ended, and leaves those unchanged.
@@ -49,7 +56,11 @@ func (p *Plan) transferDuringIsolation(r *rand.Rand, at time.Duration) (list []F
 func (p *Plan) staleLeaderServes(r *rand.Rand, at time.Duration) []Fault {
 	return []Fault{
 		{Kind: Transfer, At: at, Hosts: []string{p.Patient}},
-		{Kind: Strand, At: at + between(r, time.Second, 2*time.Second), For: between(r, 11*time.Second, 15*time.Second), Hosts: []string{leaderNow}},
+		{
+			Kind: Strand,
+			At:   at + between(r, time.Second, 2*time.Second),
+			For:  between(r, 11*time.Second, 15*time.Second), Hosts: []string{leaderNow},
+		},
 	}
 }
 
@@ -57,10 +68,16 @@ func (p *Plan) staleLeaderServes(r *rand.Rand, at time.Duration) []Fault {
 // two servers can become candidates concurrently.
 func (p *Plan) contestedElections(r *rand.Rand, at time.Duration) (list []Fault) {
 	for _, s := range p.hosts("s", p.Servers) {
-		list = append(list, Fault{Kind: Slow, At: at, For: 12 * time.Second, Hosts: []string{s}, Delay: between(r, 80*time.Millisecond, 200*time.Millisecond)})
+		list = append(list, Fault{
+			Kind: Slow, At: at, For: 12 * time.Second, Hosts: []string{s},
+			Delay: between(r, 80*time.Millisecond, 200*time.Millisecond),
+		})
 	}
 	for n := range 3 {
-		list = append(list, Fault{Kind: Kill, At: at + time.Duration(1+4*n)*time.Second, For: between(r, 100*time.Millisecond, time.Second), Hosts: []string{leaderNow}})
+		list = append(list, Fault{
+			Kind: Kill, At: at + time.Duration(1+4*n)*time.Second,
+			For: between(r, 100*time.Millisecond, time.Second), Hosts: []string{leaderNow},
+		})
 	}
 	return list
 }
@@ -76,10 +93,19 @@ func (p *Plan) contestedElections(r *rand.Rand, at time.Duration) (list []Fault)
 // for older locks.
 func (p *Plan) lateSessionResponse(r *rand.Rand, at time.Duration) []Fault {
 	host := []string{fmt.Sprint("l", r.IntN(p.Lockers)+1)}
-	slow := Fault{Kind: Slow, At: (at + identityLifetime - 1).Truncate(identityLifetime) + 1200*time.Millisecond, Delay: between(r, 10*time.Millisecond, 50*time.Millisecond), Hosts: host}
-	lag := Fault{Kind: Lag, At: slow.At + between(r, 2500*time.Millisecond, 3500*time.Millisecond), Delay: between(r, 700*time.Millisecond, 900*time.Millisecond), Hosts: host}
+	slow := Fault{
+		Kind: Slow, At: (at + identityLifetime - 1).Truncate(identityLifetime) + 1200*time.Millisecond,
+		Delay: between(r, 10*time.Millisecond, 50*time.Millisecond), Hosts: host,
+	}
+	lag := Fault{
+		Kind: Lag, At: slow.At + between(r, 2500*time.Millisecond, 3500*time.Millisecond),
+		Delay: between(r, 700*time.Millisecond, 900*time.Millisecond), Hosts: host,
+	}
 	mute := Fault{Kind: OneWay, At: lag.At + between(r, 2200*time.Millisecond, 3*time.Second), Hosts: host}
-	away := Fault{Kind: Isolate, At: mute.At + 2*lag.Delay + 4*p.Latency, For: p.realTTL(host[0]) + between(r, time.Second, 3*time.Second), Hosts: host}
+	away := Fault{
+		Kind: Isolate, At: mute.At + 2*lag.Delay + 4*p.Latency,
+		For: p.realTTL(host[0]) + between(r, time.Second, 3*time.Second), Hosts: host,
+	}
 	slow.For, lag.For, mute.For = away.At-slow.At, away.At-lag.At, away.At+away.For-mute.At
 	return []Fault{slow, lag, mute, away}
 }
@@ -87,7 +113,10 @@ func (p *Plan) lateSessionResponse(r *rand.Rand, at time.Duration) []Fault {
 // blockScene blocks a member and then some identities. Blocks are short, and while other faults are
 // active few placements are attempted that could violate one.
 func (p *Plan) blockScene(r *rand.Rand, at time.Duration) []Fault {
-	list := []Fault{{Kind: Block, At: at, For: between(r, 2*time.Second, 4*time.Second), Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)}}}
+	list := []Fault{{
+		Kind: Block, At: at, For: between(r, 2*time.Second, 4*time.Second),
+		Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)},
+	}}
 	at = endOf(list) + 500*time.Millisecond
 	for range 3 {
 		list = append(list, Fault{Kind: BlockIdentity, At: at, For: between(r, 2*time.Second, 4*time.Second)})
@@ -100,7 +129,10 @@ func (p *Plan) blockScene(r *rand.Rand, at time.Duration) []Fault {
 // leader is killed. It becomes a candidate like the others, and must not win.
 func (p *Plan) outdatedCandidate(r *rand.Rand, at time.Duration) []Fault {
 	behind := Fault{Kind: Strand, At: at, For: between(r, 4*time.Second, 6*time.Second), Hosts: []string{followerNow}}
-	ended := Fault{Kind: Kill, At: endOf([]Fault{behind}) - between(r, 500*time.Millisecond, 1500*time.Millisecond), For: between(r, 3*time.Second, 4*time.Second), Hosts: []string{leaderNow}}
+	ended := Fault{
+		Kind: Kill, At: endOf([]Fault{behind}) - between(r, 500*time.Millisecond, 1500*time.Millisecond),
+		For: between(r, 3*time.Second, 4*time.Second), Hosts: []string{leaderNow},
+	}
 	return []Fault{behind, ended}
 }
 
@@ -125,7 +157,10 @@ func (p *Plan) delayedForwarding(r *rand.Rand, at time.Duration) []Fault {
 			if s == p.Patient {
 				continue
 			}
-			exclusive := Fault{Kind: Strand, At: endOf(list) + between(r, time.Second, 1500*time.Millisecond), For: between(r, 3*time.Second, 5*time.Second), Hosts: []string{s}}
+			exclusive := Fault{
+				Kind: Strand, At: endOf(list) + between(r, time.Second, 1500*time.Millisecond),
+				For: between(r, 3*time.Second, 5*time.Second), Hosts: []string{s},
+			}
 			away := Fault{Kind: Isolate, At: exclusive.At + between(r, 300*time.Millisecond, 800*time.Millisecond), Hosts: exclusive.Hosts}
 			away.For = exclusive.At + exclusive.For - away.At
 			list = append(list, exclusive, away)

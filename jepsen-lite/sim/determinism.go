@@ -33,7 +33,8 @@ var patches = []struct{ file, pattern, text string }{
 	// Seed all random number generators, from process start.
 	{"rand.go", "\tglobalRand.state.Init(*seed)\n", "\t*seed = [32]byte{1}\n\tglobalRand.state.Init(*seed)\n"},
 	{"rand.go", "func rand() uint64 {\n", "func rand() uint64 {\n\tif seededOn {\n\t\treturn seededRand()\n\t}\n"},
-	{"../math/rand/rand.go", "func NewSource(seed int64) Source {\n", "func NewSource(seed int64) Source {\n\tseed = 1 // callers may seed with the time\n"},
+	{"../math/rand/rand.go", "func NewSource(seed int64) Source {\n",
+		"func NewSource(seed int64) Source {\n\tseed = 1 // callers may seed with the time\n"},
 	// Seed the choice among the ready cases of a select, and the order of simultaneous timers.
 	{"select.go", "j := cheaprandn(uint32(norder + 1))", "j := seededCheapn(uint32(norder + 1))"},
 	{"time.go", "t.rand = cheaprand()", "t.rand = seededCheap()"},
@@ -43,7 +44,8 @@ var patches = []struct{ file, pattern, text string }{
 		"\t// Load the current cache.\n\toldC := (*abi.TypeAssertCache)(atomic.Loadp(unsafe.Pointer(&s.Cache)))\n\n\tif cheaprand()&",
 		"!seededTurn() {\n\t\treturn tab\n\t}\n" +
 			"\toldC := (*abi.TypeAssertCache)(atomic.Loadp(unsafe.Pointer(&s.Cache)))\n\n\tif seededTurns>>10&"},
-	{"iface.go", "cheaprand()&1023 != 0 {\n\t\t// Only bother updating the cache ~1 in 1000 times.\n\t\t// This ensures", "!seededTurn() {\n\t\t// This ensures"},
+	{"iface.go", "cheaprand()&1023 != 0 {\n\t\t// Only bother updating the cache ~1 in 1000 times.\n\t\t// This ensures",
+		"!seededTurn() {\n\t\t// This ensures"},
 	{"iface.go", "oldC := (*abi.InterfaceSwitchCache)(atomic.Loadp(unsafe.Pointer(&s.Cache)))\n\n\tif cheaprand()&",
 		"oldC := (*abi.InterfaceSwitchCache)(atomic.Loadp(unsafe.Pointer(&s.Cache)))\n\n\tif seededTurns>>10&"},
 	// Do not lock the main goroutine to its thread during initialization. Otherwise execution
@@ -62,24 +64,29 @@ var patches = []struct{ file, pattern, text string }{
 	// Map files consecutively from a fixed address. Package unix keeps a map of these addresses,
 	// and when that map grows depends on their values.
 	{"../syscall/syscall_linux.go", "func Syscall6(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2 uintptr, err Errno) {\n",
-		"func Syscall6(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2 uintptr, err Errno) {\n\tif trap == SYS_MMAP && a1 == 0 {\n\t\ta1 = seededMapped\n\t\tseededMapped += a2&^0xffff + 0x10000\n\t}\n"},
+		"func Syscall6(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2 uintptr, err Errno) {\n" +
+			"\tif trap == SYS_MMAP && a1 == 0 {\n\t\ta1 = seededMapped\n\t\tseededMapped += a2&^0xffff + 0x10000\n\t}\n"},
 	{"../syscall/syscall_linux.go", "func rawSyscallNoError(", "var seededMapped uintptr = 1 << 45\n\nfunc rawSyscallNoError("},
 	// Allow pausing a goroutine before it locks a mutex, and count the mutexes that each goroutine
 	// holds.
 	{"runtime2.go", "\tvalgrindStackID uintptr\n", "\tvalgrindStackID uintptr\n\n\tseededHeld int32\n"},
 	{"proc.go", "\tnewg.gopc = callerpc\n", "\tnewg.gopc = callerpc\n\tnewg.seededHeld = 0\n"}, // newg may be reused
-	{"../sync/runtime.go", "func throw(string)\n", "func runtime_seededLock()\nfunc runtime_seededHold(more int32)\n\nfunc throw(string)\n"},
+	{"../sync/runtime.go", "func throw(string)\n",
+		"func runtime_seededLock()\nfunc runtime_seededHold(more int32)\n\nfunc throw(string)\n"},
 	{"../sync/mutex.go", "\tm.mu.Lock()\n", "\truntime_seededLock()\n\tm.mu.Lock()\n"},
-	{"../sync/mutex.go", "\treturn m.mu.TryLock()\n", "\tif !m.mu.TryLock() {\n\t\treturn false\n\t}\n\truntime_seededHold(1)\n\treturn true\n"},
+	{"../sync/mutex.go", "\treturn m.mu.TryLock()\n",
+		"\tif !m.mu.TryLock() {\n\t\treturn false\n\t}\n\truntime_seededHold(1)\n\treturn true\n"},
 	{"../sync/mutex.go", "\tm.mu.Unlock()\n", "\tm.mu.Unlock()\n\truntime_seededHold(-1)\n"},
 	{"../sync/rwmutex.go", "func (rw *RWMutex) RLock() {\n", "func (rw *RWMutex) RLock() {\n\truntime_seededLock()\n"},
-	{"../sync/rwmutex.go", "\t\tif rw.readerCount.CompareAndSwap(c, c+1) {\n", "\t\tif rw.readerCount.CompareAndSwap(c, c+1) {\n\t\t\truntime_seededHold(1)\n"},
+	{"../sync/rwmutex.go", "\t\tif rw.readerCount.CompareAndSwap(c, c+1) {\n",
+		"\t\tif rw.readerCount.CompareAndSwap(c, c+1) {\n\t\t\truntime_seededHold(1)\n"},
 	{"../sync/rwmutex.go", "func (rw *RWMutex) RUnlock() {\n", "func (rw *RWMutex) RUnlock() {\n\tdefer runtime_seededHold(-1)\n"},
 	{"sema.go", "func internal_sync_nanotime() int64 {\n", "func internal_sync_nanotime() int64 {\n\tif seededOn {\n\t\treturn 1\n\t}\n"},
 	// Two patches for speed: start goroutines with 8 KiB stacks, which few outgrow, and back the
 	// heap with huge pages if there are any.
 	{"stack.go", "var startingStackSize uint32 = fixedStack\n", "var startingStackSize uint32 = 4 * fixedStack\n"},
-	{"mem_linux.go", "\tp, err := mmap(v, n, _PROT_READ|_PROT_WRITE, _MAP_ANON|_MAP_FIXED|_MAP_PRIVATE, -1, 0)\n\tif err == _ENOMEM {\n\t\tthrow(\"runtime: out of memory\")\n",
+	{"mem_linux.go", "\tp, err := mmap(v, n, _PROT_READ|_PROT_WRITE, _MAP_ANON|_MAP_FIXED|_MAP_PRIVATE, -1, 0)\n" +
+		"\tif err == _ENOMEM {\n\t\tthrow(\"runtime: out of memory\")\n",
 		"\tp, err := seededMap(v, n, vmaName)\n\tif err == _ENOMEM {\n\t\tthrow(\"runtime: out of memory\")\n"},
 }
 
@@ -109,7 +116,10 @@ func BuildWith(ctx context.Context, root, output string, f overlay.Files, args .
 // failing seed leaves its history and server logs in the binary's working directory; see
 // [Outcome.Keep].
 func Arguments(seed uint64, drop string, until time.Duration) []string {
-	return []string{"-test.run", "^TestSeeds$", "-test.v", "-seeds", "1", "-first", strconv.FormatUint(seed, 10), "-drop", drop, "-until", until.String(), "-keep", "."}
+	return []string{
+		"-test.run", "^TestSeeds$", "-test.v",
+		"-seeds", "1", "-first", strconv.FormatUint(seed, 10), "-drop", drop, "-until", until.String(), "-keep", ".",
+	}
 }
 
 // HistoryFile returns the name of a seed's history file.
@@ -136,7 +146,8 @@ func MachineError(out string, err error) error {
 		return fmt.Errorf("its process was killed (%w), possibly because the system ran out of memory", err)
 	}
 	for line := range strings.Lines(out) {
-		if exit.ExitCode() == exitCannotRun || slices.ContainsFunc(exhaustionErrors, func(words string) bool { return strings.Contains(line, words) }) {
+		inLine := func(words string) bool { return strings.Contains(line, words) }
+		if exit.ExitCode() == exitCannotRun || slices.ContainsFunc(exhaustionErrors, inLine) {
 			return errors.New(strings.TrimSpace(line))
 		}
 	}

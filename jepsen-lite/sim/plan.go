@@ -205,7 +205,10 @@ func PlanOf(seed uint64) Plan {
 		return p
 	}
 	r := rand.New(rand.NewPCG(seed, 1))
-	p := Plan{Seed: seed, Servers: 3, Members: 2 + r.IntN(2), Clients: 3, Lockers: 2, Length: LengthDefault, Counters: hasCounters(seed), Rates: map[string]int64{}}
+	p := Plan{
+		Seed: seed, Servers: 3, Members: 2 + r.IntN(2), Clients: 3, Lockers: 2,
+		Length: LengthDefault, Counters: hasCounters(seed), Rates: map[string]int64{},
+	}
 	p.Timers = !p.Counters // so that no seed pays for both
 	p.balanced = p.balancedKinds()
 	if r.IntN(4) == 0 {
@@ -281,7 +284,8 @@ func (p *Plan) addClockJumps(r *rand.Rand, from time.Duration) {
 	hosts := append(slices.Concat(p.hosts("m", p.Members), p.hosts("l", p.Lockers)), followerNow, followerNow)
 	for range 1 + r.IntN(3) {
 		p.Faults = append(p.Faults, Fault{
-			Kind: Jump, At: between(r, from, p.Length), Hosts: []string{hosts[r.IntN(len(hosts))]}, Delay: between(r, 100*time.Millisecond, 20*time.Second),
+			Kind: Jump, At: between(r, from, p.Length), Hosts: []string{hosts[r.IntN(len(hosts))]},
+			Delay: between(r, 100*time.Millisecond, 20*time.Second),
 		})
 	}
 }
@@ -320,7 +324,10 @@ func (p *Plan) drawRates(r *rand.Rand, o opening) {
 	}
 	most := slowest/4 - 1
 	worst, slow := r.IntN(3) > 0 || all, r.IntN(3) > 0 || all
-	for _, h := range slices.Concat(p.hosts("s", p.Servers), p.hosts("m", p.Members), p.hosts("l", p.Lockers), p.hosts("locker-s", p.Servers)) {
+	hosts := slices.Concat(
+		p.hosts("s", p.Servers), p.hosts("m", p.Members), p.hosts("l", p.Lockers), p.hosts("locker-s", p.Servers),
+	)
+	for _, h := range hosts {
 		p.Rates[h] = slowest + []int64{0, most, r.Int64N(most + 1)}[r.IntN(3)]
 		if server := h[0] == 's'; worst && server && !(slow && h == p.Patient) {
 			p.Rates[h] = slowest + most
@@ -343,7 +350,10 @@ func (p *Plan) allHosts() []string {
 }
 
 func (p *Plan) randomFault(r *rand.Rand, k Kind, at time.Duration) Fault {
-	f := Fault{Kind: k, At: at.Round(time.Millisecond), For: (200*time.Millisecond + time.Duration(r.Int64N(int64(12*time.Second)))).Round(time.Millisecond)}
+	f := Fault{
+		Kind: k, At: at.Round(time.Millisecond),
+		For: (200*time.Millisecond + time.Duration(r.Int64N(int64(12*time.Second)))).Round(time.Millisecond),
+	}
 	server := func() string {
 		if r.IntN(2) == 0 {
 			return leaderNow

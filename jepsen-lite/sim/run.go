@@ -91,14 +91,16 @@ func Run(t *testing.T, p Plan) *Outcome {
 		}
 		w.journal.Record(history.Event{Run: &history.Run{
 			Format: history.Format, Scenario: "sim", Seed: p.Seed, Tier: 1, Workload: work,
-			Servers: p.hosts("s", p.Servers), Members: p.hosts("m", p.Members), Bounds: history.Bounds{Progress: int64(2 * progressTimeout)},
+			Servers: p.hosts("s", p.Servers), Members: p.hosts("m", p.Members),
+			Bounds: history.Bounds{Progress: int64(2 * progressTimeout)},
 		}})
 		w.run()
 		out.Lived = time.Duration(w.journal.now())
 		w.phase(history.PhaseTeardown)
 		// A buggy cluster may never shut down. The panic is then the only report of its violations.
 		stuck := time.AfterFunc(shutdownTimeout, func() {
-			panic(fmt.Sprintf("seed %d: the servers did not shut down within %v; earlier violations: %q", p.Seed, shutdownTimeout, w.violations))
+			panic(fmt.Sprintf("seed %d: the servers did not shut down within %v; earlier violations: %q",
+				p.Seed, shutdownTimeout, w.violations))
 		})
 		w.close()
 		stuck.Stop()
@@ -169,7 +171,8 @@ func (o *Outcome) check(t *testing.T) {
 		case check.False, check.Unknown:
 			o.Found = append(o.Found, fmt.Sprintf("%s: %s: %s %s (operations %v)", r.Checker, r.Valid, r.Subject, r.Why, r.Ops))
 		case check.Idle:
-			if r.Checker == "positions" || o.Replayed && (r.Checker == "log" || r.Checker == "requests") {
+			needsLog := r.Checker == "log" || r.Checker == "requests"
+			if r.Checker == "positions" || (o.Replayed && needsLog) {
 				o.Found = append(o.Found, r.Checker+": it had nothing to check")
 			}
 		}
@@ -370,7 +373,9 @@ func (w *world) finalChecks(c *caller) {
 		one := w.caller("final-"+s, "c1", s)
 		for at := time.Duration(0); at < w.Length; at += identityLifetime {
 			for n := range identities {
-				w.eventually(healed, fmt.Sprint(s, " serves lookups"), func(ctx context.Context) error { return one.LookupFinal(ctx, identity(at, n)) })
+				w.eventually(healed, fmt.Sprint(s, " serves lookups"), func(ctx context.Context) error {
+					return one.LookupFinal(ctx, identity(at, n))
+				})
 			}
 		}
 		_ = one.client.Close()

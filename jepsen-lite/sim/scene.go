@@ -77,7 +77,10 @@ func between(r *rand.Rand, from, to time.Duration) time.Duration {
 // isolateLeaseHolder partitions a server that holds a read lease. It usually picks the patient
 // server, whose clock may be the slow one.
 func (p *Plan) isolateLeaseHolder(r *rand.Rand, at time.Duration) []Fault {
-	one := Fault{Kind: Strand, At: at.Round(time.Millisecond), For: between(r, time.Second, 9*time.Second), Hosts: []string{followerNow}, Delay: linkDelay(r, 150*time.Millisecond)}
+	one := Fault{
+		Kind: Strand, At: at.Round(time.Millisecond), For: between(r, time.Second, 9*time.Second),
+		Hosts: []string{followerNow}, Delay: linkDelay(r, 150*time.Millisecond),
+	}
 	if r.IntN(4) == 0 {
 		return p.withLeaderChange(r, one)
 	}
@@ -108,8 +111,8 @@ func (p *Plan) laggingLeaseHolder(r *rand.Rand, at time.Duration) []Fault {
 	return []Fault{
 		{Kind: Transfer, At: at.Round(time.Millisecond), Hosts: []string{impatientNow}},
 		{
-			Kind: Lag, At: at.Round(time.Millisecond) + time.Second, For: between(r, 6*time.Second, 12*time.Second), Hosts: []string{p.Patient},
-			Delay: between(r, 60*time.Millisecond, 100*time.Millisecond), Read: true,
+			Kind: Lag, At: at.Round(time.Millisecond) + time.Second, For: between(r, 6*time.Second, 12*time.Second),
+			Hosts: []string{p.Patient}, Delay: between(r, 60*time.Millisecond, 100*time.Millisecond), Read: true,
 		},
 	}
 }
@@ -139,8 +142,8 @@ func (p *Plan) deposedLeader(r *rand.Rand, at time.Duration) []Fault {
 	return []Fault{
 		{Kind: Transfer, At: at.Round(time.Millisecond), Hosts: []string{p.Patient}},
 		{
-			Kind: Strand, At: at.Round(time.Millisecond) + between(r, time.Second, 2*time.Second), For: between(r, 4*time.Second, 6*time.Second),
-			Hosts: []string{leaderNow}, Read: true,
+			Kind: Strand, At: at.Round(time.Millisecond) + between(r, time.Second, 2*time.Second),
+			For: between(r, 4*time.Second, 6*time.Second), Hosts: []string{leaderNow}, Read: true,
 		},
 	}
 }
@@ -198,14 +201,20 @@ func (p *Plan) isolateLeader(r *rand.Rand, at time.Duration) (list []Fault) {
 // leader completes no removal until the previous read leases expire, and by then the member's lease
 // has almost expired too.
 func (p *Plan) isolateOwner(r *rand.Rand, at time.Duration, host string) []Fault {
-	one := Fault{Kind: Isolate, At: at.Round(time.Millisecond), For: between(r, 4*time.Second, 14*time.Second), Hosts: []string{host}, Delay: linkDelay(r, 300*time.Millisecond)}
+	one := Fault{
+		Kind: Isolate, At: at.Round(time.Millisecond), For: between(r, 4*time.Second, 14*time.Second),
+		Hosts: []string{host}, Delay: linkDelay(r, 300*time.Millisecond),
+	}
 	return p.withLeaderChange(r, one)
 }
 
 // muteMember delays a member's outgoing messages while an identity moves to and from it. Its
 // confirmations and releases arrive after it has been chosen again.
 func (p *Plan) muteMember(r *rand.Rand, at time.Duration) []Fault {
-	one := Fault{Kind: OneWay, At: at.Round(time.Millisecond), For: between(r, time.Second, 4*time.Second), Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)}}
+	one := Fault{
+		Kind: OneWay, At: at.Round(time.Millisecond), For: between(r, time.Second, 4*time.Second),
+		Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)},
+	}
 	return []Fault{one, {Kind: Shuffle, At: one.At, For: one.For + time.Second, Hosts: one.Hosts}}
 }
 
@@ -257,12 +266,15 @@ func (p *Plan) leaderSide(r *rand.Rand) map[string]int {
 // they have elected a successor. If deaf is set, the links to it are cut too, and heal later.
 func (p *Plan) muteLeader(r *rand.Rand, at time.Duration, deaf bool) []Fault {
 	mute := Fault{
-		Kind: OneWay, At: at.Round(time.Millisecond), For: between(r, 1300*time.Millisecond, 2900*time.Millisecond), Hosts: []string{leaderNow},
-		Delay: between(r, 30*time.Millisecond, 80*time.Millisecond),
+		Kind: OneWay, At: at.Round(time.Millisecond), For: between(r, 1300*time.Millisecond, 2900*time.Millisecond),
+		Hosts: []string{leaderNow}, Delay: between(r, 30*time.Millisecond, 80*time.Millisecond),
 	}
 	if !deaf {
 		return []Fault{mute}
 	}
 	mute.For = between(r, 4500*time.Millisecond, 6*time.Second)
-	return []Fault{mute, {Kind: Deaf, At: mute.At + slowFor + 400*time.Millisecond, For: mute.For + 2*time.Second, Hosts: []string{leaderNow}}}
+	return []Fault{
+		mute,
+		{Kind: Deaf, At: mute.At + slowFor + 400*time.Millisecond, For: mute.For + 2*time.Second, Hosts: []string{leaderNow}},
+	}
 }

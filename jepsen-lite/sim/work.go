@@ -61,7 +61,10 @@ func (w *world) caller(name, host, server string) *caller {
 	} else {
 		c.client = w.client(host, server)
 	}
-	c.Caller = &workload.Caller{Name: name, Server: server, API: apiv1.NewPlacementsClient(c.client.Conn()), Journal: w.coverage, Random: w.random(name)}
+	c.Caller = &workload.Caller{
+		Name: name, Server: server, API: apiv1.NewPlacementsClient(c.client.Conn()),
+		Journal: w.coverage, Random: w.random(name),
+	}
 	return c
 }
 

@@ -86,9 +86,12 @@ func (p *Plan) random(part string) *rand.Rand {
 
 func newWorld(t *testing.T, p Plan) *world {
 	w := &world{
-		Plan: p, t: t, journal: newJournal(), resource: &fencedResource{}, networkRand: p.random("network"), faultRand: p.random("faults"),
-		held: map[string]time.Time{}, slow: map[string]time.Duration{}, lag: map[string]time.Duration{}, disks: map[string]*atomic.Int64{}, jumped: map[string]*atomic.Int64{}, members: map[string]*member{},
-		up: map[string]*raftnode.Node{}, active: map[placement.Identity]placement.Epoch{},
+		Plan: p, t: t, journal: newJournal(), resource: &fencedResource{},
+		networkRand: p.random("network"), faultRand: p.random("faults"),
+		held: map[string]time.Time{}, slow: map[string]time.Duration{}, lag: map[string]time.Duration{},
+		disks: map[string]*atomic.Int64{}, jumped: map[string]*atomic.Int64{},
+		members: map[string]*member{}, up: map[string]*raftnode.Node{},
+		active: map[placement.Identity]placement.Epoch{},
 		roster: roster{logKeepers: []string{p.Keeper}, leaving: map[string]bool{}, removed: map[string]bool{}},
 	}
 	w.coverage, w.counters = workload.NewCoverage(w.journal), workload.NewCounterStore(w.journal)
