@@ -71,11 +71,19 @@ func (b *bridge) open(hosts []*Host) error {
 	}
 	for i, h := range hosts {
 		if err := b.route.newPair(i, h.namespace); err != nil {
-			return &UnavailableError{Need: "a pair of veth devices", Next: "load the veth module (modprobe veth), or run only tier 2 scenarios", Err: err}
+			return &UnavailableError{
+				Need: "a pair of veth devices",
+				Next: "load the veth module (modprobe veth), or run only tier 2 scenarios",
+				Err:  err,
+			}
 		}
 	}
 	if b.filter, err = openFilter(); err != nil {
-		return &UnavailableError{Need: "nf_tables support for bridges", Next: "load the nf_tables module (modprobe nf_tables), or run only tier 2 scenarios", Err: err}
+		return &UnavailableError{
+			Need: "nf_tables support for bridges",
+			Next: "load the nf_tables module (modprobe nf_tables), or run only tier 2 scenarios",
+			Err:  err,
+		}
 	}
 	return nil
 }

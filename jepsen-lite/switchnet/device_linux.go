@@ -15,7 +15,12 @@ const device = "eth0"
 func openDevice() (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return nil, &UnavailableError{Need: "/dev/net/tun", Next: "load the tun module (modprobe tun) and run as root, or run only tier 2 scenarios", Err: err, device: true}
+		return nil, &UnavailableError{
+			Need:   "/dev/net/tun",
+			Next:   "load the tun module (modprobe tun) and run as root, or run only tier 2 scenarios",
+			Err:    err,
+			device: true,
+		}
 	}
 	req, err := unix.NewIfreq(device)
 	if err == nil {

@@ -28,7 +28,10 @@ func openNetlink(family int) (*netlink, error) {
 		return nil, err
 	}
 	t := unix.NsecToTimeval(netlinkTimeout.Nanoseconds())
-	if err := errors.Join(unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}), unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &t)); err != nil {
+	if err := errors.Join(
+		unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}),
+		unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &t),
+	); err != nil {
 		return nil, errors.Join(err, unix.Close(fd))
 	}
 	return &netlink{fd: fd}, nil
