@@ -111,7 +111,10 @@ func (c *Caller) recordError(op uint64, err error, open bool) {
 }
 
 func readOf(r *apiv1.Read) *history.Proof {
-	return &history.Proof{Server: r.ServedBy, Role: strings.ToLower(r.Role.String()), Level: strings.ToLower(r.Level.String()), Term: r.Term, Index: r.Index}
+	return &history.Proof{
+		Server: r.ServedBy, Role: strings.ToLower(r.Role.String()), Level: strings.ToLower(r.Level.String()),
+		Term: r.Term, Index: r.Index,
+	}
 }
 
 // settled returns a result that names p's owner.
@@ -170,9 +173,14 @@ func (c *Caller) recordLookup(ctx context.Context, id placement.Identity, level 
 }
 
 // sendLookup calls Lookup if single is true, and otherwise BatchLookup with one identity.
-func (c *Caller) sendLookup(ctx context.Context, op uint64, id placement.Identity, level apiv1.Level_Name, single bool) (history.Answer, *apiv1.Read, error) {
+func (c *Caller) sendLookup(
+	ctx context.Context, op uint64, id placement.Identity, level apiv1.Level_Name, single bool,
+) (history.Answer, *apiv1.Read, error) {
 	if !single {
-		resp, err := c.API.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}, Level: level})
+		resp, err := c.API.BatchLookup(ctx, &apiv1.BatchLookupRequest{
+			Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}},
+			Level:      level,
+		})
 		if err != nil {
 			return history.Answer{}, nil, err
 		}
@@ -268,7 +276,9 @@ var errInProgress = errors.New("accepted, but still in progress")
 
 // awaitDone requests a change and then polls until it completes or ctx is done. accepted reports
 // whether the cluster accepted the request, and open whether it may have.
-func (c *Caller) awaitDone(ctx context.Context, first *apiv1.Retry, call func(context.Context, *apiv1.Retry) (done bool, err error)) (accepted, open bool, err error) {
+func (c *Caller) awaitDone(
+	ctx context.Context, first *apiv1.Retry, call func(context.Context, *apiv1.Retry) (done bool, err error),
+) (accepted, open bool, err error) {
 	done := false
 	open, err = c.retryUntilKnown(ctx, first, func(ctx context.Context) (err error) {
 		done, err = call(ctx, first)
@@ -299,7 +309,9 @@ func (c *Caller) TryRemove(ctx context.Context, id placement.Identity) bool {
 	var read *apiv1.Read
 	wanted := epoch
 	accepted, open, err := c.awaitDone(ctx, first, func(ctx context.Context, r *apiv1.Retry) (bool, error) {
-		resp, err := c.API.Remove(ctx, &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: wanted, Retry: r, Wait: durationpb.New(removeWait)})
+		resp, err := c.API.Remove(ctx, &apiv1.RemoveRequest{
+			Kind: id.Kind, Key: id.Key, Epoch: wanted, Retry: r, Wait: durationpb.New(removeWait),
+		})
 		epoch, read = cmp.Or(resp.GetPlacement().GetEpoch(), epoch), resp.GetRead()
 		if err == nil {
 			wanted = cmp.Or(epoch, 1) // never remove a later placement; no placement has epoch 1

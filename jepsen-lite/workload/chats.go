@@ -73,7 +73,8 @@ func (c *chatClients) dial(ctx context.Context, address string) (net.Conn, error
 func (c *chatClients) moveLoop(ctx context.Context, r *rand.Rand, id placement.Identity) {
 	for ctx.Err() == nil {
 		call, cancel := context.WithTimeout(ctx, changeTimeout)
-		_, _ = c.client.Move(call, lookupclient.MoveRequest{Identity: id, To: placement.MemberID(c.config.Members[r.IntN(len(c.config.Members))])})
+		to := placement.MemberID(c.config.Members[r.IntN(len(c.config.Members))])
+		_, _ = c.client.Move(call, lookupclient.MoveRequest{Identity: id, To: to})
 		for range 1 + r.IntN(int(chatMoveIntervalMax/onDemandIntervalMax)) {
 			_, _, _ = c.client.Place(call, id)
 			ctxtime.Sleep(call, onDemandIntervalMax)
@@ -83,7 +84,10 @@ func (c *chatClients) moveLoop(ctx context.Context, r *rand.Rand, id placement.I
 }
 
 // streamLoop keeps one stream open until ctx is done. open returns a stream that ends with its ctx.
-func (c *chatClients) streamLoop(ctx context.Context, id placement.Identity, transport string, open func(context.Context, placement.Identity) (messageConn, error)) {
+func (c *chatClients) streamLoop(
+	ctx context.Context, id placement.Identity, transport string,
+	open func(context.Context, placement.Identity) (messageConn, error),
+) {
 	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, messageInterval) {
 		stream, cancel := context.WithCancel(ctx)
 		var sender sync.WaitGroup

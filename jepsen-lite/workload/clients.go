@@ -181,7 +181,9 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 		a := w.newWorker(fmt.Sprintf("c%d", i+1), i)
 		a.pool = w.pools[i/ClientsMax]
 		if i%2 == 0 {
-			onServer(w.config.Servers[i/2%len(w.config.Servers)], func(ctx context.Context, c *lookupclient.Client, server string) { a.connect(c, server).run(ctx) })
+			onServer(w.config.Servers[i/2%len(w.config.Servers)], func(ctx context.Context, c *lookupclient.Client, server string) {
+				a.connect(c, server).run(ctx)
+			})
 		} else {
 			all = append(all, func() { a.connect(shared, "").run(ctx) })
 		}

@@ -55,7 +55,9 @@ func (h *CounterHost) storeBatch(ctx context.Context, id placement.Identity, epo
 }
 
 // incrementTogether sends concurrent requests to one counter.
-func (h *CounterHost) incrementTogether(ctx context.Context, m *lookupclient.Member, target *lookupclient.Activation, latency time.Duration) {
+func (h *CounterHost) incrementTogether(
+	ctx context.Context, m *lookupclient.Member, target *lookupclient.Activation, latency time.Duration,
+) {
 	// The handlers interleave, and holds must not overlap. So a hold is only the moment of the response.
 	handler := func(ctx context.Context, a *lookupclient.Activation) error {
 		count, err := h.writeBatched(ctx, a, latency/2) // the requests need two writes

@@ -63,7 +63,10 @@ type counter struct {
 
 // AddKinds adds the kinds of the counters to a member's kinds.
 func (h *CounterHost) AddKinds(kinds map[string]lookupclient.Kind) {
-	k := lookupclient.Kind{Activate: h.activate, Deactivate: h.deactivate, Serial: true, IdleTimeout: counterIdleTimeout, MaxResident: counterMaxResident}
+	k := lookupclient.Kind{
+		Activate: h.activate, Deactivate: h.deactivate, Serial: true,
+		IdleTimeout: counterIdleTimeout, MaxResident: counterMaxResident,
+	}
 	kinds[history.CounterKind], kinds[history.AlwaysOnKind] = k, k
 	if !h.Unclaimed {
 		kinds[history.AlwaysOnKind] = h.batchedKind(k)
@@ -156,7 +159,10 @@ func (h *CounterHost) request(ctx context.Context, m *lookupclient.Member, targe
 // handler, so the handler's hold must not overlap the next owner's.
 func checkInHandler(a *lookupclient.Activation) error {
 	err := a.Check()
-	for _, graceful := range []error{lookupclient.ErrStopRequested, lookupclient.ErrLeaving, lookupclient.ErrIdle, lookupclient.ErrEvicted} {
+	gracefulStops := []error{
+		lookupclient.ErrStopRequested, lookupclient.ErrLeaving, lookupclient.ErrIdle, lookupclient.ErrEvicted,
+	}
+	for _, graceful := range gracefulStops {
 		if errors.Is(err, graceful) {
 			return nil
 		}

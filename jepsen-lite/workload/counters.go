@@ -36,10 +36,12 @@ func alwaysOnCounters(members int) (list []placement.Identity) {
 // SetUpCounters places the always-on counters for a number of members, and switches on the
 // rebalancer for them. It is idempotent.
 func SetUpCounters(ctx context.Context, c *lookupclient.Client, members int) error {
-	if _, err := apiv1.NewRebalancerClient(c.Conn()).SetRebalancer(ctx, &apiv1.SetRebalancerRequest{HoldBack: durationpb.New(rebalanceHoldBack)}); err != nil {
+	rebalancer := &apiv1.SetRebalancerRequest{HoldBack: durationpb.New(rebalanceHoldBack)}
+	if _, err := apiv1.NewRebalancerClient(c.Conn()).SetRebalancer(ctx, rebalancer); err != nil {
 		return err
 	}
-	if _, err := apiv1.NewKindsClient(c.Conn()).SetKind(ctx, &apiv1.SetKindRequest{Name: history.AlwaysOnKind, Rebalance: new(true)}); err != nil {
+	alwaysOn := &apiv1.SetKindRequest{Name: history.AlwaysOnKind, Rebalance: new(true)}
+	if _, err := apiv1.NewKindsClient(c.Conn()).SetKind(ctx, alwaysOn); err != nil {
 		return err
 	}
 	results, err := c.PlaceAllWith(ctx, alwaysOnCounters(members), lookupclient.PlaceOptions{Keep: true})

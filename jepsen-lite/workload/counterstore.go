@@ -71,7 +71,9 @@ func (s *CounterStore) Store(name, writer string, token, value uint64) error {
 	if err == nil {
 		c.value, c.writer = value, writer
 	}
-	s.rec.Record(history.Event{Write: &history.Write{Resource: name, Writer: writer, Token: token, Accepted: err == nil, Value: strconv.FormatUint(value, 10)}})
+	s.rec.Record(history.Event{Write: &history.Write{
+		Resource: name, Writer: writer, Token: token, Accepted: err == nil, Value: strconv.FormatUint(value, 10),
+	}})
 	return err
 }
 

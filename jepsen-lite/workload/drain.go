@@ -22,7 +22,9 @@ func Drain(ctx context.Context, conn grpc.ClientConnInterface, member string, on
 // Cordon cordons or uncordons a member. It does nothing if the member has ended.
 func Cordon(ctx context.Context, conn grpc.ClientConnInterface, member string, on bool) error {
 	_, err := apiv1.NewMembersClient(conn).CordonMember(ctx, &apiv1.CordonMemberRequest{Name: member, Off: !on})
-	if e, ok := errors.AsType[*lookupclient.Error](err); ok && (e.Reason == apiv1.ReasonMemberUnknown || e.Reason == apiv1.ReasonMemberExpired) {
+	e, ok := errors.AsType[*lookupclient.Error](err)
+	memberGone := ok && (e.Reason == apiv1.ReasonMemberUnknown || e.Reason == apiv1.ReasonMemberExpired)
+	if memberGone {
 		return nil
 	}
 	return err

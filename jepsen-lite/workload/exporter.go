@@ -87,7 +87,9 @@ func Export(ctx context.Context, rec Journal, server string, conn grpc.ClientCon
 	}})
 	// Servers report an incrementally maintained digest. This one is recomputed from the file's
 	// content.
-	rec.Record(history.Event{Digest: &history.Digest{Server: server, Index: v.Index, Digest: v.RecomputeDigest().String(), Recomputed: true}})
+	rec.Record(history.Event{Digest: &history.Digest{
+		Server: server, Index: v.Index, Digest: v.RecomputeDigest().String(), Recomputed: true,
+	}})
 	return v, file, nil
 }
 

@@ -28,7 +28,8 @@ func NewFile(dir, name string, start int64) (*File, error) {
 		return nil, err
 	}
 	for life := 1; life <= startsMax; life++ {
-		f, err := os.OpenFile(filepath.Join(dir, fmt.Sprintf("history-%d.jsonl", life)), os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o600)
+		path := filepath.Join(dir, fmt.Sprintf("history-%d.jsonl", life))
+		f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o600)
 		if errors.Is(err, os.ErrExist) {
 			continue
 		}

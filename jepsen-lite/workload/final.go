@@ -18,7 +18,9 @@ func ReadOne(ctx context.Context, rec *history.Recorder, api apiv1.PlacementsCli
 // ReadAll looks up the given identities on one server and records them as final reads. It returns
 // the keys whose placement is not settled. A timeout is an error, because the final state is then
 // unknown.
-func ReadAll(ctx context.Context, rec *history.Recorder, api apiv1.PlacementsClient, server, kind string, keys []string) (unsettled []string, err error) {
+func ReadAll(
+	ctx context.Context, rec *history.Recorder, api apiv1.PlacementsClient, server, kind string, keys []string,
+) (unsettled []string, err error) {
 	for batch := range slices.Chunk(keys, lookupclient.BatchMax) {
 		list, err := readBatch(ctx, rec, api, history.Call{Client: "final-" + server, Server: server, Final: true}, kind, batch)
 		if err != nil {
@@ -34,7 +36,9 @@ const readTimeout = 5 * time.Second
 
 // readBatch looks up the keys in one atomic batch and records each as an operation based on c. It
 // returns the keys whose placement is not settled.
-func readBatch(ctx context.Context, rec *history.Recorder, api apiv1.PlacementsClient, c history.Call, kind string, keys []string) (unsettled []string, err error) {
+func readBatch(
+	ctx context.Context, rec *history.Recorder, api apiv1.PlacementsClient, c history.Call, kind string, keys []string,
+) (unsettled []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	req := &apiv1.BatchLookupRequest{Level: apiv1.Level_LEASED}

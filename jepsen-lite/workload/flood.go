@@ -211,7 +211,8 @@ func readStability(ctx context.Context, client *lookupclient.Client) (stability,
 func (s stability) compare(after stability) error {
 	var errs []error
 	if after.leader != s.leader || after.term != s.term {
-		errs = append(errs, fmt.Errorf("the leader changed during the overload, from %s in term %d to %s in term %d", s.leader, s.term, after.leader, after.term))
+		errs = append(errs, fmt.Errorf("the leader changed during the overload, from %s in term %d to %s in term %d",
+			s.leader, s.term, after.leader, after.term))
 	}
 	for _, m := range s.members {
 		if !slices.ContainsFunc(after.members, func(x *apiv1.Member) bool { return x.Incarnation == m.Incarnation }) {

@@ -85,7 +85,11 @@ func RunLocker(ctx context.Context, c LockerConfig, ready func()) (err error) {
 		}
 		group.Go(func() { h.Run(ctx) })
 	}
-	breaker := &Caller{Name: fmt.Sprintf("%s.%d", c.Name, len(c.Locks)+len(keepers)+1), Journal: file.Recorder, Random: rand.New(rand.NewPCG(c.Seed, breakerSeed))}
+	breaker := &Caller{
+		Name:    fmt.Sprintf("%s.%d", c.Name, len(c.Locks)+len(keepers)+1),
+		Journal: file.Recorder,
+		Random:  rand.New(rand.NewPCG(c.Seed, breakerSeed)),
+	}
 	group.Go(func() { breaker.breakLoop(ctx, apiv1.NewLocksClient(client.Conn())) })
 	group.Wait()
 	close(ended)

@@ -103,7 +103,9 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 		defer chats.Close()
 		address, kinds[history.ChatKind] = chats.Addr().String(), o.chatKind()
 	}
-	m, err := client.Join(ctx, lookupclient.MemberConfig{Name: placement.MemberID(c.Name), Address: address, Kinds: kinds, Linger: linger, RunDir: c.RunDir})
+	m, err := client.Join(ctx, lookupclient.MemberConfig{
+		Name: placement.MemberID(c.Name), Address: address, Kinds: kinds, Linger: linger, RunDir: c.RunDir,
+	})
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil // canceled before it joined
@@ -177,7 +179,10 @@ type owner struct {
 
 // own runs one activation. It repeatedly checks that it may act, and writes to the resource.
 func (o *owner) own(a *lookupclient.Activation) {
-	b := &holdTracker{rec: o.rec, interval: o.interval, hold: history.Hold{Identity: a.Identity.String(), Member: o.name, Epoch: uint64(a.Epoch)}}
+	b := &holdTracker{
+		rec: o.rec, interval: o.interval,
+		hold: history.Hold{Identity: a.Identity.String(), Member: o.name, Epoch: uint64(a.Epoch)},
+	}
 	if m := o.member.Load(); m != nil {
 		b.hold.Incarnation = uint64(m.State().Incarnation)
 	}

@@ -45,7 +45,10 @@ func (w *Clients) runRoute(ctx context.Context, n int, c *lookupclient.Client) {
 	contender := func(job string, stream int) *Contender {
 		name := route + "." + job
 		return &Contender{
-			Caller: &Caller{Name: name, API: apiv1.NewPlacementsClient(c.Conn()), Journal: w.journal, Random: w.random(9*seedStride + stream), Patient: true},
+			Caller: &Caller{
+				Name: name, API: apiv1.NewPlacementsClient(c.Conn()), Journal: w.journal,
+				Random: w.random(9*seedStride + stream), Patient: true,
+			},
 			Client: c, Session: lookupclient.SessionConfig{Holder: name}, timeout: routeTimeout,
 			Want: func() LockRequest { return LockRequest{Name: name, Mode: history.Exclusive} },
 			Rest: func(ctx context.Context) { ctxtime.Sleep(ctx, routeInterval) },
@@ -93,7 +96,10 @@ func callUntilSuccess(ctx context.Context, call func(context.Context) error) {
 
 // recordHold records that l is held, until it is lost or ctx is done.
 func (w *Clients) recordHold(ctx context.Context, l *Holding) {
-	b := &holdTracker{rec: w.config.Recorder, interval: routeInterval, hold: history.Hold{Lock: l.Wish.Name, Member: l.By, Epoch: uint64(l.Token), Mode: l.Mode}}
+	b := &holdTracker{
+		rec: w.config.Recorder, interval: routeInterval,
+		hold: history.Hold{Lock: l.Wish.Name, Member: l.By, Epoch: uint64(l.Token), Mode: l.Mode},
+	}
 	held, cancel := context.WithCancel(l.Context())
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()

@@ -56,7 +56,8 @@ func (a *worker) nextOperation() history.F {
 		return drawn
 	}
 	pending := slices.DeleteFunc(a.journal.Pending(), func(f history.F) bool {
-		return !slices.Contains([]history.F{history.Lookup, history.Place, history.Remove, history.Move}, f) // workers do not run the other types
+		// Workers do not run the other types.
+		return !slices.Contains([]history.F{history.Lookup, history.Place, history.Remove, history.Move}, f)
 	})
 	if len(pending) == 0 {
 		return drawn
