@@ -139,7 +139,10 @@ func placeAll(ctx context.Context, client *lookupclient.Client, kind string, n i
 }
 
 // do runs a request on the owner of an identity, which must be in this process.
-func (f fleet) do(ctx context.Context, client *lookupclient.Client, id placement.Identity, handler func(context.Context, *lookupclient.Activation) error) error {
+func (f fleet) do(
+	ctx context.Context, client *lookupclient.Client, id placement.Identity,
+	handler func(context.Context, *lookupclient.Activation) error,
+) error {
 	p, _, err := client.Place(ctx, id)
 	if err != nil {
 		return err
