@@ -110,7 +110,11 @@ var serverNames = []string{"s1", "s2", "s3"}
 // startServer starts or restarts a server, counted from 0.
 func (b *berth) startServer(i int) error {
 	name, join := serverNames[i], []string{b.address(0, 1), b.address(1, 1), b.address(2, 1)}
-	serve := child.Server{Name: name, DataDir: name, GRPC: b.address(i, 0), Raft: b.address(i, 1), HTTP: b.address(i, 2), Join: join, Expect: 3}
+	serve := child.Server{
+		Name: name, DataDir: name,
+		GRPC: b.address(i, 0), Raft: b.address(i, 1), HTTP: b.address(i, 2),
+		Join: join, Expect: 3,
+	}
 	return b.start(name, b.program, append(serve.Args(), b.flags...)...)
 }
 

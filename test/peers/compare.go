@@ -44,7 +44,10 @@ func (c *comparison) measures(of contender, operations ...string) bool {
 
 // run measures and prints all rounds. If a measurement fails, the others continue.
 func (c *comparison) run(ctx context.Context) error {
-	if err := cmp.Or(checkSelection("-operations", c.operations, allOperations), checkSelection("-only", c.systems, systemNames())); err != nil {
+	if err := cmp.Or(
+		checkSelection("-operations", c.operations, allOperations),
+		checkSelection("-only", c.systems, systemNames()),
+	); err != nil {
 		return err
 	}
 	included := slices.DeleteFunc(slices.Clone(systems), func(s contender) bool { return !c.includes(s) })
@@ -61,7 +64,8 @@ func (c *comparison) run(ctx context.Context) error {
 				if !c.measures(s, step.operations...) || ctx.Err() != nil {
 					continue
 				}
-				fmt.Fprintf(os.Stderr, "%.0f s: round %d of %d: %s: %s\n", time.Since(begin).Seconds(), round+1, c.rounds, s.name, step.name)
+				fmt.Fprintf(os.Stderr, "%.0f s: round %d of %d: %s: %s\n",
+					time.Since(begin).Seconds(), round+1, c.rounds, s.name, step.name)
 				if err := step.run(ctx, s); err != nil {
 					fmt.Fprintln(os.Stderr, "  failed:", err)
 					failures = append(failures, fmt.Errorf("round %d: %s: %s: %w", round+1, s.name, step.name, err))

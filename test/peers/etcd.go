@@ -94,11 +94,13 @@ func startEtcd(ctx context.Context, dir string, _ int) (system, error) {
 	e := &etcd{processes: s}
 	var cluster, endpoints []string
 	for i := range 3 {
-		cluster, endpoints = append(cluster, fmt.Sprintf("s%d=http://%s", i+1, s.address(i, 1))), append(endpoints, "http://"+s.address(i, 0))
+		cluster = append(cluster, fmt.Sprintf("s%d=http://%s", i+1, s.address(i, 1)))
+		endpoints = append(endpoints, "http://"+s.address(i, 0))
 	}
 	for i := range 3 {
 		name := fmt.Sprint("s", i+1)
-		err = errors.Join(err, s.start(name, binary("etcd"), "--name", name, "--data-dir", name, "--log-level", "error", "--initial-cluster", strings.Join(cluster, ","),
+		err = errors.Join(err, s.start(name, binary("etcd"), "--name", name, "--data-dir", name, "--log-level", "error",
+			"--initial-cluster", strings.Join(cluster, ","),
 			"--listen-client-urls", endpoints[i], "--advertise-client-urls", endpoints[i],
 			"--listen-peer-urls", "http://"+s.address(i, 1), "--initial-advertise-peer-urls", "http://"+s.address(i, 1)))
 	}

@@ -34,7 +34,8 @@ func measureGrowth(ctx context.Context, identities int, members []int, tables st
 		fmt.Println()
 	}
 	if selected(tables, "members") {
-		fmt.Println("| members | placed per second | CPU per placement | of the leader | of the client and members | leader's memory |\n|--:|--:|--:|--:|--:|--:|")
+		fmt.Println("| members | placed per second | CPU per placement | of the leader | of the client and members | leader's memory |\n" +
+			"|--:|--:|--:|--:|--:|--:|")
 		for _, n := range members {
 			if err := withBerth(ctx, 0, func(b *berth) error { return growMembers(ctx, b, n, min(identities, 100_000)) }); err != nil {
 				return err

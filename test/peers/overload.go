@@ -61,7 +61,8 @@ func measureOverload(ctx context.Context) error {
 			return err
 		}
 		fmt.Println("| best rate | offered | served | of the best rate | first Place afterwards |\n|--:|--:|--:|--:|--:|")
-		fmt.Printf("| %.0f | %.0f | %.0f | %.0f%% | %.0f ms |\n", best.perSecond, offered, served, 100*served/best.perSecond, milliseconds(recovery))
+		fmt.Printf("| %.0f | %.0f | %.0f | %.0f%% | %.0f ms |\n",
+			best.perSecond, offered, served, 100*served/best.perSecond, milliseconds(recovery))
 		if !slices.Equal(before, after) {
 			return errors.New("a member lost its lease or the leader changed")
 		}

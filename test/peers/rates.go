@@ -28,7 +28,9 @@ var rateOperations = []string{
 	"lock and unlock", "lock and unlock" + separately,
 }
 
-var separateOperations = slices.DeleteFunc(slices.Clone(rateOperations), func(name string) bool { return !strings.HasSuffix(name, separately) })
+var separateOperations = slices.DeleteFunc(slices.Clone(rateOperations), func(name string) bool {
+	return !strings.HasSuffix(name, separately)
+})
 
 // row identifies a line of the table.
 type row struct {

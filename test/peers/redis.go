@@ -25,7 +25,10 @@ func startRedis(ctx context.Context, dir string, callers int) (system, error) {
 	r := &redisGroup{processes: s}
 	for i := range 3 {
 		name := fmt.Sprint("s", i+1)
-		args := []string{"--port", strconv.Itoa(s.port(i, 0)), "--bind", "127.0.0.1", "--save", "", "--appendonly", "yes", "--appendfsync", "always", "--appenddirname", name}
+		args := []string{
+			"--port", strconv.Itoa(s.port(i, 0)), "--bind", "127.0.0.1",
+			"--save", "", "--appendonly", "yes", "--appendfsync", "always", "--appenddirname", name,
+		}
 		if i > 0 {
 			args = append(args, "--replicaof", "127.0.0.1", strconv.Itoa(s.port(0, 0)))
 		}

@@ -25,7 +25,9 @@ func measureSlowSyncs(ctx context.Context, of contender, duration time.Duration,
 			if err := s.Place(ctx, keys.next()); err != nil {
 				return err
 			}
-			placed, err := load(ctx, s.Processes(), 1, 1, duration, func(ctx context.Context, _ int) error { return s.Place(ctx, keys.next()) })
+			placed, err := load(ctx, s.Processes(), 1, 1, duration, func(ctx context.Context, _ int) error {
+				return s.Place(ctx, keys.next())
+			})
 			if err != nil {
 				return err
 			}
