@@ -13,6 +13,10 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
+// sendFunc sends a request once the body has been decoded into it. It first sets the fields that
+// come from the path, so that the body cannot override them.
+type sendFunc func(context.Context) (proto.Message, error)
+
 // serveTrailingSlash serves the verbs of /v1/placements, /v1/alarms and /v1/locks if the key or
 // name ends in a slash. The gateway's patterns cannot match such a path, because its last segment
 // is only a verb. serveTrailingSlash reports whether it handled the request.
@@ -21,51 +25,67 @@ func (j *jsonAPI) serveTrailingSlash(w http.ResponseWriter, r *http.Request) boo
 	if at < 0 || r.Method != http.MethodPost {
 		return false
 	}
+	// For example, /v1/locks/jobs/:acquire has the path /v1/locks/jobs/ and the verb acquire.
 	path, verb := r.URL.Path[:at+1], r.URL.Path[at+2:]
-	var req proto.Message
-	var call func(context.Context) (proto.Message, error)
-	if rest, ok := strings.CutPrefix(path, "/v1/placements/"); ok {
-		kind, key, _ := strings.Cut(rest, "/")
-		if key == "" {
-			return false
-		}
-		req, call = j.placementCall(kind, key, verb)
-	} else if id, ok := strings.CutPrefix(path, "/v1/alarms/"); ok && verb == "clear" {
-		req, call = j.clearAlarmCall(id)
-	} else if name, ok := strings.CutPrefix(path, "/v1/locks/"); ok && name != "" {
-		req, call = j.lockCall(name, verb)
-	}
+	req, send := j.verbCall(path, verb)
 	if req == nil {
 		return false
 	}
+
 	in, out := runtime.MarshalerForRequest(j.mux, r)
 	ctx, err := runtime.AnnotateContext(r.Context(), j.mux, r, "/berth.v1/"+verb)
-	if err == nil {
-		if _, err = canonicalQuery(r.URL.RawQuery, nil); err == nil {
-			err = in.NewDecoder(r.Body).Decode(req)
-		}
-		if errors.Is(err, io.EOF) {
-			err = nil // treat a missing body as an empty message
-		}
-		if err != nil {
-			err = httpError(http.StatusBadRequest, "%v", err)
-		}
-	}
-	var resp proto.Message
-	if err == nil {
-		resp, err = call(ctx)
-	}
 	if err != nil {
 		runtime.HTTPError(ctx, j.mux, out, w, r, err)
 		return true
 	}
-	runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(ctx, runtime.ServerMetadata{}), j.mux, out, w, r, resp)
+	if err := decodeVerbRequest(in, r, req); err != nil {
+		runtime.HTTPError(ctx, j.mux, out, w, r, httpError(http.StatusBadRequest, "%v", err))
+		return true
+	}
+	resp, err := send(ctx)
+	if err != nil {
+		runtime.HTTPError(ctx, j.mux, out, w, r, err)
+		return true
+	}
+	ctx = runtime.NewServerMetadataContext(ctx, runtime.ServerMetadata{})
+	runtime.ForwardResponseMessage(ctx, j.mux, out, w, r, resp)
 	return true
 }
 
-// placementCall returns an empty request for a verb on an identity, and a function that sends it
-// once the caller has decoded the body into it. It returns nil for an unknown verb.
-func (j *jsonAPI) placementCall(kind, key, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
+// decodeVerbRequest decodes the body of r into req. A verb takes no query parameters.
+func decodeVerbRequest(in runtime.Marshaler, r *http.Request, req proto.Message) error {
+	if _, err := canonicalQuery(r.URL.RawQuery, nil); err != nil {
+		return err
+	}
+	err := in.NewDecoder(r.Body).Decode(req)
+	if errors.Is(err, io.EOF) {
+		return nil // treat a missing body as an empty message
+	}
+	return err
+}
+
+// verbCall returns an empty request for a verb on a path, and the function that sends it. It
+// returns nil if the path has no such verb.
+func (j *jsonAPI) verbCall(path, verb string) (proto.Message, sendFunc) {
+	if id, ok := strings.CutPrefix(path, "/v1/placements/"); ok {
+		kind, key, _ := strings.Cut(id, "/")
+		if key == "" {
+			return nil, nil
+		}
+		return j.placementCall(kind, key, verb)
+	}
+	if id, ok := strings.CutPrefix(path, "/v1/alarms/"); ok && verb == "clear" {
+		return j.clearAlarmCall(id)
+	}
+	if name, ok := strings.CutPrefix(path, "/v1/locks/"); ok && name != "" {
+		return j.lockCall(name, verb)
+	}
+	return nil, nil
+}
+
+// placementCall returns an empty request for a verb on an identity, and the function that sends it.
+// It returns nil for an unknown verb.
+func (j *jsonAPI) placementCall(kind, key, verb string) (proto.Message, sendFunc) {
 	client := apiv1.NewPlacementsClient(j.conn)
 	switch verb {
 	case "place":
@@ -91,7 +111,7 @@ func (j *jsonAPI) placementCall(kind, key, verb string) (proto.Message, func(con
 }
 
 // clearAlarmCall is like placementCall, for clearing the alarm of an identity.
-func (j *jsonAPI) clearAlarmCall(id string) (proto.Message, func(context.Context) (proto.Message, error)) {
+func (j *jsonAPI) clearAlarmCall(id string) (proto.Message, sendFunc) {
 	m := &apiv1.ClearAlarmRequest{}
 	return m, func(ctx context.Context) (proto.Message, error) {
 		m.Kind, m.Key, _ = strings.Cut(id, "/")
@@ -100,21 +120,33 @@ func (j *jsonAPI) clearAlarmCall(id string) (proto.Message, func(context.Context
 }
 
 // lockCall is like placementCall, for the verbs on a lock.
-func (j *jsonAPI) lockCall(name, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
+func (j *jsonAPI) lockCall(name, verb string) (proto.Message, sendFunc) {
 	client := apiv1.NewLocksClient(j.conn)
 	switch verb {
 	case "acquire":
 		m := &apiv1.AcquireLockRequest{}
-		return m, func(ctx context.Context) (proto.Message, error) { m.Name = name; return client.AcquireLock(ctx, m) }
+		return m, func(ctx context.Context) (proto.Message, error) {
+			m.Name = name
+			return client.AcquireLock(ctx, m)
+		}
 	case "renew":
 		m := &apiv1.RenewLockRequest{}
-		return m, func(ctx context.Context) (proto.Message, error) { m.Name = name; return client.RenewLock(ctx, m) }
+		return m, func(ctx context.Context) (proto.Message, error) {
+			m.Name = name
+			return client.RenewLock(ctx, m)
+		}
 	case "release":
 		m := &apiv1.ReleaseLockRequest{}
-		return m, func(ctx context.Context) (proto.Message, error) { m.Name = name; return client.ReleaseLock(ctx, m) }
+		return m, func(ctx context.Context) (proto.Message, error) {
+			m.Name = name
+			return client.ReleaseLock(ctx, m)
+		}
 	case "break":
 		m := &apiv1.BreakLockRequest{}
-		return m, func(ctx context.Context) (proto.Message, error) { m.Name = name; return client.BreakLock(ctx, m) }
+		return m, func(ctx context.Context) (proto.Message, error) {
+			m.Name = name
+			return client.BreakLock(ctx, m)
+		}
 	}
 	return nil, nil
 }
