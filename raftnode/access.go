@@ -93,6 +93,7 @@ func (c *Config) accessFieldErrors() (errs []error) {
 // warnAboutRoles logs a warning if the settings leave the cluster open.
 func (sec *security) warnAboutRoles() {
 	if sec.keys != nil && !sec.config.RequireRoles {
-		sec.config.Logger.Warn("a certificate without a role has full access; give every certificate a role, then start the servers with --require-roles")
+		sec.config.Logger.Warn("a certificate without a role has full access; " +
+			"give every certificate a role, then start the servers with --require-roles")
 	}
 }

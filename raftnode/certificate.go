@@ -29,7 +29,8 @@ func (sec *security) openKeys() (err error) {
 // admitServer decides whether a verified certificate may connect to the Raft port.
 func (sec *security) admitServer(c *x509.Certificate) error {
 	if err := sec.guard.AdmitServer(c); err != nil {
-		return fmt.Errorf("%w: %w; a server needs a certificate from berth certs --host, or --grant server=PATTERN", mtls.ErrNotAServer, err)
+		return fmt.Errorf("%w: %w; a server needs a certificate from berth certs --host, or --grant server=PATTERN",
+			mtls.ErrNotAServer, err)
 	}
 	if mtls.AnyUsage(c) && sec.guard.Identify(c).Role == role.Server {
 		return nil

@@ -17,7 +17,7 @@ func (c Config) Check() error {
 	}
 	n := &Node{config: c.withDefaults()}
 	var errs []error
-	if info, err := os.Stat(c.DataDir); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
+	if info, err := os.Stat(c.DataDir); (err == nil && !info.IsDir()) || errors.Is(err, syscall.ENOTDIR) {
 		errs = append(errs, &FieldError{Field: "DataDir", Value: c.DataDir, Rule: "must be a directory"})
 	}
 	hosts := map[int][]string{} // by port
@@ -37,7 +37,11 @@ func (c Config) Check() error {
 	n.httpAddress = advertised("HTTPAddress", n.config.HTTPAddress)
 	for _, address := range c.Join {
 		if slices.Contains([]string{n.grpcAddress, n.httpAddress, n.config.GRPCAddress, n.config.HTTPAddress}, address) {
-			errs = append(errs, &FieldError{Field: "Join", Value: address, Rule: "must be a Raft address, but is this server's gRPC or HTTP address"})
+			errs = append(errs, &FieldError{
+				Field: "Join",
+				Value: address,
+				Rule:  "must be a Raft address, but is this server's gRPC or HTTP address",
+			})
 		}
 	}
 

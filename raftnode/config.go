@@ -285,13 +285,19 @@ func (c Config) Validate() error {
 	if c.DataDir == "" {
 		invalid("DataDir", c.DataDir, "must be set")
 	}
-	for _, a := range []struct{ field, address string }{{"RaftAddress", c.RaftAddress}, {"GRPCAddress", c.GRPCAddress}, {"HTTPAddress", c.HTTPAddress}} {
+	for _, a := range []struct{ field, address string }{
+		{"RaftAddress", c.RaftAddress},
+		{"GRPCAddress", c.GRPCAddress},
+		{"HTTPAddress", c.HTTPAddress},
+	} {
 		host, _, err := net.SplitHostPort(a.address)
 		switch {
 		case err != nil:
 			invalid(a.field, a.address, "must be host:port")
 		case !c.Insecure && c.TLS == (TLSFiles{}) && !isLoopback(host):
-			invalid(a.field, a.address, "a non-loopback address requires TLS: create certificates with berth certs and pass --tls-cert, --tls-key and --tls-ca, or disable encryption with --insecure")
+			invalid(a.field, a.address, "a non-loopback address requires TLS: "+
+				"create certificates with berth certs and pass --tls-cert, --tls-key and --tls-ca, "+
+				"or disable encryption with --insecure")
 		}
 	}
 	errs = append(errs, tlsFieldErrors(c.TLS.Validate())...)

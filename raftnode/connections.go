@@ -28,21 +28,27 @@ func (c *Config) connectionBudget() connlimit.Budget {
 func newConnectionTable(c *Config, registry prometheus.Registerer) *connlimit.Table {
 	limit := func() int { return c.connectionBudget().Clients }
 	closed := prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "berth_client_connections_evicted_total", Help: "Client connections that the server closed or rejected because it was at its limit.",
+		Name: "berth_client_connections_evicted_total",
+		Help: "Client connections that the server closed or rejected because it was at its limit.",
 	})
 	warnings := throttle.New[struct{}](logInterval)
 	table := connlimit.New(limit, func(from net.Addr) {
 		closed.Inc()
 		if warnings.Allow(struct{}{}) {
-			c.Logger.Warn("too many client connections; closing the least recently used: check for a client that leaks them, or raise the open-file limit and --max-connections",
+			c.Logger.Warn("too many client connections; closing the least recently used: "+
+				"check for a client that leaks them, or raise the open-file limit and --max-connections",
 				"limit", limit(), "closed", from)
 		}
 	})
 	registry.MustRegister(closed,
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "berth_client_connections", Help: "Open connections on the gRPC and HTTP ports."},
-			func() float64 { return float64(table.Len()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "berth_client_connections_limit", Help: "Limit on the connections of the gRPC and HTTP ports."},
-			func() float64 { return float64(limit()) }))
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "berth_client_connections",
+			Help: "Open connections on the gRPC and HTTP ports.",
+		}, func() float64 { return float64(table.Len()) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "berth_client_connections_limit",
+			Help: "Limit on the connections of the gRPC and HTTP ports.",
+		}, func() float64 { return float64(limit()) }))
 	return table
 }
 

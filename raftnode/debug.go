@@ -21,7 +21,11 @@ const cpuProfileTime = 3 * time.Second
 // settings returns the plain fields of c, and facts about the process. They hold no secret: a Config
 // has only the path of its key.
 func (c *Config) settings() map[string]string {
-	settings := map[string]string{"Go": runtime.Version(), "Platform": runtime.GOOS + "/" + runtime.GOARCH, "CPUs": fmt.Sprint(runtime.GOMAXPROCS(0))}
+	settings := map[string]string{
+		"Go":       runtime.Version(),
+		"Platform": runtime.GOOS + "/" + runtime.GOARCH,
+		"CPUs":     fmt.Sprint(runtime.GOMAXPROCS(0)),
+	}
 	for field, value := range reflect.ValueOf(*c).Fields() {
 		if !field.IsExported() {
 			continue

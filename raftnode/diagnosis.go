@@ -18,8 +18,11 @@ import (
 // newMonitor returns the server's monitor. The data directory and the TLS files must be open.
 func (n *Node) newMonitor() *diagnosis.Monitor {
 	c := diagnosis.Config{
-		PlacementsMax: n.config.PlacementsMax, BackupAgeMax: n.config.BackupAgeMax, Created: n.clusterCreated, LastBackup: n.dir.LoadBackupTime(),
-		Settings: n.sharedSettings,
+		PlacementsMax: n.config.PlacementsMax,
+		BackupAgeMax:  n.config.BackupAgeMax,
+		Created:       n.clusterCreated,
+		LastBackup:    n.dir.LoadBackupTime(),
+		Settings:      n.sharedSettings,
 		SaveBackupTime: func(t time.Time) {
 			if err := n.dir.SaveBackupTime(t); err != nil {
 				n.config.Logger.Warn("cannot record the time of a backup; a restart would forget it", "error", err)

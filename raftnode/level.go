@@ -42,7 +42,8 @@ func (n *Node) logFeatureLevel() {
 		level, census := v.Cluster.FeatureLevel, levels.Take(v, g.Servers())
 		common := census.Common()
 		pending := common > level && common == census.Newest()
-		if common == 0 || !bootstrap.IsRegistered(g, n.record()) || level == loggedLevel && pending == loggedPending {
+		alreadyLogged := level == loggedLevel && pending == loggedPending
+		if common == 0 || !bootstrap.IsRegistered(g, n.record()) || alreadyLogged {
 			continue
 		}
 		loggedLevel, loggedPending = level, pending
@@ -61,7 +62,8 @@ type levelCollector struct{ node *Node }
 var (
 	descLevel          = desc("feature_level", "The cluster's feature level, as far as this server has applied the log.")
 	descLevelSupported = desc("feature_level_supported", "The highest feature level that this server supports.")
-	descFeature        = desc("feature_enabled", "1 if the cluster's feature level includes the feature, or 0 if finalizing the upgrade would enable it.", "feature")
+	descFeature        = desc("feature_enabled",
+		"1 if the cluster's feature level includes the feature, or 0 if finalizing the upgrade would enable it.", "feature")
 )
 
 // Describe implements [prometheus.Collector].

@@ -59,7 +59,8 @@ func (l *loopbackCheck) run(ctx context.Context, c *Config) {
 func (l *loopbackCheck) report(peer string, logger hclog.Logger) {
 	cause := fmt.Sprintf("%s, but the peer %s is not on loopback", strings.Join(l.suspects, "; "), peer)
 	l.cause.Store(&cause)
-	logger.Error("other machines cannot reach this server: listen on :PORT and pass the host in --advertise, or correct /etc/hosts", "cause", cause)
+	logger.Error("other machines cannot reach this server: "+
+		"listen on :PORT and pass the host in --advertise, or correct /etc/hosts", "cause", cause)
 }
 
 // explain adds the cause, if there is one, to the detail of a failed readiness check.

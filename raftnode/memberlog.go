@@ -28,15 +28,19 @@ func newMemberLog(logger hclog.Logger, registry prometheus.Registerer) *memberLo
 		logger: logger, queue: make(chan raftgroup.MemberEvent, memberLogQueue),
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "berth_member_events_total",
-			Help: "Members that joined, left, expired or were blocked while this server ran. Every server counts each event, so aggregate with max.",
+			Help: "Members that joined, left, expired or were blocked while this server ran. " +
+				"Every server counts each event, so aggregate with max.",
 		}, []string{"event"}),
 		lost: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "berth_member_placements_lost_total",
-			Help: "Placements that members owned when they left or expired while this server ran. Every server counts each event, so aggregate with max.",
+			Help: "Placements that members owned when they left or expired while this server ran. " +
+				"Every server counts each event, so aggregate with max.",
 		}, []string{"event"}),
 	}
 	// A series that starts at 1 would not show its first increase.
-	for _, t := range []raftgroup.MemberEventType{raftgroup.MemberJoined, raftgroup.MemberLeft, raftgroup.MemberExpired, raftgroup.MemberBlocked} {
+	for _, t := range []raftgroup.MemberEventType{
+		raftgroup.MemberJoined, raftgroup.MemberLeft, raftgroup.MemberExpired, raftgroup.MemberBlocked,
+	} {
 		l.events.WithLabelValues(string(t))
 	}
 	l.lost.WithLabelValues(string(raftgroup.MemberLeft))

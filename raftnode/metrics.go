@@ -34,7 +34,8 @@ func newMetrics(n *Node) *metrics {
 	m := &metrics{
 		node: n, registry: prometheus.NewRegistry(),
 		calls: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "berth_call_duration_seconds", Help: "Duration of unary API calls, by method and error reason. The reason is OK on success.",
+			Name:    "berth_call_duration_seconds",
+			Help:    "Duration of unary API calls, by method and error reason. The reason is OK on success.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18),
 		}, []string{"method", "reason"}),
 		writes: prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -45,7 +46,9 @@ func newMetrics(n *Node) *metrics {
 			Name: "berth_raft_port_garbage_total", Help: "Connections to the Raft port that did not come from a berth server.",
 		}),
 		shed: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "berth_requests_shed_total", Help: "Calls that this server answered with OVERLOADED. A batch counts once. Streams, and HTTP bodies that were refused unread, do not count.",
+			Name: "berth_requests_shed_total",
+			Help: "Calls that this server answered with OVERLOADED. A batch counts once. " +
+				"Streams, and HTTP bodies that were refused unread, do not count.",
 		}),
 	}
 	lookups := prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -55,8 +58,11 @@ func newMetrics(n *Node) *metrics {
 		Name: "berth_lease_misses_total", Help: "Lookups that could not be served under a read lease, by reason: no_lease or not_settled.",
 	}, []string{"reason"})
 	m.lookups = [...]prometheus.Counter{
-		serving.ByLease: lookups.WithLabelValues("lease"), serving.ByLeader: lookups.WithLabelValues("leader"), serving.ByStale: lookups.WithLabelValues("stale"),
-		serving.NoLease: misses.WithLabelValues("no_lease"), serving.NotSettled: misses.WithLabelValues("not_settled"),
+		serving.ByLease:    lookups.WithLabelValues("lease"),
+		serving.ByLeader:   lookups.WithLabelValues("leader"),
+		serving.ByStale:    lookups.WithLabelValues("stale"),
+		serving.NoLease:    misses.WithLabelValues("no_lease"),
+		serving.NotSettled: misses.WithLabelValues("not_settled"),
 	}
 	m.registry.MustRegister(m.calls, m.writes, m.garbage, m.shed, lookups, misses, placementCollector{n},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), (*stateCollector)(m))
@@ -137,32 +143,40 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descInfo       = desc("build_info", "Always 1. The labels identify the server, its version and its cluster.", "server", "version", "cluster")
-	descCertExpiry = desc("tls_certificate_end_timestamp_seconds", "Earliest expiry in the chain of the server's TLS certificate, including its CA, in seconds since the Unix epoch. Absent without TLS.")
+	descInfo = desc("build_info",
+		"Always 1. The labels identify the server, its version and its cluster.", "server", "version", "cluster")
+	descCertExpiry = desc("tls_certificate_end_timestamp_seconds",
+		"Earliest expiry in the chain of the server's TLS certificate, including its CA, "+
+			"in seconds since the Unix epoch. Absent without TLS.")
 	descLeader     = desc("leads", "1 if this server is the leader, otherwise 0.")
 	descTerm       = desc("raft_term", "The latest Raft term that this server knows.")
 	descGeneration = desc("generation", "The cluster's recovery generation, which each restore increases.")
 	descIndex      = desc("published_index", "Log index of the latest state that this server has published to readers.")
 	descBarrier    = desc("barrier_index", "Log index up to which removals are visible on every server.")
-	descLease      = desc("read_lease_remaining_seconds", "Time left on this server's read lease, or 0 if it has none. An idle server has none.")
-	descHolders    = desc("read_lease_holders", "Outstanding read leases (leader only).")
-	descRemoval    = desc("removal_waiting_seconds", "How long the oldest pending removal has waited to become visible on every server (leader only).")
+	descLease      = desc("read_lease_remaining_seconds",
+		"Time left on this server's read lease, or 0 if it has none. An idle server has none.")
+	descHolders = desc("read_lease_holders", "Outstanding read leases (leader only).")
+	descRemoval = desc("removal_waiting_seconds",
+		"How long the oldest pending removal has waited to become visible on every server (leader only).")
 	descPlacements = desc("placements", "Placements, by phase: settled or pending.", "phase")
 	descKept       = desc("kept_identities", "Kept (always-on) identities, by whether they have a settled owner.", "settled")
 	descMembers    = desc("members", "Members, by state.", "state")
-	descUnhealthy  = desc("members_unhealthy", "Members that are skipped for at least one kind, because they failed to activate it or have no stream to the leader.")
-	descCordoned   = desc("members_cordoned", "Cordoned members, which keep their placements and get no new ones.")
-	descSuspects   = desc("suspects", "Identities whose last two or more owners died (leader only).")
-	descSessions   = desc("sessions", "Open sessions.")
-	descLocks      = desc("locks", "Locks that have a holder or a waiter.")
-	descClaims     = desc("lock_claims", "Claims on all locks, both held and waiting.")
-	descServers    = desc("raft_servers", "Servers in the Raft configuration, by whether they vote.", "voter")
-	descCommands   = desc("commands_applied_total", "Commands applied by this server since it started.")
-	descBatches    = desc("batches_proposed_total", "Log entries proposed by this server since it started, by kind: commands, or pulse for a leadership check without commands.", "kind")
-	descWaiting    = desc("proposals_waiting", "Commands queued on the leader to be proposed.")
-	descWatchers   = desc("watch_clients", "Open watch streams.")
-	descSent       = desc("watch_events_sent_total", "Events sent on all watch streams since the server started.")
-	descResets     = desc("watch_resets_total", "Times a watcher missed events and was sent a snapshot, since the server started.")
+	descUnhealthy  = desc("members_unhealthy",
+		"Members that are skipped for at least one kind, because they failed to activate it or have no stream to the leader.")
+	descCordoned = desc("members_cordoned", "Cordoned members, which keep their placements and get no new ones.")
+	descSuspects = desc("suspects", "Identities whose last two or more owners died (leader only).")
+	descSessions = desc("sessions", "Open sessions.")
+	descLocks    = desc("locks", "Locks that have a holder or a waiter.")
+	descClaims   = desc("lock_claims", "Claims on all locks, both held and waiting.")
+	descServers  = desc("raft_servers", "Servers in the Raft configuration, by whether they vote.", "voter")
+	descCommands = desc("commands_applied_total", "Commands applied by this server since it started.")
+	descBatches  = desc("batches_proposed_total",
+		"Log entries proposed by this server since it started, by kind: "+
+			"commands, or pulse for a leadership check without commands.", "kind")
+	descWaiting  = desc("proposals_waiting", "Commands queued on the leader to be proposed.")
+	descWatchers = desc("watch_clients", "Open watch streams.")
+	descSent     = desc("watch_events_sent_total", "Events sent on all watch streams since the server started.")
+	descResets   = desc("watch_resets_total", "Times a watcher missed events and was sent a snapshot, since the server started.")
 )
 
 // Describe implements [prometheus.Collector].

@@ -10,7 +10,8 @@ var (
 	descAlarms        = desc("alarms", "Identities that have an alarm.")
 	descAlarmsLimit   = desc("alarms_limit", "The limit on alarms while this server leads: its --max-alarms.")
 	descAlarmOverdue  = desc("alarm_overdue_seconds", "How long ago the oldest unfinished alarm became due (leader only).")
-	descAlarmFailures = desc("alarm_failures_total", "Failed callbacks of alarms, and failed placements for them, since this server became the leader.")
+	descAlarmFailures = desc("alarm_failures_total",
+		"Failed callbacks of alarms, and failed placements for them, since this server became the leader.")
 )
 
 // alarmCollector exports the metrics of alarms.

@@ -6,9 +6,11 @@ import "github.com/prometheus/client_golang/prometheus"
 type hostCollector struct{ node *Node }
 
 var (
-	descLogDropped       = desc("log_lines_dropped_total", "Lines that were dropped because the log's reader was too slow or gone, by log: server or audit.", "log")
-	descSnapshotFailures = desc("snapshot_failures_total", "Snapshots, taken or received, that failed for lack of disk space, file descriptors or memory.")
-	descSnapshotSize     = desc("snapshot_size_bytes", "Size of the server's latest snapshot, or 0 if it has none.")
+	descLogDropped = desc("log_lines_dropped_total",
+		"Lines that were dropped because the log's reader was too slow or gone, by log: server or audit.", "log")
+	descSnapshotFailures = desc("snapshot_failures_total",
+		"Snapshots, taken or received, that failed for lack of disk space, file descriptors or memory.")
+	descSnapshotSize = desc("snapshot_size_bytes", "Size of the server's latest snapshot, or 0 if it has none.")
 )
 
 // Describe implements [prometheus.Collector].

@@ -11,16 +11,22 @@ import (
 type rebalancerCollector struct{ node *Node }
 
 var (
-	descRebalancerPaused  = desc("rebalancer_paused", "1 if the rebalancer is paused, otherwise 0 (leader only).")
-	descRebalancerKinds   = desc("rebalancer_kinds", "Rebalanced kinds, by state: even, holding, moving, or resting after moves that did not help (leader only).", "state")
-	descRebalancerMoving  = desc("rebalancer_moves_in_progress", "Moves that the rebalancer is waiting for (leader only).")
-	descRebalancerMoves   = desc("rebalancer_moves_total", "Moves of the rebalancer since this server became the leader, by event: started, arrived or failed (leader only).", "event")
-	descRebalancerIgnored = desc("rebalancer_ignored_loads_total", "Load figures that were out of range, since this server became the leader (leader only).")
+	descRebalancerPaused = desc("rebalancer_paused", "1 if the rebalancer is paused, otherwise 0 (leader only).")
+	descRebalancerKinds  = desc("rebalancer_kinds",
+		"Rebalanced kinds, by state: even, holding, moving, or resting after moves that did not help (leader only).", "state")
+	descRebalancerMoving = desc("rebalancer_moves_in_progress", "Moves that the rebalancer is waiting for (leader only).")
+	descRebalancerMoves  = desc("rebalancer_moves_total",
+		"Moves of the rebalancer since this server became the leader, by event: "+
+			"started, arrived or failed (leader only).", "event")
+	descRebalancerIgnored = desc("rebalancer_ignored_loads_total",
+		"Load figures that were out of range, since this server became the leader (leader only).")
 )
 
 // Describe implements [prometheus.Collector].
 func (rebalancerCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descRebalancerPaused, descRebalancerKinds, descRebalancerMoving, descRebalancerMoves, descRebalancerIgnored} {
+	for _, d := range []*prometheus.Desc{
+		descRebalancerPaused, descRebalancerKinds, descRebalancerMoving, descRebalancerMoves, descRebalancerIgnored,
+	} {
 		ch <- d
 	}
 }

@@ -20,8 +20,13 @@ const (
 )
 
 var (
-	descKindPlacements = desc(kindPlacementsName, "Settled and pending placements of each of the 100 largest kinds. The kind (other) is the sum of the rest. Absent for a certificate that is limited to kinds.", "kind")
-	descOldestPending  = desc("oldest_pending_seconds", "How long the oldest pending placement has waited for its current candidate member to confirm, at most since the leader changed (leader only).")
+	descKindPlacements = desc(kindPlacementsName,
+		"Settled and pending placements of each of the 100 largest kinds. "+
+			"The kind (other) is the sum of the rest. "+
+			"Absent for a certificate that is limited to kinds.", "kind")
+	descOldestPending = desc("oldest_pending_seconds",
+		"How long the oldest pending placement has waited for its current candidate member to confirm, "+
+			"at most since the leader changed (leader only).")
 )
 
 // placementCollector computes the metrics that break the placements down, without scanning them.

@@ -141,8 +141,18 @@ func (n *Node) openRaftPort() (err error) {
 	c, local := &n.config, localServer{n}
 	election := c.timing().Election
 	n.bootstrap = bootstrap.New(local, bootstrap.Config{
-		Name: c.Name, Slot: c.Slot, DataDir: c.DataDir, Join: c.Join, Lookup: c.Seams.LookupHost, Expect: c.Expect, SavedAddresses: n.dir.LoadAddresses(),
-		Cluster: c.JoinCluster, ElectionTimeout: election, Started: n.started, OnGarbage: n.metrics.garbage.Inc, Logger: c.Logger,
+		Name:            c.Name,
+		Slot:            c.Slot,
+		DataDir:         c.DataDir,
+		Join:            c.Join,
+		Lookup:          c.Seams.LookupHost,
+		Expect:          c.Expect,
+		SavedAddresses:  n.dir.LoadAddresses(),
+		Cluster:         c.JoinCluster,
+		ElectionTimeout: election,
+		Started:         n.started,
+		OnGarbage:       n.metrics.garbage.Inc,
+		Logger:          c.Logger,
 	})
 	n.port, err = port.Open(peer.TLSNetwork{Network: c.Seams.Network, Keys: n.keys}, c.RaftAddress, n.bootstrap)
 	if err != nil {
@@ -181,7 +191,8 @@ func (n *Node) stop(err error) {
 	if e, ok := errors.AsType[*bootstrap.Error](err); ok {
 		err = &RefusedError{Err: e.Err, Next: e.Hint}
 	} else if errors.Is(err, fsm.ErrFeatureLevel) {
-		err = refused(fmt.Errorf("%w: %w", ErrVersion, err), "start this server with the version that the others run, and the same command line")
+		err = refused(fmt.Errorf("%w: %w", ErrVersion, err),
+			"start this server with the version that the others run, and the same command line")
 	}
 	n.cancel(err)
 }
@@ -204,7 +215,8 @@ func (n *Node) failStop(err error) {
 		}
 		exit(failStopCode)
 	}
-	n.stop(refused(fmt.Errorf("%w: %w", ErrDataDir, err), "check the disk of %s, then start the server again with the same command line", n.config.DataDir))
+	n.stop(refused(fmt.Errorf("%w: %w", ErrDataDir, err),
+		"check the disk of %s, then start the server again with the same command line", n.config.DataDir))
 }
 
 // failStopCode is the exit status after a disk failure (EX_SOFTWARE in sysexits.h).

@@ -58,7 +58,8 @@ func offlineReadError(dataDir string, err error) error {
 	case errors.Is(err, os.ErrPermission), errors.Is(err, syscall.EROFS):
 		return refused(err, "read a copy of %s that you can write to: reading locks the directory", dataDir)
 	case errors.As(err, &corrupt):
-		return refused(err, "use the --data-dir of another server; if none is left, berth snapshot restore accepts any state.bin below %s, each of which holds an older state",
+		return refused(err, "use the --data-dir of another server; "+
+			"if none is left, berth snapshot restore accepts any state.bin below %s, each of which holds an older state",
 			filepath.Join(dataDir, "snapshots"))
 	}
 	return refused(err, "use the --data-dir of a stopped server")
@@ -98,7 +99,8 @@ func ReadState(dataDir string, onRead func(bytes int)) (*snapshot.View, error) {
 	}
 	v := m.Publish()
 	if v.Cluster.ID == "" {
-		return nil, refused(fmt.Errorf("%s: %w: %w", dataDir, ErrNotRestorable, fsm.ErrNoState), "use the --data-dir of a server that has been part of a running cluster")
+		return nil, refused(fmt.Errorf("%s: %w: %w", dataDir, ErrNotRestorable, fsm.ErrNoState),
+			"use the --data-dir of a server that has been part of a running cluster")
 	}
 	e := snapshot.NewEditor(v)
 	e.SetPosition(index, term)

@@ -81,15 +81,20 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 	}
 	self := storage.BootstrapServer{Server: c.Name, Incarnation: ulid.Make().String()}
 	id := storage.Identity{
-		Server: self.Server, Incarnation: self.Incarnation, BootstrapServers: []storage.BootstrapServer{self}, Cluster: bootstrap.ClusterID([]storage.BootstrapServer{self}),
-		FormerTTL: time.Duration(min(max(c.View.Cluster.MaxMemberTTL, c.View.Cluster.MaxReadLease, 1), math.MaxInt64/2)),
+		Server:           self.Server,
+		Incarnation:      self.Incarnation,
+		BootstrapServers: []storage.BootstrapServer{self},
+		Cluster:          bootstrap.ClusterID([]storage.BootstrapServer{self}),
+		FormerTTL:        time.Duration(min(max(c.View.Cluster.MaxMemberTTL, c.View.Cluster.MaxReadLease, 1), math.MaxInt64/2)),
 	}
 	v, err := fsm.Restore(c.View, id.Cluster, c.AboveGeneration, c.KeepLocks)
 	if err != nil && c.AboveGeneration >= fsm.GenerationMaxSQL {
-		return nil, refused(fmt.Errorf("%w: %w", ErrNotRestorable, err), "set --above-generation to the generation of the newest cluster, plus a small margin such as 10")
+		return nil, refused(fmt.Errorf("%w: %w", ErrNotRestorable, err),
+			"set --above-generation to the generation of the newest cluster, plus a small margin such as 10")
 	}
 	if err != nil {
-		return nil, refused(fmt.Errorf("%w: %w", ErrNotRestorable, err), "restore another file, with the version of berth that saved it or a newer one")
+		return nil, refused(fmt.Errorf("%w: %w", ErrNotRestorable, err),
+			"restore another file, with the version of berth that saved it or a newer one")
 	}
 	if !c.HoldersEnded {
 		v = fsm.AwaitHolders(v, c.View)
@@ -107,11 +112,16 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 func (c *RestoreConfig) dirError(err error) error {
 	switch {
 	case errors.Is(err, storage.ErrNotEmpty):
-		return refused(fmt.Errorf("%w: %w", ErrNotEmpty, err), "use a --data-dir that is empty or does not exist; a restored cluster must not reuse a data directory of the previous one")
+		return refused(fmt.Errorf("%w: %w", ErrNotEmpty, err),
+			"use a --data-dir that is empty or does not exist; "+
+				"a restored cluster must not reuse a data directory of the previous one")
 	case errors.Is(err, storage.ErrInUse):
 		return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "stop the process that uses %s, or choose another --data-dir", c.DataDir)
 	case errors.Is(err, fs.ErrPermission):
-		return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "let the user that runs berth write to %s, or choose another --data-dir; then restore again", c.DataDir)
+		return refused(fmt.Errorf("%w: %w", ErrDataDir, err),
+			"let the user that runs berth write to %s, or choose another --data-dir; then restore again", c.DataDir)
 	}
-	return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "check that %s is on a disk that is mounted, writable and not full, or choose another --data-dir; then restore again", c.DataDir)
+	return refused(fmt.Errorf("%w: %w", ErrDataDir, err),
+		"check that %s is on a disk that is mounted, writable and not full, "+
+			"or choose another --data-dir; then restore again", c.DataDir)
 }

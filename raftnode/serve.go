@@ -65,10 +65,16 @@ type servers struct {
 
 // newAPIServer returns a gRPC server for clients. The interceptors in options run first.
 func (n *Node) newAPIServer(source access.Source, options ...grpc.ServerOption) *grpc.Server {
-	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(source.Unary, n.metrics.observeUnary, n.guard.Unary, n.api.Unary)),
-		grpc.ChainStreamInterceptor(source.Stream, n.guard.Stream, n.api.Stream), grpc.ForceServerCodecV2(requestlimit.Codec()), grpc.MaxRecvMsgSize(requestlimit.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
-		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
-		grpc.MaxConcurrentStreams(streamsMax), grpc.ConnectionTimeout(handshakeWait),
+	unary := n.tracing.serverOptions(source.Unary, n.metrics.observeUnary, n.guard.Unary, n.api.Unary)
+	server := grpc.NewServer(append(slices.Concat(options, unary),
+		grpc.ChainStreamInterceptor(source.Stream, n.guard.Stream, n.api.Stream),
+		grpc.ForceServerCodecV2(requestlimit.Codec()),
+		grpc.MaxRecvMsgSize(requestlimit.ReceiveBytesMax),
+		grpc.MaxHeaderListSize(headerBytesMax),
+		grpc.StaticStreamWindowSize(streamWindow),
+		grpc.StaticConnWindowSize(connWindow),
+		grpc.MaxConcurrentStreams(streamsMax),
+		grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 	)...)
@@ -99,14 +105,19 @@ func (n *Node) listen() error {
 	n.httpAddress = n.config.advertisedAddress(n.config.HTTPAddress, webListener.Addr())
 	s := &servers{inner: bufconn.Listen(1 << 20), health: healthService{health.NewServer(), n}, unused: unusedConns{table: conns}}
 	relayed := access.Relayed(n.keys != nil)
-	s.public = n.newAPIServer(n.connOrigin, s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
+	s.public = n.newAPIServer(n.connOrigin, s.unused.grpcOption(),
+		grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
 	s.forGateway = n.newAPIServer(relayed)
 	healthpb.RegisterHealthServer(s.public, s.health)
 	n.api.RegisterPipeline(s.public, n.guard, n.metrics.observeCalls)
 	reflection.Register(s.public)
-	s.peer = grpc.NewServer(append(n.tracing.serverOptions(relayed.Unary, n.guard.UnaryForwarded, n.api.UnaryPeer), grpc.ChainStreamInterceptor(relayed.Stream),
-		grpc.ForceServerCodecV2(requestlimit.Codec()), grpc.MaxRecvMsgSize(requestlimit.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
-		grpc.StaticStreamWindowSize(peer.StreamWindow), grpc.StaticConnWindowSize(peer.RequestWindow),
+	s.peer = grpc.NewServer(append(n.tracing.serverOptions(relayed.Unary, n.guard.UnaryForwarded, n.api.UnaryPeer),
+		grpc.ChainStreamInterceptor(relayed.Stream),
+		grpc.ForceServerCodecV2(requestlimit.Codec()),
+		grpc.MaxRecvMsgSize(requestlimit.ReceiveBytesMax),
+		grpc.ConnectionTimeout(handshakeWait),
+		grpc.StaticStreamWindowSize(peer.StreamWindow),
+		grpc.StaticConnWindowSize(peer.RequestWindow),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: peer.KeepaliveTime / 2}),
 	)...)
 	n.api.Register(s.peer)
@@ -122,7 +133,10 @@ func (n *Node) listen() error {
 		func() error { return s.http.Serve(webListener) },
 	} {
 		n.tasks.Go(func() {
-			if err := serve(); err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && n.ctx.Err() == nil {
+			err := serve()
+			closed := errors.Is(err, grpc.ErrServerStopped) ||
+				errors.Is(err, http.ErrServerClosed) || errors.Is(err, net.ErrClosed)
+			if err != nil && !closed && n.ctx.Err() == nil {
 				n.stop(err)
 			}
 		})
@@ -134,8 +148,10 @@ func (n *Node) listen() error {
 // initHTTP creates s.web, and s.gateway, the in-process gRPC connection over which it calls the
 // API.
 func (n *Node) initHTTP(s *servers) (err error) {
-	s.gateway, err = grpc.NewClient("passthrough:///inner", append(access.RelayOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithStaticStreamWindowSize(innerWindow), grpc.WithStaticConnWindowSize(innerConnWindow),
+	s.gateway, err = grpc.NewClient("passthrough:///inner", append(access.RelayOptions(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithStaticStreamWindowSize(innerWindow),
+		grpc.WithStaticConnWindowSize(innerConnWindow),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(apiv1.AnswerBytesMax)),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.inner.DialContext(ctx) }))...)
 	if err != nil {

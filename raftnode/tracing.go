@@ -37,7 +37,9 @@ func newTracing(p trace.TracerProvider) tracing {
 // get spans: internal calls between servers belong to no client's trace, and streams may never end.
 func (t tracing) handlerOptions() []otelgrpc.Option {
 	return []otelgrpc.Option{
-		otelgrpc.WithTracerProvider(t.provider), otelgrpc.WithPropagators(propagation.TraceContext{}), otelgrpc.WithMeterProvider(noop.NewMeterProvider()),
+		otelgrpc.WithTracerProvider(t.provider),
+		otelgrpc.WithPropagators(propagation.TraceContext{}),
+		otelgrpc.WithMeterProvider(noop.NewMeterProvider()),
 		otelgrpc.WithFilter(func(i *stats.RPCTagInfo) bool { return apiv1.Traced(i.FullMethodName) }),
 	}
 }
@@ -47,7 +49,11 @@ func (t tracing) serverOptions(unary ...grpc.UnaryServerInterceptor) []grpc.Serv
 	if t.tracer == nil {
 		return []grpc.ServerOption{grpc.ChainUnaryInterceptor(unary...)}
 	}
-	return []grpc.ServerOption{grpc.StatsHandler(otelgrpc.NewServerHandler(t.handlerOptions()...)), grpc.ChainUnaryInterceptor(serving.Describe), grpc.ChainUnaryInterceptor(unary...)}
+	return []grpc.ServerOption{
+		grpc.StatsHandler(otelgrpc.NewServerHandler(t.handlerOptions()...)),
+		grpc.ChainUnaryInterceptor(serving.Describe),
+		grpc.ChainUnaryInterceptor(unary...),
+	}
 }
 
 // dialOptions returns the options for a connection to another server.
