@@ -85,7 +85,8 @@ func (s *lockService) finishAcquire(ctx context.Context, a *acquireOp, r *fsm.Re
 			reason, _, _ := apiv1.ReasonOf(err)
 			ctx, cancel := a.cleanupContext()
 			defer cancel()
-			a.Driver.Locks.LeaveSession(ctx, a.body.Session, a.lateRetry || reason == apiv1.ReasonNoLeader || reason == apiv1.ReasonOutcomeUnknown)
+			a.Driver.Locks.LeaveSession(ctx, a.body.Session,
+				a.lateRetry || reason == apiv1.ReasonNoLeader || reason == apiv1.ReasonOutcomeUnknown)
 		}
 		return nil, err
 	}
@@ -205,7 +206,8 @@ func (a *acquireOp) await(ctx context.Context, r *fsm.Result) (held bool, err er
 	if err := lockError(a.Leader, a.body.Name, r); err != nil {
 		return false, err
 	}
-	a.token, a.changed = r.Token, a.changed || r.Verdict == placement.Done && !r.Remembered
+	a.token = r.Token
+	a.changed = a.changed || (r.Verdict == placement.Done && !r.Remembered)
 	timer := time.NewTimer(a.wait)
 	defer timer.Stop()
 	w := a.Driver.Locks.WatchClaim(a.body.Name, a.token)
@@ -278,7 +280,8 @@ func (a *acquireOp) awaitRetry(ctx context.Context, w *locktimer.ClaimWatch) (he
 		return false, a.yieldClaim()
 	}
 	if a.ownsSession {
-		return false, lockLost(a.body.Name, a.token, "the call was canceled") // AcquireLock closes the session, which releases the lock if it was granted
+		// AcquireLock closes the session, which releases the lock if it was granted.
+		return false, lockLost(a.body.Name, a.token, "the call was canceled")
 	}
 	return a.withdraw()
 }
@@ -309,7 +312,8 @@ func (a *acquireOp) withdraw() (held bool, err error) {
 	ctx, cancel := a.cleanupContext()
 	defer cancel()
 	before, _ := a.Group.View().Lock(a.body.Name)
-	r, err := a.Propose(ctx, fsm.Command{Body: &fsm.ReleaseLock{Name: a.body.Name, Session: a.body.Session, Token: a.token, WaitingAlone: true}})
+	release := &fsm.ReleaseLock{Name: a.body.Name, Session: a.body.Session, Token: a.token, WaitingAlone: true}
+	r, err := a.Propose(ctx, fsm.Command{Body: release})
 	switch {
 	case err != nil:
 		return false, err

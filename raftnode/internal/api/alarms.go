@@ -127,7 +127,8 @@ func (s *Server) ClearAlarm(ctx context.Context, req *apiv1.ClearAlarmRequest) (
 	}
 	if r.Verdict == placement.EpochMismatch {
 		return nil, apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(id),
-			"cannot clear the alarm of %v while it has an owner; nothing was changed. First block the identity, and wait until it is released", id)
+			"cannot clear the alarm of %v while it has an owner; nothing was changed. "+
+				"First block the identity, and wait until it is released", id)
 	}
 	if err := apimsg.VerdictError(id, &r); err != nil {
 		return nil, err

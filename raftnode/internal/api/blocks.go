@@ -100,7 +100,10 @@ func subjectOf(req interface {
 	GetKind() string
 	GetKey() string
 }) snapshot.Subject {
-	return snapshot.Subject{Member: placement.MemberID(req.GetMember()), Identity: placement.Identity{Kind: req.GetKind(), Key: req.GetKey()}}
+	return snapshot.Subject{
+		Member:   placement.MemberID(req.GetMember()),
+		Identity: placement.Identity{Kind: req.GetKind(), Key: req.GetKey()},
+	}
 }
 
 // changeBlocks proposes a change to the block list.

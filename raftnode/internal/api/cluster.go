@@ -91,7 +91,9 @@ func (s *clusterService) ping(ctx context.Context, server string) (*peerv1.Progr
 
 // serverInfos queries the progress of all servers concurrently. It also returns the problems that
 // they report, and their reports by name. own is this server's role.
-func (s *clusterService) serverInfos(ctx context.Context, g *raftgroup.Group, v *snapshot.View, own apiv1.Role_Name) (list []*apiv1.ServerInfo, problems []string, reports map[string]*peerv1.Report) {
+func (s *clusterService) serverInfos(
+	ctx context.Context, g *raftgroup.Group, v *snapshot.View, own apiv1.Role_Name,
+) (list []*apiv1.ServerInfo, problems []string, reports map[string]*peerv1.Report) {
 	var tasks sync.WaitGroup
 	servers := g.Servers()
 	progress := make([]*peerv1.ProgressResponse, len(servers))
@@ -242,7 +244,9 @@ func (s *clusterService) RemoveServer(ctx context.Context, req *apiv1.RemoveServ
 
 // TransferLeadership transfers leadership to another server. A transfer to the current leader
 // succeeds without effect, because the call may be a retry.
-func (s *clusterService) TransferLeadership(ctx context.Context, req *apiv1.TransferLeadershipRequest) (*apiv1.TransferLeadershipResponse, error) {
+func (s *clusterService) TransferLeadership(
+	ctx context.Context, req *apiv1.TransferLeadershipRequest,
+) (*apiv1.TransferLeadershipResponse, error) {
 	if _, err := s.RequireLeader(); err != nil {
 		return nil, err
 	}
@@ -263,7 +267,8 @@ func (s *clusterService) TransferLeadership(ctx context.Context, req *apiv1.Tran
 func transferError(leader string, err error) error {
 	var unknown *raftgroup.UnknownError
 	switch {
-	case errors.As(err, &unknown), errors.Is(err, raftgroup.ErrNotLeader), errors.Is(err, raftgroup.ErrQueueFull), errors.Is(err, raftgroup.ErrClosed),
+	case errors.As(err, &unknown), errors.Is(err, raftgroup.ErrNotLeader),
+		errors.Is(err, raftgroup.ErrQueueFull), errors.Is(err, raftgroup.ErrClosed),
 		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return apimsg.OutcomeError(err)
 	}

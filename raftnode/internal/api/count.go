@@ -53,7 +53,9 @@ type countScans struct {
 
 // countPlacements returns the view's counters if they suffice, and scans it otherwise. The result may
 // include other kinds than that of f.
-func (s *Server) countPlacements(ctx context.Context, v *snapshot.View, f snapshot.Filter, by tally.Grouping) (map[snapshot.CountKey]uint32, error) {
+func (s *Server) countPlacements(
+	ctx context.Context, v *snapshot.View, f snapshot.Filter, by tally.Grouping,
+) (map[snapshot.CountKey]uint32, error) {
 	needsPhases := f.Phase != placement.Absent || f.Unsettled || by.Has(tally.Phase)
 	if f.Prefix == "" && !needsPhases {
 		if counts, ok := v.Counters(); ok {

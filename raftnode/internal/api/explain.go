@@ -56,8 +56,14 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 	x.Members = uint32(len(candidates))
 	for _, c := range candidates[:min(len(candidates), candidatesMax)] {
 		x.Candidates = append(x.Candidates, &apiv1.Explanation_Candidate{
-			Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation), Excluded: apimsg.ExcludedText(q, settings, c.Member, c.Excluded), Rank: uint32(c.Rank),
-			Load: c.Load, Weight: c.Member.Weight, Score: c.Score, Distance: uint32(c.Distance),
+			Member:      string(c.Member.ID),
+			Incarnation: uint64(c.Member.Incarnation),
+			Excluded:    apimsg.ExcludedText(q, settings, c.Member, c.Excluded),
+			Rank:        uint32(c.Rank),
+			Load:        c.Load,
+			Weight:      c.Member.Weight,
+			Score:       c.Score,
+			Distance:    uint32(c.Distance),
 		})
 	}
 	return x

@@ -56,11 +56,13 @@ func (p *placeOp) markKept(err error) error {
 		data = map[string]string{}
 	}
 	data["kept"] = "true"
-	return apiv1.Status(reason, status.Convert(err).Message()+"; it is kept, so the cluster will try again until it is removed", data, retry).Err()
+	message := status.Convert(err).Message() + "; it is kept, so the cluster will try again until it is removed"
+	return apiv1.Status(reason, message, data, retry).Err()
 }
 
 func tooManyKept(id placement.Identity) error {
-	return apimsg.Errorf(apiv1.ReasonLimitReached, apimsg.IdentityData(id), "cannot keep %v: the limit of %d kept identities is reached; nothing was changed", id, snapshot.KeptMax)
+	return apimsg.Errorf(apiv1.ReasonLimitReached, apimsg.IdentityData(id),
+		"cannot keep %v: the limit of %d kept identities is reached; nothing was changed", id, snapshot.KeptMax)
 }
 
 // ListKept returns a page of the kept identities. The page token is the last identity of the
@@ -93,14 +95,15 @@ func (s *Server) ListKept(ctx context.Context, req *apiv1.ListKeptRequest) (*api
 
 // matchesKept reports whether an identity passes the request's filters.
 func matchesKept(req *apiv1.ListKeptRequest, v *snapshot.View, id placement.Identity) bool {
-	if req.Kind != "" && id.Kind != req.Kind || !strings.HasPrefix(id.Key, req.Prefix) {
+	otherKind := req.Kind != "" && id.Kind != req.Kind
+	if otherKind || !strings.HasPrefix(id.Key, req.Prefix) {
 		return false
 	}
 	e, owner := v.Lookup(id)
 	if req.Unsettled && e.Phase == placement.Settled {
 		return false
 	}
-	return req.Member == "" || owner != nil && string(owner.ID) == req.Member
+	return req.Member == "" || (owner != nil && string(owner.ID) == req.Member)
 }
 
 // keptDescriber builds the messages for the kept identities of one view.
@@ -184,7 +187,8 @@ func kindWaitsFor(v *snapshot.View, kind string) string {
 		return "a member with spare capacity"
 	}
 	if len(eligible) < int(settings.MinMembers) && v.Cluster.FeatureLevel < fsm.OfferLevel { // only the leader knows which
-		return fmt.Sprintf("the leader's next attempt or, if all members were down at once, %d eligible members; there are %d", settings.MinMembers, len(eligible))
+		return fmt.Sprintf("the leader's next attempt or, if all members were down at once, %d eligible members; there are %d",
+			settings.MinMembers, len(eligible))
 	}
 	return ""
 }

@@ -81,7 +81,8 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 	if req.ConfirmWithin != nil {
 		within := req.ConfirmWithin.AsDuration()
 		if within%time.Millisecond != 0 || within < 0 || within > placement.ConfirmMsMax*time.Millisecond {
-			return nil, apimsg.Invalid("invalid confirm within %v: must be 0, or %dms to %v in whole milliseconds", within, placement.ConfirmMsMin, placement.ConfirmMsMax*time.Millisecond)
+			return nil, apimsg.Invalid("invalid confirm within %v: must be 0, or %dms to %v in whole milliseconds",
+				within, placement.ConfirmMsMin, placement.ConfirmMsMax*time.Millisecond)
 		}
 		c.Settings.ConfirmMs, c.Unset.ConfirmMs = uint32(within/time.Millisecond), within == 0
 	}

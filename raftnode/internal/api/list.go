@@ -151,7 +151,8 @@ func (s *Server) openList(ctx context.Context, req *apiv1.ListRequest, filter ui
 // forwardList forwards a page request to the server that pins the list's view.
 func (s *Server) forwardList(ctx context.Context, holder string, req *apiv1.ListRequest) (*apiv1.ListResponse, error) {
 	gone := func(why string) error {
-		return apimsg.Errorf(apiv1.ReasonIndexCompacted, map[string]string{"server": holder}, "cannot continue the list: it is pinned on %s, which %s; restart from the first page", holder, why)
+		return apimsg.Errorf(apiv1.ReasonIndexCompacted, map[string]string{"server": holder},
+			"cannot continue the list: it is pinned on %s, which %s; restart from the first page", holder, why)
 	}
 	if serving.ForwardedBy(ctx) != "" {
 		return nil, gone("is not this server")

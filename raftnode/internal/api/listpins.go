@@ -210,7 +210,7 @@ func (p *listPins) markFinished(number uint64) {
 
 func (p *listPins) find(token string) (cursor, error) {
 	b, err := base64.RawURLEncoding.DecodeString(token)
-	if err != nil || len(b) < tokenHeaderBytes || len(b) > tokenHeaderBytes && tokenServer(token) == "" {
+	if err != nil || len(b) < tokenHeaderBytes || (len(b) > tokenHeaderBytes && tokenServer(token) == "") {
 		return cursor{}, apimsg.Invalid("invalid page token: must be the next_page_token of List")
 	}
 	number, index := binary.BigEndian.Uint64(b[0:]), binary.BigEndian.Uint64(b[8:])
@@ -224,7 +224,8 @@ func (p *listPins) find(token string) (cursor, error) {
 	if x == nil || x.view.Index != index || time.Now().After(x.expires) {
 		data := map[string]string{"index": fmt.Sprint(index), "server": tokenServer(token)}
 		if !slices.Contains(p.evicted, number) {
-			return cursor{}, apimsg.Errorf(apiv1.ReasonIndexCompacted, data, "the list as of index %d has expired on this server; restart from the first page", index)
+			return cursor{}, apimsg.Errorf(apiv1.ReasonIndexCompacted, data,
+				"the list as of index %d has expired on this server; restart from the first page", index)
 		}
 		data["evicted"] = "true"
 		return cursor{}, apiv1.Status(apiv1.ReasonIndexCompacted, fmt.Sprintf("the list as of index %d was evicted, because other callers "+

@@ -48,9 +48,11 @@ func lockError(t serving.Leader, name string, r *fsm.Result) error {
 	case placement.LockLost:
 		return lockLost(name, r.Token, "it was broken; release it before acquiring it again")
 	case placement.SessionGone:
-		return apimsg.Errorf(apiv1.ReasonLockLost, map[string]string{"lock": name}, "the session has ended: its lease expired, it was closed, or it never existed")
+		return apimsg.Errorf(apiv1.ReasonLockLost, map[string]string{"lock": name},
+			"the session has ended: its lease expired, it was closed, or it never existed")
 	case placement.LimitReached:
-		return apimsg.Errorf(apiv1.ReasonLimitReached, nil, "a lock table is full: the limits are %d sessions, %d claims in total, %d per lock and %d per session",
+		return apimsg.Errorf(apiv1.ReasonLimitReached, nil,
+			"a lock table is full: the limits are %d sessions, %d claims in total, %d per lock and %d per session",
 			snapshot.SessionsMax, snapshot.ClaimsMax, snapshot.LockClaimsMax, snapshot.SessionClaimsMax)
 	}
 	return apimsg.VerdictError(placement.Identity{}, r)
@@ -109,9 +111,11 @@ func lockHeld(t serving.Leader, l snapshot.Lock, own placement.Epoch) error {
 		m := claimMessage(t, t.Group.View(), l.Name, c, true)
 		data["token"], data["session"], data["holder"] = strconv.FormatUint(m.Token, 10), strconv.FormatUint(m.Session, 10), m.Holder
 		data["left"] = m.Left.AsDuration().Round(time.Millisecond).String()
-		text = fmt.Sprintf("is held by %q (session %d), whose lease expires in %v unless it is renewed", m.Holder, m.Session, m.Left.AsDuration().Round(100*time.Millisecond))
+		text = fmt.Sprintf("is held by %q (session %d), whose lease expires in %v unless it is renewed",
+			m.Holder, m.Session, m.Left.AsDuration().Round(100*time.Millisecond))
 		if c.Lost != placement.LockKept {
-			text = fmt.Sprintf("is in its lock-delay for another %v, because its holder was lost (%v)", m.Left.AsDuration().Round(100*time.Millisecond), c.Lost)
+			text = fmt.Sprintf("is in its lock-delay for another %v, because its holder was lost (%v)",
+				m.Left.AsDuration().Round(100*time.Millisecond), c.Lost)
 		}
 		break
 	}
@@ -136,14 +140,18 @@ func unclaimedLockError(t serving.Leader, v *snapshot.View, name string) error {
 		return lockError(t, name, &fsm.Result{Verdict: placement.LockNotFound})
 	}
 	if t.Driver == nil { // a stale read
-		return apimsg.Errorf(apiv1.ReasonLockHeld, map[string]string{"lock": name}, "lock %.80q cannot be granted yet: the cluster was restored, and holders in the previous cluster may rely on their locks", name)
+		return apimsg.Errorf(apiv1.ReasonLockHeld, map[string]string{"lock": name},
+			"lock %.80q cannot be granted yet: "+
+				"the cluster was restored, and holders in the previous cluster may rely on their locks", name)
 	}
 	left := claimMessage(t, v, former, c, true).Left.AsDuration()
 	if c.Lost == placement.LockKept {
 		left += lease.Stretch(c.Delay)
 	}
-	text := fmt.Sprintf("lock %.80q cannot be granted for another %v: the cluster was restored, and holders in the previous cluster may rely on their locks until then. "+
-		"If all of them have exited, end the wait with: berth lock release %s --session %d", name, left.Round(100*time.Millisecond), safetext.Shell(former), c.Session)
+	text := fmt.Sprintf("lock %.80q cannot be granted for another %v: "+
+		"the cluster was restored, and holders in the previous cluster may rely on their locks until then. "+
+		"If all of them have exited, end the wait with: berth lock release %s --session %d",
+		name, left.Round(100*time.Millisecond), safetext.Shell(former), c.Session)
 	return apiv1.Status(apiv1.ReasonLockHeld, text, map[string]string{"lock": name}, left).Err()
 }
 
@@ -217,12 +225,15 @@ func releaseCommand(req *apiv1.ReleaseLockRequest) (fsm.Command, error) {
 }
 
 // finishRelease continues after the release was applied with the result r.
-func (s *lockService) finishRelease(ctx context.Context, t serving.Leader, req *apiv1.ReleaseLockRequest, r *fsm.Result) (*apiv1.ReleaseLockResponse, error) {
+func (s *lockService) finishRelease(
+	ctx context.Context, t serving.Leader, req *apiv1.ReleaseLockRequest, r *fsm.Result,
+) (*apiv1.ReleaseLockResponse, error) {
 	if r.Verdict == placement.Denied {
 		return nil, t.ForeignSession(ctx, placement.SessionID(req.Session))
 	}
 	if r.Verdict == placement.LockGranted {
-		return nil, apimsg.Errorf(apiv1.ReasonLockHeld, map[string]string{"lock": req.Name}, "lock %.80q was granted in the meantime and remains held", req.Name)
+		return nil, apimsg.Errorf(apiv1.ReasonLockHeld, map[string]string{"lock": req.Name},
+			"lock %.80q was granted in the meantime and remains held", req.Name)
 	}
 	if r.Verdict == placement.NotHolder {
 		return nil, claimMismatch(t, req)

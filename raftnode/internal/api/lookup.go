@@ -34,7 +34,11 @@ func (s *Server) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.L
 		return nil, err
 	}
 	if req.Explain {
-		return &apiv1.LookupResponse{Placement: apimsg.Placement(id, e, owner), Read: s.lookupReadInfo(ctx, a), Explanation: s.explain(a.view, id)}, nil
+		return &apiv1.LookupResponse{
+			Placement:   apimsg.Placement(id, e, owner),
+			Read:        s.lookupReadInfo(ctx, a),
+			Explanation: s.explain(a.view, id),
+		}, nil
 	}
 	if err := s.requireSettled(a.view, id, e, owner); err != nil {
 		return nil, markStale(err, req, a.view)
@@ -103,7 +107,9 @@ func (s *Server) BatchLookup(ctx context.Context, req *apiv1.BatchLookupRequest)
 	}
 	a, err := s.read(ctx, q, func(v *snapshot.View) bool {
 		v.LookupBatch(found)
-		return req.SettledOnly || !slices.ContainsFunc(found, func(p snapshot.Placement) bool { return p.Identity.Kind != "" && p.Entry.Phase != placement.Settled })
+		return req.SettledOnly || !slices.ContainsFunc(found, func(p snapshot.Placement) bool {
+			return p.Identity.Kind != "" && p.Entry.Phase != placement.Settled
+		})
 	})
 	if err != nil {
 		return nil, err
@@ -119,7 +125,9 @@ func (s *Server) BatchLookup(ctx context.Context, req *apiv1.BatchLookupRequest)
 
 func (s *Server) lookupItem(a readResult, p *snapshot.Placement) *apiv1.LookupResult {
 	if p.Entry.Phase != placement.Settled && a.level == apiv1.Level_LEASED {
-		return &apiv1.LookupResult{Error: apimsg.ItemError(apimsg.Errorf(apiv1.ReasonUnsettled, apimsg.IdentityData(p.Identity), "%v is not settled on %s, and the leader was not queried", p.Identity, s.Backend.Self().Name))}
+		err := apimsg.Errorf(apiv1.ReasonUnsettled, apimsg.IdentityData(p.Identity),
+			"%v is not settled on %s, and the leader was not queried", p.Identity, s.Backend.Self().Name)
+		return &apiv1.LookupResult{Error: apimsg.ItemError(err)}
 	}
 	if p.Entry.Phase == placement.Absent {
 		return &apiv1.LookupResult{Error: apimsg.NotPlacedItem(p.Identity)}

@@ -54,7 +54,8 @@ func (s *memberService) DrainMember(ctx context.Context, req *apiv1.DrainMemberR
 	}
 	// an earlier attempt was applied to another incarnation
 	if r.Verdict == placement.RequestReused && command.Again {
-		return nil, apimsg.Errorf(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name}, "%s has joined again since the first attempt of this request; its new incarnation was not changed", name)
+		return nil, apimsg.Errorf(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name},
+			"%s has joined again since the first attempt of this request; its new incarnation was not changed", name)
 	}
 	if err := apimsg.VerdictError(placement.Identity{}, &r); err != nil {
 		return nil, err
@@ -117,7 +118,8 @@ func (s *memberService) ExpireMember(ctx context.Context, req *apiv1.ExpireMembe
 	resp.Done = err == nil
 	if !resp.Done {
 		v = t.Group.View()
-		if index := lastEndIndex(v, name, resp.Incarnations); !raftgroup.Complete(v, index) && len(liveIncarnations(v, name, resp.Incarnations)) == 0 {
+		index := lastEndIndex(v, name, resp.Incarnations)
+		if !raftgroup.Complete(v, index) && len(liveIncarnations(v, name, resp.Incarnations)) == 0 {
 			resp.WaitsFor, resp.Read = describeBarrierWait(t.Driver.Tenure().Hold(v), index), s.ReadInfo(ctx, v)
 			return resp, nil
 		}
@@ -181,7 +183,8 @@ func (s *memberService) CordonMember(ctx context.Context, req *apiv1.CordonMembe
 	if m == nil {
 		return nil, apimsg.MemberUnknown(req.Name)
 	}
-	rejoined := apimsg.Errorf(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name}, "%s has joined again; its new incarnation was not changed", name)
+	rejoined := apimsg.Errorf(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name},
+		"%s has joined again; its new incarnation was not changed", name)
 	if req.Incarnation != 0 && req.Incarnation != uint64(m.Incarnation) {
 		return nil, rejoined
 	}

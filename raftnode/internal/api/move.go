@@ -36,7 +36,11 @@ func (s *Server) Move(ctx context.Context, req *apiv1.MoveRequest) (*apiv1.MoveR
 	if err != nil {
 		return nil, err
 	}
-	m := moveOp{placeOp: placeOp{Leader: t, server: s, id: id, applied: r.Verdict == placement.Done}, to: placement.MemberID(req.To), from: r.Entry.Epoch}
+	m := moveOp{
+		placeOp: placeOp{Leader: t, server: s, id: id, applied: r.Verdict == placement.Done},
+		to:      placement.MemberID(req.To),
+		from:    r.Entry.Epoch,
+	}
 	if err := m.checkResult(&r); err != nil {
 		return nil, err
 	}
@@ -76,7 +80,8 @@ func (m *moveOp) checkResult(r *fsm.Result) error {
 		}
 		data := apimsg.IdentityData(m.id)
 		data["member."+string(m.to)] = because
-		return apimsg.Errorf(apiv1.ReasonNoEligibleMember, data, "cannot move %v to %s: the member is not eligible: %s", m.id, m.to, because)
+		return apimsg.Errorf(apiv1.ReasonNoEligibleMember, data,
+			"cannot move %v to %s: the member is not eligible: %s", m.id, m.to, because)
 	}
 	return apimsg.VerdictError(m.id, r)
 }
@@ -96,7 +101,7 @@ func (m *moveOp) await(ctx context.Context, s *Server, wait time.Duration) (*api
 		w := m.Driver.Watches.Watch(m.id)
 		v := m.Group.View()
 		e, owner := v.Lookup(m.id)
-		arrived := owner != nil && (e.Epoch != m.from || owner.ID == m.to && !e.Draining)
+		arrived := owner != nil && (e.Epoch != m.from || (owner.ID == m.to && !e.Draining))
 		if e.Phase == placement.Settled && arrived {
 			m.Driver.Watches.Unwatch(w)
 			return &apiv1.MoveResponse{Done: true, Placement: apimsg.Placement(m.id, e, owner), Read: s.ReadInfo(ctx, v)}, nil
@@ -123,7 +128,11 @@ func (m *moveOp) await(ctx context.Context, s *Server, wait time.Duration) (*api
 		}
 		m.Driver.Watches.Unwatch(w)
 		if timedOut {
-			return &apiv1.MoveResponse{WaitsFor: m.waitsFor(e, owner, arrived), Placement: apimsg.Placement(m.id, e, owner), Read: s.ReadInfo(ctx, v)}, nil
+			return &apiv1.MoveResponse{
+				WaitsFor:  m.waitsFor(e, owner, arrived),
+				Placement: apimsg.Placement(m.id, e, owner),
+				Read:      s.ReadInfo(ctx, v),
+			}, nil
 		}
 	}
 }
@@ -142,7 +151,8 @@ func (m *moveOp) place(ctx context.Context, v *snapshot.View) error {
 			return err
 		}
 	}
-	return apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(m.id), "the move of %v to %s has ended, and the identity is no longer placed", m.id, m.to)
+	return apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(m.id),
+		"the move of %v to %s has ended, and the identity is no longer placed", m.id, m.to)
 }
 
 // placeCommand returns the only kind of Place command that a move proposes. The state machine

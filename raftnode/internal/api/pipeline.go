@@ -15,7 +15,13 @@ import (
 // RegisterPipeline adds the Pipeline service to a gRPC server for clients. Its calls bypass the
 // unary interceptors, so guard is there to audit them, and observe to count them.
 func (s *Server) RegisterPipeline(to grpc.ServiceRegistrar, guard *access.Guard, observe pipeline.Observer) {
-	pipeline.Register(to, pipeline.Config{Server: s.Base, Handler: pipelineHandler{s, guard}, Memory: &s.memory, Guard: guard, Observe: observe})
+	pipeline.Register(to, pipeline.Config{
+		Server:  s.Base,
+		Handler: pipelineHandler{s, guard},
+		Memory:  &s.memory,
+		Guard:   guard,
+		Observe: observe,
+	})
 }
 
 // pipelineHandler implements [pipeline.Handler].

@@ -73,7 +73,10 @@ func (p *placeOp) response(ctx context.Context, r *placeResult) (*apiv1.PlaceRes
 		return nil, r.err
 	}
 	return &apiv1.PlaceResponse{
-		Placement: apimsg.Placement(p.id, r.entry, r.owner), Created: p.created(r.entry), Kept: p.keep == keepRecorded, Read: p.server.ReadInfo(ctx, r.view),
+		Placement: apimsg.Placement(p.id, r.entry, r.owner),
+		Created:   p.created(r.entry),
+		Kept:      p.keep == keepRecorded,
+		Read:      p.server.ReadInfo(ctx, r.view),
 	}, nil
 }
 
@@ -159,11 +162,15 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 			settled.Message.Indexes = append(settled.Message.Indexes, r.view.Index)
 		case r.err == nil:
 			resp.Results = append(resp.Results, &apiv1.PlaceResult{
-				Placement: apimsg.Placement(p.id, r.entry, r.owner), Created: p.created(r.entry), Kept: p.keep == keepRecorded, Index: r.view.Index,
+				Placement: apimsg.Placement(p.id, r.entry, r.owner),
+				Created:   p.created(r.entry),
+				Kept:      p.keep == keepRecorded,
+				Index:     r.view.Index,
 			})
 		case retryableAtNextLeader(r.err) && ctx.Err() == nil:
 			// Retrying the whole batch is safe, because each item has its own request ID.
-			return nil, apimsg.Errorf(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown for %v and possibly other identities: %s", p.id, status.Convert(r.err).Message())
+			return nil, apimsg.Errorf(apiv1.ReasonOutcomeUnknown, nil,
+				"outcome unknown for %v and possibly other identities: %s", p.id, status.Convert(r.err).Message())
 		default:
 			resp.Results = append(resp.Results, &apiv1.PlaceResult{Error: apimsg.ItemError(r.err)})
 		}
@@ -175,5 +182,5 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 // retryableAtNextLeader reports whether the next leader may have a definite result.
 func retryableAtNextLeader(err error) bool {
 	r, data, _ := apiv1.ReasonOf(err)
-	return r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown && data[rpcinfo.ForgottenKey] == ""
+	return r == apiv1.ReasonNoLeader || (r == apiv1.ReasonOutcomeUnknown && data[rpcinfo.ForgottenKey] == "")
 }

@@ -27,14 +27,15 @@ func (p *placeOp) tooFewMembers() error {
 	if !outage && !v.AwaitsMembers(id.Kind) { // it has started since
 		why = fmt.Sprintf("the kind %s had too few members at the time of the request", id.Kind)
 	}
-	return apiv1.Status(apiv1.ReasonTooFewMembers, fmt.Sprintf("cannot place %v yet: %s; nothing was changed", id, why), data, retryTooFewMembers).Err()
+	message := fmt.Sprintf("cannot place %v yet: %s; nothing was changed", id, why)
+	return apiv1.Status(apiv1.ReasonTooFewMembers, message, data, retryTooFewMembers).Err()
 }
 
 // checkOutage returns TOO_FEW_MEMBERS if the identity needs an owner, and only the leader knows that
 // its kind waits for members. A retry passes once, because it must find out what an earlier attempt
 // did.
 func (p *placeOp) checkOutage() error {
-	if _, outage := p.Driver.Outage(p.id.Kind); !outage || p.command.Again && p.state == unproposed {
+	if _, outage := p.Driver.Outage(p.id.Kind); !outage || (p.command.Again && p.state == unproposed) {
 		return nil
 	}
 	if e, _ := p.Group.View().Lookup(p.id); e.Phase != placement.Absent {
@@ -62,5 +63,7 @@ func (p *placeOp) checkSuspect() error {
 	}
 	data := apimsg.IdentityData(p.id)
 	data["member"], data["suspected"] = string(member), "true"
-	return apimsg.Errorf(apiv1.ReasonUnsettled, data, "%v has no settled owner: %s died while or just after activating it, so this call does not try another member", p.id, member)
+	return apimsg.Errorf(apiv1.ReasonUnsettled, data,
+		"%v has no settled owner: %s died while or just after activating it, so this call does not try another member",
+		p.id, member)
 }

@@ -127,7 +127,7 @@ func (p *placeOp) handleResult(r fsm.Result, err error) error {
 	if err != nil {
 		return p.failed(err)
 	}
-	p.applied = p.applied || r.Verdict == placement.Done || p.keep == keepRequested && r.Verdict == placement.Already
+	p.applied = p.applied || r.Verdict == placement.Done || (p.keep == keepRequested && r.Verdict == placement.Already)
 	if !r.Remembered && p.command.Since != 0 {
 		// No result was recorded before this index, and the next command may come much later.
 		p.command.Since = r.Index + 1
@@ -153,7 +153,8 @@ func (p *placeOp) handleResult(r fsm.Result, err error) error {
 		return tooManyKept(p.id)
 	case placement.NotPlaced:
 		if p.keep == keepRecorded {
-			return apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(p.id), "the request made %v kept, and it has been removed since", p.id)
+			return apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(p.id),
+				"the request made %v kept, and it has been removed since", p.id)
 		}
 	}
 	return apimsg.VerdictError(p.id, &r)
@@ -188,7 +189,7 @@ func (p *placeOp) next(e placement.Entry, index uint64, history placementHistory
 		// about to. Proposing under that ID too finds its result, or keeps it from placing the
 		// identity again after a later removal.
 		if p.state == recordedRemoval ||
-			!own && p.command.Again && p.state.isCreator() && !history.WasSettled(p.id, p.epoch, index) {
+			(!own && p.command.Again && p.state.isCreator() && !history.WasSettled(p.id, p.epoch, index)) {
 			return stepPropose
 		}
 		if p.keep == keepRequested {
@@ -197,7 +198,7 @@ func (p *placeOp) next(e placement.Entry, index uint64, history placementHistory
 		return stepRespond
 	case placement.Absent:
 		// Another client may have seen the placement and removed it. It must not come back.
-		if p.state.isReplayed() || p.state.isCreator() && history.WasSettled(p.id, p.epoch, index) {
+		if p.state.isReplayed() || (p.state.isCreator() && history.WasSettled(p.id, p.epoch, index)) {
 			return stepFenced
 		}
 		return stepPropose
@@ -267,7 +268,8 @@ func (p *placeOp) settle(ctx context.Context) (observation, error) {
 		case stepUnknown:
 			err = apimsg.Errorf(apiv1.ReasonNoSuchIdentity, apimsg.IdentityData(p.id), "the application does not know %v", p.id)
 		case stepFenced:
-			err = apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(p.id), "the request placed %v under epoch %d, and that placement has ended since", p.id, p.epoch)
+			err = apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(p.id),
+				"the request placed %v under epoch %d, and that placement has ended since", p.id, p.epoch)
 		}
 		if err != nil {
 			return o, err
@@ -293,7 +295,8 @@ func (p *placeOp) awaitChange(ctx context.Context, o *observation) error {
 		return p.failed(err)
 	}
 	if o.entry.Phase == placement.Settled && p.isFromBackup(o.view, o.entry) {
-		return apimsg.Errorf(apiv1.ReasonUnsettled, apimsg.IdentityData(p.id), "the owner of %v is from before the restore; retry when its lease has expired", p.id)
+		return apimsg.Errorf(apiv1.ReasonUnsettled, apimsg.IdentityData(p.id),
+			"the owner of %v is from before the restore; retry when its lease has expired", p.id)
 	}
 	if o.entry.Phase == placement.Pending && !p.Driver.Attached(o.entry.Owner) {
 		return p.server.pendingError(o.view, p.id, o.entry, o.owner, "; it is not connected to the leader")

@@ -134,7 +134,8 @@ func (s *Server) awaitMinIndex(ctx context.Context, v *snapshot.View, index uint
 	case err == nil:
 		return newer, nil
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, apimsg.Errorf(apiv1.ReasonTooStale, nil, "%s is at index %d, but the request requires at least %d", s.Backend.Self().Name, g.View().Index, index)
+		return nil, apimsg.Errorf(apiv1.ReasonTooStale, nil,
+			"%s is at index %d, but the request requires at least %d", s.Backend.Self().Name, g.View().Index, index)
 	}
 	return nil, apimsg.AsStatus(err)
 }
@@ -179,7 +180,9 @@ func (s *Server) readStale(ctx context.Context, q readOptions) (readResult, erro
 	if a.ageKnown {
 		age = a.age.Round(time.Millisecond).String() + " old"
 	}
-	return readResult{}, apimsg.Errorf(apiv1.ReasonTooStale, nil, "the state of %s is %s, the max staleness is %v, and the leader did not confirm a newer state", s.Backend.Self().Name, age, q.maxStaleness)
+	return readResult{}, apimsg.Errorf(apiv1.ReasonTooStale, nil,
+		"the state of %s is %s, the max staleness is %v, and the leader did not confirm a newer state",
+		s.Backend.Self().Name, age, q.maxStaleness)
 }
 
 // markStale adds the index of v to the metadata of a stale query's error, which has no Read field.

@@ -57,7 +57,11 @@ func (s *rebalancerService) GetRebalancer(ctx context.Context, req *apiv1.GetReb
 
 func rebalancerSettingsMessage(s placement.RebalancerSettings) *apiv1.RebalancerSettings {
 	return &apiv1.RebalancerSettings{
-		Paused: s.Paused, Rate: s.Rate, AtOnce: s.AtOnce, Within: s.Within, HoldBack: durationpb.New(time.Duration(s.HoldBackMs) * time.Millisecond),
+		Paused:   s.Paused,
+		Rate:     s.Rate,
+		AtOnce:   s.AtOnce,
+		Within:   s.Within,
+		HoldBack: durationpb.New(time.Duration(s.HoldBackMs) * time.Millisecond),
 	}
 }
 
@@ -80,9 +84,17 @@ func kindBalanceMessage(k rebalance.KindStatus) *apiv1.KindBalance {
 		}
 		return math.Abs(float64(m.Owned) - float64(m.Share))
 	}
-	members := slices.SortedStableFunc(slices.Values(k.Members), func(a, b rebalance.MemberStatus) int { return cmp.Compare(deviation(b), deviation(a)) })
+	members := slices.SortedStableFunc(slices.Values(k.Members), func(a, b rebalance.MemberStatus) int {
+		return cmp.Compare(deviation(b), deviation(a))
+	})
 	for _, m := range members[:min(len(members), balanceMembersMax)] {
-		x := &apiv1.KindBalance_Member{Name: string(m.Member.ID), Weight: m.Member.Weight, Owned: m.Owned, Share: m.Share, LoadIgnored: m.LoadIgnored}
+		x := &apiv1.KindBalance_Member{
+			Name:        string(m.Member.ID),
+			Weight:      m.Member.Weight,
+			Owned:       m.Owned,
+			Share:       m.Share,
+			LoadIgnored: m.LoadIgnored,
+		}
 		if m.HasLoad {
 			x.Load = &m.Load
 		}
@@ -106,14 +118,23 @@ func firstMemberNames(members []placement.MemberID) (names []string) {
 // rebalancerOf converts a request to a valid SetRebalancer command.
 func rebalancerOf(req *apiv1.SetRebalancerRequest) (*fsm.SetRebalancer, error) {
 	c := &fsm.SetRebalancer{
-		Settings: placement.RebalancerSettings{Paused: req.GetPaused(), Rate: req.GetRate(), AtOnce: req.GetAtOnce(), Within: req.GetWithin()},
-		Resume:   req.Paused != nil && !*req.Paused,
+		Settings: placement.RebalancerSettings{
+			Paused: req.GetPaused(),
+			Rate:   req.GetRate(),
+			AtOnce: req.GetAtOnce(),
+			Within: req.GetWithin(),
+		},
+		Resume: req.Paused != nil && !*req.Paused,
 	}
 	for _, x := range []struct {
 		name  string
 		value *uint32
 		max   int
-	}{{"rate", req.Rate, placement.RebalanceRateMax}, {"at once", req.AtOnce, placement.RebalanceAtOnceMax}, {"within", req.Within, placement.RebalanceWithinMax}} {
+	}{
+		{"rate", req.Rate, placement.RebalanceRateMax},
+		{"at once", req.AtOnce, placement.RebalanceAtOnceMax},
+		{"within", req.Within, placement.RebalanceWithinMax},
+	} {
 		if x.value != nil && *x.value == 0 {
 			return nil, apimsg.Invalid("invalid %s 0: must be 1 to %d", x.name, x.max)
 		}

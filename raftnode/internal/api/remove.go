@@ -87,14 +87,17 @@ func waitOf(d *durationpb.Duration) (time.Duration, error) {
 
 // awaitRemoval waits until the placement with the given epoch is no longer visible on any server.
 // An epoch of zero means that the removal was already in progress.
-func (s *Server) awaitRemoval(ctx context.Context, t serving.Leader, id placement.Identity, epoch placement.Epoch, wait time.Duration) (*apiv1.RemoveResponse, error) {
+func (s *Server) awaitRemoval(
+	ctx context.Context, t serving.Leader, id placement.Identity, epoch placement.Epoch, wait time.Duration,
+) (*apiv1.RemoveResponse, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for {
 		w := t.Driver.Watches.Watch(id)
 		v := t.Group.View()
 		e, owner := v.Lookup(id)
-		if e.Phase == placement.Absent || e.Phase != placement.Tombstone && e.Epoch != epoch {
+		placedAgain := e.Phase != placement.Tombstone && e.Epoch != epoch
+		if e.Phase == placement.Absent || placedAgain {
 			t.Driver.Watches.Unwatch(w)
 			return &apiv1.RemoveResponse{Done: true, Read: s.ReadInfo(ctx, v)}, nil
 		}
@@ -107,7 +110,11 @@ func (s *Server) awaitRemoval(ctx context.Context, t serving.Leader, id placemen
 		case <-t.Driver.Tenure().Context().Done():
 		}
 		t.Driver.Watches.Unwatch(w)
-		return &apiv1.RemoveResponse{Placement: apimsg.Placement(id, e, owner), WaitsFor: removalWaitsFor(t, e, owner), Read: s.ReadInfo(ctx, v)}, nil
+		return &apiv1.RemoveResponse{
+			Placement: apimsg.Placement(id, e, owner),
+			WaitsFor:  removalWaitsFor(t, e, owner),
+			Read:      s.ReadInfo(ctx, v),
+		}, nil
 	}
 }
 
@@ -131,5 +138,6 @@ func removalWaitsFor(t serving.Leader, e placement.Entry, owner *placement.Membe
 	case t.Driver.Attached(e.Owner):
 		return fmt.Sprintf("%s to stop it and to release it", owner.ID)
 	}
-	return fmt.Sprintf("%s, which does not respond: its lease expires in at most %v", owner.ID, t.Driver.LeaseLeft(e.Owner).Round(100*time.Millisecond))
+	return fmt.Sprintf("%s, which does not respond: its lease expires in at most %v",
+		owner.ID, t.Driver.LeaseLeft(e.Owner).Round(100*time.Millisecond))
 }

@@ -79,9 +79,11 @@ func (s *Server) readSaved(q readOptions) (readResult, error) {
 	a.age, a.ageKnown = s.Age(a.view)
 	switch {
 	case a.view.Index < q.minIndex:
-		return a, apimsg.Errorf(apiv1.ReasonTooStale, nil, "the snapshot is at index %d, but the request requires at least %d", a.view.Index, q.minIndex)
+		return a, apimsg.Errorf(apiv1.ReasonTooStale, nil,
+			"the snapshot is at index %d, but the request requires at least %d", a.view.Index, q.minIndex)
 	case q.maxStaleness != 0 && a.age > q.maxStaleness:
-		return a, apimsg.Errorf(apiv1.ReasonTooStale, nil, "the snapshot is from %s, and the max staleness is %v", s.Now().UTC().Format(time.RFC3339), q.maxStaleness)
+		return a, apimsg.Errorf(apiv1.ReasonTooStale, nil,
+			"the snapshot is from %s, and the max staleness is %v", s.Now().UTC().Format(time.RFC3339), q.maxStaleness)
 	}
 	return a, nil
 }

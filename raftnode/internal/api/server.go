@@ -38,8 +38,12 @@ func New(b serving.Backend, t trace.Tracer) *Server {
 	stopping := make(chan struct{})
 	base, control := &serving.Base{Backend: b, Tracer: t, Stopping: stopping}, admission.New()
 	s := &Server{
-		Base: base, memberService: memberService{Base: base}, snapshotService: snapshotService{Base: base, exports: make(exportSlots, exportsMax)},
-		locks: lockService{Base: base, admission: control}, admission: control, stop: sync.OnceFunc(func() { close(stopping) }),
+		Base:            base,
+		memberService:   memberService{Base: base},
+		snapshotService: snapshotService{Base: base, exports: make(exportSlots, exportsMax)},
+		locks:           lockService{Base: base, admission: control},
+		admission:       control,
+		stop:            sync.OnceFunc(func() { close(stopping) }),
 	}
 	s.watching = s.newWatchService()
 	return s

@@ -34,7 +34,8 @@ const (
 )
 
 // errExportIdle is returned to a reader that stalled for exportIdleTimeout.
-var errExportIdle = apimsg.Errorf(apiv1.ReasonOverloaded, nil, "snapshot export aborted: the client read nothing for %v; request it again", exportIdleTimeout)
+var errExportIdle = apimsg.Errorf(apiv1.ReasonOverloaded, nil,
+	"snapshot export aborted: the client read nothing for %v; request it again", exportIdleTimeout)
 
 // exportSlots is a semaphore with one slot for each export in progress.
 type exportSlots chan struct{}
@@ -54,7 +55,8 @@ func (s *snapshotService) export(ctx context.Context, req *apiv1.SaveRequest) (i
 	select {
 	case s.exports <- struct{}{}:
 	default:
-		return nil, apimsg.Errorf(apiv1.ReasonOverloaded, nil, "cannot export a snapshot: this server already has the maximum of %d exports in progress", exportsMax)
+		return nil, apimsg.Errorf(apiv1.ReasonOverloaded, nil,
+			"cannot export a snapshot: this server already has the maximum of %d exports in progress", exportsMax)
 	}
 	ctx, cancel := serving.WithBudget(ctx, serving.BudgetMargin) // a stream has no budget of its own
 	defer cancel()

@@ -25,11 +25,15 @@ func (s *clusterService) FinalizeUpgrade(ctx context.Context, _ *apiv1.FinalizeU
 	}
 	if !ok {
 		return nil, apimsg.Errorf(apiv1.ReasonUnsupportedVersion, serving.LevelData(level),
-			"cannot finalize the upgrade: not all servers are known to support feature level %d; nothing was changed. Upgrade and start, or remove: %s",
+			"cannot finalize the upgrade: not all servers are known to support feature level %d; nothing was changed. "+
+				"Upgrade and start, or remove: %s",
 			level, strings.Join(t.Census().Below(level), ", "))
 	}
 	return &apiv1.FinalizeUpgradeResponse{
-		FeatureLevel: max(previous, level), PreviousFeatureLevel: previous, Enabled: fsm.FeaturesBetween(previous, level), Read: s.ReadInfo(ctx, t.Group.View()),
+		FeatureLevel:         max(previous, level),
+		PreviousFeatureLevel: previous,
+		Enabled:              fsm.FeaturesBetween(previous, level),
+		Read:                 s.ReadInfo(ctx, t.Group.View()),
 	}, nil
 }
 

@@ -31,10 +31,14 @@ func Relay(ctx context.Context) context.Context {
 // RelayOptions make a connection apply [Relay] to each call.
 func RelayOptions() []grpc.DialOption {
 	return []grpc.DialOption{
-		grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		grpc.WithChainUnaryInterceptor(func(
+			ctx context.Context, method string, req, resp any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+		) error {
 			return invoke(Relay(ctx), method, req, resp, cc, options...)
 		}),
-		grpc.WithChainStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+		grpc.WithChainStreamInterceptor(func(
+			ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+		) (grpc.ClientStream, error) {
 			return open(Relay(ctx), desc, cc, method, options...)
 		}),
 	}
@@ -49,7 +53,7 @@ func Relayed(secure bool) Source {
 	unnamed := &Origin{Caller: Caller{Unknown: secure}}
 	return func(ctx context.Context) *Origin {
 		v := metadata.ValueFromIncomingContext(ctx, originHeader)
-		if len(v) < 3 || secure && v[1] == "" {
+		if len(v) < 3 || (secure && v[1] == "") {
 			return unnamed
 		}
 		o := &Origin{Address: v[0], Caller: Caller{ID: v[1]}}

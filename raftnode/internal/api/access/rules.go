@@ -200,7 +200,8 @@ func (c *Caller) lacksRole(what string, need role.Role) error {
 
 func (c *Caller) lacksKind(format string, args ...any) error {
 	kinds := fmt.Sprintf("%.200s", strings.Join(c.Kinds, ","))
-	return c.denied(map[string]string{"kinds": kinds}, "%s and is limited to the kinds %s, but %s", c.describe(), kinds, fmt.Sprintf(format, args...))
+	return c.denied(map[string]string{"kinds": kinds},
+		"%s and is limited to the kinds %s, but %s", c.describe(), kinds, fmt.Sprintf(format, args...))
 }
 
 func (c *Caller) describe() string {

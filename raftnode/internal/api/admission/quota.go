@@ -36,5 +36,6 @@ func (r Quota) Check(id placement.Identity, retry bool) error {
 	if e, _ := r.view.Lookup(id); e.Phase != placement.Absent {
 		return nil
 	}
-	return apimsg.Errorf(apiv1.ReasonLimitReached, apimsg.IdentityData(id), "cannot place %v: the limit of %d placements is reached; nothing was changed", id, r.limit)
+	return apimsg.Errorf(apiv1.ReasonLimitReached, apimsg.IdentityData(id),
+		"cannot place %v: the limit of %d placements is reached; nothing was changed", id, r.limit)
 }

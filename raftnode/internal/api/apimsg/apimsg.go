@@ -52,9 +52,13 @@ func Placement(id placement.Identity, e placement.Entry, owner *placement.Member
 
 // memberStates maps each member state to its API value.
 var memberStates = map[placement.MemberState]apiv1.Member_State{
-	placement.MemberLive: apiv1.Member_LIVE, placement.MemberDraining: apiv1.Member_DRAINING, placement.MemberLeft: apiv1.Member_LEFT,
-	placement.MemberExpired: apiv1.Member_EXPIRED, placement.MemberBlocked: apiv1.Member_BLOCKED, placement.MemberSuperseded: apiv1.Member_SUPERSEDED,
-	placement.MemberBarred: apiv1.Member_BLOCKED,
+	placement.MemberLive:       apiv1.Member_LIVE,
+	placement.MemberDraining:   apiv1.Member_DRAINING,
+	placement.MemberLeft:       apiv1.Member_LEFT,
+	placement.MemberExpired:    apiv1.Member_EXPIRED,
+	placement.MemberBlocked:    apiv1.Member_BLOCKED,
+	placement.MemberSuperseded: apiv1.Member_SUPERSEDED,
+	placement.MemberBarred:     apiv1.Member_BLOCKED,
 }
 
 // Member converts a member and its load.
@@ -82,8 +86,14 @@ func Member(m *placement.Member, load snapshot.Load) *apiv1.Member {
 func Kind(v *snapshot.View, name string, members uint32) *apiv1.Kind {
 	k := v.KindSettings(name)
 	out := &apiv1.Kind{
-		Name: name, Strategy: k.Strategy, Attempts: uint32(k.Attempts), Members: members, Settle: k.Settle.String(), MemberCapacity: k.MemberCapacity,
-		Rebalance: k.Rebalance, RebalanceBy: string(k.RebalanceBy),
+		Name:           name,
+		Strategy:       k.Strategy,
+		Attempts:       uint32(k.Attempts),
+		Members:        members,
+		Settle:         k.Settle.String(),
+		MemberCapacity: k.MemberCapacity,
+		Rebalance:      k.Rebalance,
+		RebalanceBy:    string(k.RebalanceBy),
 	}
 	out.MinMembers, out.AwaitsMembers = k.MinMembers, v.AwaitsMembers(name)
 	for _, l := range k.Required() {
@@ -115,7 +125,12 @@ func LiveMembers(v *snapshot.View) map[string]uint32 {
 // Block converts an entry of the block list.
 func Block(b *snapshot.Block) *apiv1.BlockEntry {
 	out := &apiv1.BlockEntry{
-		Member: string(b.Member), Kind: b.Identity.Kind, Key: b.Identity.Key, Reason: b.Reason, By: b.By, Since: timestamppb.New(Time(b.Since)),
+		Member: string(b.Member),
+		Kind:   b.Identity.Kind,
+		Key:    b.Identity.Key,
+		Reason: b.Reason,
+		By:     b.By,
+		Since:  timestamppb.New(Time(b.Since)),
 		Caller: b.Caller,
 	}
 	if b.Until != 0 {

@@ -77,7 +77,8 @@ func NoEligible(v *snapshot.View, id placement.Identity, failures []leader.Failu
 	q, settings := QueryOf(v, placement.Identity{Kind: id.Kind}, 0)
 	for m := range v.Members() {
 		total++
-		if failed[m.ID] || len(why) >= named && (hosts > 0 || !m.Hosts(id.Kind)) { // skip the work: there may be thousands, and the error would not change
+		// Skip the work: there may be thousands, and the error would not change.
+		if failed[m.ID] || (len(why) >= named && (hosts > 0 || !m.Hosts(id.Kind))) {
 			continue
 		}
 		x := q.Excluded(settings, m)

@@ -46,7 +46,9 @@ func OutcomeError(err error) error {
 func PartialFailureError(err error) error {
 	switch r, _, _ := apiv1.ReasonOf(err); r {
 	case apiv1.ReasonNoLeader, apiv1.ReasonOverloaded, "":
-		return Errorf(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown: the request may have been partly applied before a later step failed: %s", status.Convert(err).Message())
+		return Errorf(apiv1.ReasonOutcomeUnknown, nil,
+			"outcome unknown: the request may have been partly applied before a later step failed: %s",
+			status.Convert(err).Message())
 	}
 	return err
 }
@@ -66,13 +68,17 @@ func VerdictError(id placement.Identity, r *fsm.Result) error {
 	case placement.MemberGone:
 		return Errorf(apiv1.ReasonMemberExpired, nil, "the incarnation has ended")
 	case placement.Forgotten:
-		return Errorf(apiv1.ReasonOutcomeUnknown, map[string]string{rpcinfo.ForgottenKey: "true"}, "outcome of the first attempt is unknown: its result is no longer retained; this retry was not applied")
+		return Errorf(apiv1.ReasonOutcomeUnknown, map[string]string{rpcinfo.ForgottenKey: "true"},
+			"outcome of the first attempt is unknown: its result is no longer retained; this retry was not applied")
 	case placement.Late:
-		return Errorf(apiv1.ReasonOverloaded, map[string]string{apiv1.LateKey: strconv.FormatUint(r.Index, 10)}, "the call was delayed for too long to be deduplicated: the result of another attempt may no longer be retained; nothing was changed")
+		return Errorf(apiv1.ReasonOverloaded, map[string]string{apiv1.LateKey: strconv.FormatUint(r.Index, 10)},
+			"the call was delayed for too long to be deduplicated: "+
+				"the result of another attempt may no longer be retained; nothing was changed")
 	case placement.RequestReused:
 		return Errorf(apiv1.ReasonInvalidArgument, nil, "the request ID was already used for a different request")
 	case placement.LimitReached:
-		return Errorf(apiv1.ReasonLimitReached, nil, "a cluster table is full: the limits are %d members, %d kinds, %d blocks and %d moves in progress",
+		return Errorf(apiv1.ReasonLimitReached, nil,
+			"a cluster table is full: the limits are %d members, %d kinds, %d blocks and %d moves in progress",
 			fsm.MembersMax, snapshot.KindsMax, snapshot.BlocksMax, snapshot.MovesMax)
 	case placement.UnknownStrategy:
 		return UnknownStrategy("named in the request")
@@ -90,7 +96,8 @@ func VerdictError(id placement.Identity, r *fsm.Result) error {
 
 // UnknownStrategy returns the error for a strategy that the cluster does not have.
 func UnknownStrategy(name string) error {
-	return Invalid("unknown strategy %.80s: must be supported by all servers and one of %s", name, strings.Join(placement.StrategyNames(), ", "))
+	return Invalid("unknown strategy %.80s: must be supported by all servers and one of %s",
+		name, strings.Join(placement.StrategyNames(), ", "))
 }
 
 // MemberUnknown returns MEMBER_UNKNOWN.

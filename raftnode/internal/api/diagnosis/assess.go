@@ -36,7 +36,9 @@ type assessment struct {
 // Assess adds the warnings, and the figures behind them, to the status that the leader has built
 // from v. reports holds those of all servers that sent one, by name. The result names only kinds
 // that are visible to the caller.
-func (m *Monitor) Assess(status *apiv1.StatusResponse, v *snapshot.View, reports map[string]*peerv1.Report, visible func(kind string) bool) {
+func (m *Monitor) Assess(
+	status *apiv1.StatusResponse, v *snapshot.View, reports map[string]*peerv1.Report, visible func(kind string) bool,
+) {
 	a := assessment{status, v, visible}
 	var requests []*peerv1.RequestCount
 	var lastBackup int64
@@ -47,7 +49,8 @@ func (m *Monitor) Assess(status *apiv1.StatusResponse, v *snapshot.View, reports
 	a.checkKinds(m.kindsInUse(v, requests))
 	a.checkRequests(requests)
 	if n := automaticBlocks(v, visible); n > 0 {
-		a.warn(apiv1.Warning_AUTOMATIC_BLOCKS, "berth has blocked %s after crashes; see berth block list", english.Plural(n, "identity", "identities"))
+		a.warn(apiv1.Warning_AUTOMATIC_BLOCKS, "berth has blocked %s after crashes; see berth block list",
+			english.Plural(n, "identity", "identities"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(reports)) {
 		if problem := reports[name].TlsProblem; problem != "" {
@@ -76,16 +79,19 @@ func (a assessment) checkLimit(limit uint64) {
 	a.status.PlacementsMax = limit
 	switch n := a.status.Settled + a.status.Pending; {
 	case n >= limit:
-		a.warn(apiv1.Warning_PLACEMENT_LIMIT, "the cluster is full: it has %d placements, and new ones fail at the limit of %d (--max-placements)", n, limit)
+		a.warn(apiv1.Warning_PLACEMENT_LIMIT,
+			"the cluster is full: it has %d placements, and new ones fail at the limit of %d (--max-placements)", n, limit)
 	case n*100/limit >= fullPercent:
-		a.warn(apiv1.Warning_PLACEMENT_LIMIT, "the cluster is %d%% full: it has %d placements, and new ones fail at the limit of %d (--max-placements)", n*100/limit, n, limit)
+		a.warn(apiv1.Warning_PLACEMENT_LIMIT,
+			"the cluster is %d%% full: it has %d placements, and new ones fail at the limit of %d (--max-placements)",
+			n*100/limit, n, limit)
 	}
 }
 
 func (a assessment) checkKinds(kinds []kindMembers) {
 	found := 0
 	for _, k := range kinds {
-		if !a.visible(k.kind) || k.eligible > 0 && !a.view.AwaitsMembers(k.kind) {
+		if !a.visible(k.kind) || (k.eligible > 0 && !a.view.AwaitsMembers(k.kind)) {
 			continue
 		}
 		switch found++; {
@@ -93,7 +99,8 @@ func (a assessment) checkKinds(kinds []kindMembers) {
 		case k.eligible == 0:
 			a.warn(apiv1.Warning_KIND_WITHOUT_MEMBERS, "the kind %s has no eligible member, so its placements fail", k.kind).Kind = k.kind
 		default:
-			a.warn(apiv1.Warning_KIND_WITHOUT_MEMBERS, "the kind %s has %d of the %d members that it needs to start, so its placements fail",
+			a.warn(apiv1.Warning_KIND_WITHOUT_MEMBERS,
+				"the kind %s has %d of the %d members that it needs to start, so its placements fail",
 				k.kind, k.eligible, a.view.KindSettings(k.kind).MinMembers).Kind = k.kind
 		}
 	}
@@ -138,7 +145,12 @@ func (a assessment) checkRequests(requests []*peerv1.RequestCount) {
 		list = append(list, &apiv1.RequestFailures{Method: key.method, Reason: key.reason, Kind: key.kind, Count: n})
 	}
 	slices.SortFunc(list, func(x, y *apiv1.RequestFailures) int {
-		return cmp.Or(cmp.Compare(y.Count, x.Count), cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Method, y.Method), cmp.Compare(x.Reason, y.Reason))
+		return cmp.Or(
+			cmp.Compare(y.Count, x.Count),
+			cmp.Compare(x.Kind, y.Kind),
+			cmp.Compare(x.Method, y.Method),
+			cmp.Compare(x.Reason, y.Reason),
+		)
 	})
 	a.status.Failures = list[:min(len(list), failuresMax)]
 }

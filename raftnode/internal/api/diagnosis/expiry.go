@@ -46,7 +46,8 @@ func (a assessment) checkExpiries(reports map[string]*peerv1.Report) {
 	for _, e := range firstDue(all) {
 		if time.Now().Unix() >= e.DueUnix {
 			end := time.Unix(e.EndUnix, 0).UTC().Format(time.RFC3339)
-			a.warn(apiv1.Warning_CERTIFICATE_EXPIRING, "the certificate of %q, or its CA, expires at %s; its connections are then closed", e.Caller, end)
+			a.warn(apiv1.Warning_CERTIFICATE_EXPIRING,
+				"the certificate of %q, or its CA, expires at %s; its connections are then closed", e.Caller, end)
 		}
 	}
 }

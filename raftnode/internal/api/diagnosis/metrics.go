@@ -14,20 +14,32 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	descLimit       = desc("berth_placements_limit", "The limit on placements while this server leads: its --max-placements.")
-	descKindMembers = desc(KindMembersMetric, "Members that are eligible for a kind, even if they are full, for the 100 kinds in use that have the fewest. Absent for a certificate that is limited to kinds.", "kind")
-	descBlocks      = desc("berth_blocks", "Blocked members and identities, by who set the block: berth or operator.", "by")
-	descTLS         = desc("berth_tls_files_usable", "1 if the TLS files can be loaded, the certificate is valid and the CRL is current, otherwise 0. Absent without TLS.")
-	descSetting     = desc("berth_setting_info", "1 for the value of each setting that must be equal on all servers.", "setting", "value")
-	descRenewal     = desc("berth_certificate_renewal_due_timestamp_seconds", "When a certificate should have been renewed, in seconds since the Unix epoch, for the first 10 among this server and its connected callers. Absent without TLS.", "caller")
-	descDiverged    = desc("berth_replicas_differing", "Servers whose state differs from this one's at the same log index. Only the leader compares them.")
-	descBackup      = desc("berth_backup_timestamp_seconds", "When this server last sent a backup, in seconds since the Unix epoch, or 0. Aggregate with max.")
-	descBackupDue   = desc("berth_backup_due_timestamp_seconds", "When the next backup is overdue, as far as this server knows, in seconds since the Unix epoch. Aggregate with max. Absent if the age of backups is not limited.")
+	descKindMembers = desc(KindMembersMetric,
+		"Members that are eligible for a kind, even if they are full, for the 100 kinds in use that have the fewest. "+
+			"Absent for a certificate that is limited to kinds.", "kind")
+	descBlocks = desc("berth_blocks", "Blocked members and identities, by who set the block: berth or operator.", "by")
+	descTLS    = desc("berth_tls_files_usable",
+		"1 if the TLS files can be loaded, the certificate is valid and the CRL is current, otherwise 0. Absent without TLS.")
+	descSetting = desc("berth_setting_info", "1 for the value of each setting that must be equal on all servers.", "setting", "value")
+	descRenewal = desc("berth_certificate_renewal_due_timestamp_seconds",
+		"When a certificate should have been renewed, in seconds since the Unix epoch, "+
+			"for the first 10 among this server and its connected callers. Absent without TLS.", "caller")
+	descDiverged = desc("berth_replicas_differing",
+		"Servers whose state differs from this one's at the same log index. Only the leader compares them.")
+	descBackup = desc("berth_backup_timestamp_seconds",
+		"When this server last sent a backup, in seconds since the Unix epoch, or 0. Aggregate with max.")
+	descBackupDue = desc("berth_backup_due_timestamp_seconds",
+		"When the next backup is overdue, as far as this server knows, in seconds since the Unix epoch. "+
+			"Aggregate with max. Absent if the age of backups is not limited.")
 )
 
 // Describe implements [prometheus.Collector].
 func (m *Monitor) Describe(ch chan<- *prometheus.Desc) {
 	m.requests.total.Describe(ch)
-	for _, d := range []*prometheus.Desc{descLimit, descKindMembers, descBlocks, descTLS, descSetting, descRenewal, descDiverged, descBackup, descBackupDue} {
+	for _, d := range []*prometheus.Desc{
+		descLimit, descKindMembers, descBlocks, descTLS, descSetting,
+		descRenewal, descDiverged, descBackup, descBackupDue,
+	} {
 		ch <- d
 	}
 }

@@ -163,7 +163,9 @@ func (m *Monitor) kindsInUse(v *snapshot.View, requests []*peerv1.RequestCount) 
 	}
 	m.mu.Unlock()
 	for _, r := range requests {
-		if reason := apiv1.Reason(r.Reason); (reason == apiv1.ReasonNoEligibleMember || reason == apiv1.ReasonTooFewMembers) && v.HasKind(r.Kind) {
+		reason := apiv1.Reason(r.Reason)
+		lacksMembers := reason == apiv1.ReasonNoEligibleMember || reason == apiv1.ReasonTooFewMembers
+		if lacksMembers && v.HasKind(r.Kind) {
 			eligible[r.Kind] = 0
 		}
 	}

@@ -38,7 +38,9 @@ type link struct {
 func (n Network) Assess(ctx context.Context, status *apiv1.StatusResponse) {
 	a := assessment{status: status}
 	if need := n.Timing.MemberTTL(); n.MemberTTL < need && len(status.Servers) > 1 {
-		a.warn(apiv1.Warning_SHORT_LEASE, "healthy members may lose their leases in a failover: --member-ttl is %v, and this --timing needs %v", n.MemberTTL, need)
+		a.warn(apiv1.Warning_SHORT_LEASE,
+			"healthy members may lose their leases in a failover: --member-ttl is %v, and this --timing needs %v",
+			n.MemberTTL, need)
 	}
 	for i, l := range n.measureAll(ctx, status) {
 		name := status.Servers[i].Name
@@ -47,11 +49,13 @@ func (n Network) Assess(ctx context.Context, status *apiv1.StatusResponse) {
 				name, l.roundTrip.Round(time.Millisecond), limit).Server = name
 		}
 		if l.skew > skewMax {
-			a.warn(apiv1.Warning_CLOCK_SKEW, "the clocks of %s and the leader differ by %v", name, l.skew.Round(100*time.Millisecond)).Server = name
+			a.warn(apiv1.Warning_CLOCK_SKEW, "the clocks of %s and the leader differ by %v",
+				name, l.skew.Round(100*time.Millisecond)).Server = name
 		}
 		if l.couldNotReplicate {
 			a.warn(apiv1.Warning_REPLICATION_STALLED,
-				"%s stepped down as the leader, because its heartbeats arrived and its entries did not; check the MTU of its links, and the other servers' disks", name).Server = name
+				"%s stepped down as the leader, because its heartbeats arrived and its entries did not; "+
+					"check the MTU of its links, and the other servers' disks", name).Server = name
 		}
 	}
 }

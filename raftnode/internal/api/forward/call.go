@@ -57,8 +57,10 @@ func (c *Call) Retry(ctx context.Context, try func(context.Context) (any, error)
 		}
 		r, data, _ := apiv1.ReasonOf(err)
 		late := apiv1.LateIndex(data)
-		retryable := r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown && c.retrySafe() && data[rpcinfo.ForgottenKey] == "" || late != 0 && c.ownsRequestID
-		if last == nil || retryable && r != apiv1.ReasonNoLeader {
+		retryable := r == apiv1.ReasonNoLeader ||
+			(r == apiv1.ReasonOutcomeUnknown && c.retrySafe() && data[rpcinfo.ForgottenKey] == "") ||
+			(late != 0 && c.ownsRequestID)
+		if last == nil || (retryable && r != apiv1.ReasonNoLeader) {
 			last = err
 		}
 		if !retryable {
@@ -155,13 +157,18 @@ func (c *Call) Attempt(ctx context.Context) (any, error) {
 
 // Invoke calls a method on another server. If sent is false, that server cannot have received
 // the request.
-func Invoke(ctx context.Context, s *serving.Base, to string, conn grpc.ClientConnInterface, method string, req any) (resp proto.Message, sent bool, err error) {
+func Invoke(
+	ctx context.Context, s *serving.Base, to string, conn grpc.ClientConnInterface, method string, req any,
+) (resp proto.Message, sent bool, err error) {
 	if resp, err = newResponse(method); err != nil {
 		return nil, false, err
 	}
 	ctx, span := s.StartSpan(ctx, "forward")
 	var other peer.Peer // set once the call is assigned to a connection
-	err = conn.Invoke(metadata.AppendToOutgoingContext(access.Relay(ctx), serving.ForwardedHeader, s.Backend.Self().Name, serving.ClientHeader, serving.ClientOf(ctx)), method, req, resp, grpc.Peer(&other))
+	outgoing := metadata.AppendToOutgoingContext(access.Relay(ctx),
+		serving.ForwardedHeader, s.Backend.Self().Name,
+		serving.ClientHeader, serving.ClientOf(ctx))
+	err = conn.Invoke(outgoing, method, req, resp, grpc.Peer(&other))
 	serving.EndSpan(span, err, spanTo.String(to))
 	return resp, other.Addr != nil, err
 }

@@ -62,7 +62,8 @@ func checkLeaderVersion(v *snapshot.View, leader string, req any) error {
 	case !registered:
 		return apimsg.Errorf(apiv1.ReasonNoLeader, nil, "leader %s has not registered its version yet; nothing was changed", leader)
 	case s.FeatureLevel < level:
-		return apimsg.Errorf(apiv1.ReasonUnsupportedVersion, serving.LevelData(level), "leader %s is too old for %s; nothing was changed. First finish upgrading the servers", leader, part)
+		return apimsg.Errorf(apiv1.ReasonUnsupportedVersion, serving.LevelData(level),
+			"leader %s is too old for %s; nothing was changed. First finish upgrading the servers", leader, part)
 	}
 	return nil
 }

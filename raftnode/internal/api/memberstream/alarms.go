@@ -160,9 +160,11 @@ func (h *alarmHandler) handleResults(list []*apiv1.AlarmReport, results []raftgr
 func (h *alarmHandler) verdictError(owner fsm.AlarmOwner, r *fsm.Result) error {
 	switch r.Verdict {
 	case placement.LimitReached:
-		return apimsg.Errorf(apiv1.ReasonLimitReached, nil, "cannot set an alarm for %v: the limit of %d alarms (--max-alarms) is reached", owner.Identity, h.limit)
+		return apimsg.Errorf(apiv1.ReasonLimitReached, nil,
+			"cannot set an alarm for %v: the limit of %d alarms (--max-alarms) is reached", owner.Identity, h.limit)
 	case placement.EpochMismatch:
-		return apimsg.Errorf(apiv1.ReasonEpochMismatch, nil, "%v is not settled on this member with epoch %d", owner.Identity, uint64(owner.Epoch))
+		return apimsg.Errorf(apiv1.ReasonEpochMismatch, nil,
+			"%v is not settled on this member with epoch %d", owner.Identity, uint64(owner.Epoch))
 	}
 	return apimsg.VerdictError(owner.Identity, r)
 }

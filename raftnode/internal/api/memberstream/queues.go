@@ -22,7 +22,8 @@ func activationLimits(first *apiv1.FromMember) (map[string]uint32, error) {
 			return nil, apimsg.Invalid("max_activating: %v", err)
 		}
 		if limit < 1 || limit > apiv1.ActivatingLimitMax {
-			return nil, apimsg.Invalid("invalid max_activating %d for kind %s: must be between 1 and %d", limit, kind, apiv1.ActivatingLimitMax)
+			return nil, apimsg.Invalid("invalid max_activating %d for kind %s: must be between 1 and %d",
+				limit, kind, apiv1.ActivatingLimitMax)
 		}
 	}
 	return limits, nil

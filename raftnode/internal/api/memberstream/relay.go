@@ -34,11 +34,13 @@ func relayOrRedirect(s *serving.Base, stream sessionStream, first *apiv1.FromMem
 		return redirect(s, stream)
 	}
 	leader, term := g.Leader()
-	if leader == "" || leader == s.Backend.Self().Name || !slices.Contains(metadata.ValueFromIncomingContext(ctx, apiv1.RelayHeader), leader) {
+	if leader == "" || leader == s.Backend.Self().Name ||
+		!slices.Contains(metadata.ValueFromIncomingContext(ctx, apiv1.RelayHeader), leader) {
 		return redirect(s, stream)
 	}
 	if f := g.Failover(); f.JustFailed() || !f.ReachesLeader(term) { // the member has no time to wait for a timeout
-		return apimsg.Errorf(apiv1.ReasonNoLeader, nil, "cannot relay the member's stream to leader %s: this server's path to it has failed", leader)
+		return apimsg.Errorf(apiv1.ReasonNoLeader, nil,
+			"cannot relay the member's stream to leader %s: this server's path to it has failed", leader)
 	}
 	if retry := first.GetJoin().GetRetry(); retry != nil && !retry.Again {
 		retry.KnownIndex = g.View().Index // lets the leader reject a Join that this server has delayed
@@ -64,18 +66,22 @@ func relayOrRedirect(s *serving.Base, stream sessionStream, first *apiv1.FromMem
 	if ctx.Err() != nil { // the leader has changed, this server is stopping, or the member is gone
 		return redirect(s, stream)
 	}
-	return apimsg.Errorf(apiv1.ReasonNoLeader, nil, "cannot relay the member's stream to leader %s: %s", leader, status.Convert(err).Message())
+	return apimsg.Errorf(apiv1.ReasonNoLeader, nil,
+		"cannot relay the member's stream to leader %s: %s", leader, status.Convert(err).Message())
 }
 
 // relay copies messages between a member and the leader until either ends the stream. It never
 // creates, repeats or reorders a message, so to the lease protocol it is only a slower network
 // (rule M2). If it cannot receive from the member, it calls cancel with the error.
-func relay(ctx context.Context, s *serving.Base, cancel context.CancelCauseFunc, leader string, member sessionStream, first *apiv1.FromMember) error {
+func relay(
+	ctx context.Context, s *serving.Base, cancel context.CancelCauseFunc, leader string, member sessionStream, first *apiv1.FromMember,
+) error {
 	conn, err := s.Backend.Peer(leader)
 	if err != nil {
 		return err
 	}
-	upstream, err := apiv1.NewMembersClient(conn).Session(metadata.AppendToOutgoingContext(access.Relay(ctx), serving.ForwardedHeader, s.Backend.Self().Name))
+	outgoing := metadata.AppendToOutgoingContext(access.Relay(ctx), serving.ForwardedHeader, s.Backend.Self().Name)
+	upstream, err := apiv1.NewMembersClient(conn).Session(outgoing)
 	if err != nil {
 		return err
 	}

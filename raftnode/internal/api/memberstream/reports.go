@@ -39,7 +39,12 @@ func (m *memberStream) handleKeepalive(nonce uint64) {
 	case errors.Is(err, leader.ErrGone):
 		m.endSession(leader.ErrGone)
 	case err == nil:
-		alive := &apiv1.Alive{Nonce: nonce, Ttl: durationpb.New(ttl), Servers: m.sentServers.update(m.Group), CountRequests: m.countedKinds()}
+		alive := &apiv1.Alive{
+			Nonce:         nonce,
+			Ttl:           durationpb.New(ttl),
+			Servers:       m.sentServers.update(m.Group),
+			CountRequests: m.countedKinds(),
+		}
 		_ = m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Alive{Alive: alive}}, false)
 	}
 }

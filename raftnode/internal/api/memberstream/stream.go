@@ -56,7 +56,15 @@ func Serve(s *serving.Base, stream grpc.BidiStreamingServer[apiv1.FromMember, ap
 	if err != nil {
 		return relayOrRedirect(s, stream, first)
 	}
-	m := &memberStream{server: s, Leader: t, stream: stream, ctx: ctx, cancel: cancel, slots: make(chan struct{}, requestsInFlight), deferred: make(chan deferredOutcome, deferredOutcomesMax)}
+	m := &memberStream{
+		server:   s,
+		Leader:   t,
+		stream:   stream,
+		ctx:      ctx,
+		cancel:   cancel,
+		slots:    make(chan struct{}, requestsInFlight),
+		deferred: make(chan deferredOutcome, deferredOutcomesMax),
+	}
 	defer m.tasks.Wait()
 	defer cancel()
 	defer func() {
@@ -182,8 +190,14 @@ func (m *memberStream) handshake(first *apiv1.FromMember) error {
 		return err
 	}
 	return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Welcome{Welcome: &apiv1.Welcome{
-		Incarnation: uint64(inc), Ttl: durationpb.New(ttl), Cluster: m.server.Backend.Cluster(), Server: m.server.Backend.Self().Name, Nonce: nonce,
-		Term: m.Driver.Tenure().Term, Servers: apimsg.Servers(m.Group.Servers(), m.Group.View()), KnowsAlarms: true,
+		Incarnation: uint64(inc),
+		Ttl:         durationpb.New(ttl),
+		Cluster:     m.server.Backend.Cluster(),
+		Server:      m.server.Backend.Self().Name,
+		Nonce:       nonce,
+		Term:        m.Driver.Tenure().Term,
+		Servers:     apimsg.Servers(m.Group.Servers(), m.Group.View()),
+		KnowsAlarms: true,
 	}}}, false)
 }
 
@@ -344,7 +358,8 @@ func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 		m.handleRequestCounts(x.Keepalive.Requests)
 		return m.spawn(func() { m.handleKeepalive(x.Keepalive.Nonce) })
 	case *apiv1.FromMember_Confirm:
-		return m.enqueueReport(memberReport{held: x.Confirm.Held, noncesSuffice: x.Confirm.NoncesSuffice}, func(_ int, id placement.Identity, e placement.Epoch) fsm.Body {
+		report := memberReport{held: x.Confirm.Held, noncesSuffice: x.Confirm.NoncesSuffice}
+		return m.enqueueReport(report, func(_ int, id placement.Identity, e placement.Epoch) fsm.Body {
 			return &fsm.Confirm{Identity: id, Incarnation: m.session.Incarnation, Epoch: e}
 		})
 	case *apiv1.FromMember_Released:

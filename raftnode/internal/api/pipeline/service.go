@@ -59,7 +59,8 @@ type Config struct {
 
 // Register adds the Pipeline service to a gRPC server for clients.
 func Register(to grpc.ServiceRegistrar, c Config) {
-	apiv1.RegisterPipelineServer(requestlimit.Registrar{ServiceRegistrar: to, Memory: c.Memory}, &service{Config: c, workers: worker.NewPool(c.Server.Stopping)})
+	registrar := requestlimit.Registrar{ServiceRegistrar: to, Memory: c.Memory}
+	apiv1.RegisterPipelineServer(registrar, &service{Config: c, workers: worker.NewPool(c.Server.Stopping)})
 }
 
 type service struct {

@@ -51,7 +51,8 @@ func (c *codec) Unmarshal(data mem.BufferSlice, message any) error {
 func (in *inbound) decode(data mem.BufferSlice) error {
 	size := data.Len()
 	if size > RequestBytesMax {
-		return apimsg.Errorf(apiv1.ReasonInvalidArgument, nil, "the request has %d bytes, at most %d are allowed; nothing was changed", size, RequestBytesMax)
+		return apimsg.Errorf(apiv1.ReasonInvalidArgument, nil,
+			"the request has %d bytes, at most %d are allowed; nothing was changed", size, RequestBytesMax)
 	}
 	if err := in.reserve(size); err != nil {
 		return err
@@ -119,7 +120,9 @@ func (r Registrar) unary(handle grpc.MethodHandler) grpc.MethodHandler {
 			in.message = m.(proto.Message)
 			return decode(in)
 		}
-		resp, err := handle(srv, ctx, receive, func(ctx context.Context, req any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
+		resp, err := handle(srv, ctx, receive, func(
+			ctx context.Context, req any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler,
+		) (any, error) {
 			if in.rejection != nil {
 				ctx = context.WithValue(ctx, rejectionKey{}, in.rejection)
 				method = func(context.Context, any) (any, error) { return nil, in.rejection }

@@ -60,7 +60,9 @@ func (r *Reservation) GrowTo(cost int) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	free, held := requestMemoryMax-m.used-more, m.held[r.client]
-	if free < 0 || held > r.bytes && held+more > free {
+	// If the client holds more than this reservation, it has another request in flight.
+	exceedsShare := held > r.bytes && held+more > free
+	if free < 0 || exceedsShare {
 		const message = "the server has too many large requests in flight; nothing was changed"
 		return apiv1.Status(apiv1.ReasonOverloaded, message, nil, retryMemory).Err()
 	}

@@ -54,7 +54,12 @@ func (s *Base) Role() apiv1.Role_Name {
 // ReadInfo returns the Read field of a response that was served from v at level LEADER.
 func (s *Base) ReadInfo(ctx context.Context, v *snapshot.View) *apiv1.Read {
 	return &apiv1.Read{
-		ServedBy: s.Backend.Self().Name, Role: s.Role(), Level: apiv1.Level_LEADER, Term: v.Term, Index: v.Index, ForwardedBy: ForwardedBy(ctx),
+		ServedBy:    s.Backend.Self().Name,
+		Role:        s.Role(),
+		Level:       apiv1.Level_LEADER,
+		Term:        v.Term,
+		Index:       v.Index,
+		ForwardedBy: ForwardedBy(ctx),
 	}
 }
 
@@ -62,10 +67,13 @@ func (s *Base) ReadInfo(ctx context.Context, v *snapshot.View) *apiv1.Read {
 func (s *Base) RequireGroup() (*raftgroup.Group, error) {
 	g := s.Backend.Group()
 	if g == nil && s.Backend.Cluster() != "" {
-		return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil, "the server has not started Raft yet: it is loading its state, has found another cluster in --join, or was restored and is waiting for the previous cluster's leases to expire")
+		return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil,
+			"the server has not started Raft yet: it is loading its state, has found another cluster in --join, "+
+				"or was restored and is waiting for the previous cluster's leases to expire")
 	}
 	if g == nil {
-		return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil, "the server does not belong to a cluster yet: berth status shows what it is waiting for")
+		return nil, apimsg.Errorf(apiv1.ReasonNoLeader, nil,
+			"the server does not belong to a cluster yet: berth status shows what it is waiting for")
 	}
 	return g, nil
 }
@@ -128,7 +136,8 @@ func (s *Base) NoLeader(ctx context.Context, cause error) error {
 		return apimsg.Errorf(apiv1.ReasonNoLeader, nil, "%s", NotTakenIn)
 	}
 	if g != nil && !s.Backend.Quorum(ctx) {
-		return apimsg.Errorf(apiv1.ReasonNoQuorum, nil, "a majority of the voting servers cannot be reached from %s: %v", s.Backend.Self().Name, cause)
+		return apimsg.Errorf(apiv1.ReasonNoQuorum, nil,
+			"a majority of the voting servers cannot be reached from %s: %v", s.Backend.Self().Name, cause)
 	}
 	return apimsg.Errorf(apiv1.ReasonNoLeader, nil, "%s has no known leader: %v", s.Backend.Self().Name, cause)
 }
@@ -146,5 +155,6 @@ func (s *Base) CheckCluster(expected string) error {
 // ClusterMismatch returns the error for a caller that expects another cluster.
 func (s *Base) ClusterMismatch(expected string) error {
 	own := s.Backend.Cluster()
-	return apimsg.Errorf(apiv1.ReasonClusterMismatch, map[string]string{"cluster": own}, "this server belongs to cluster %s, but the caller expects %.80q; nothing was changed", own, expected)
+	return apimsg.Errorf(apiv1.ReasonClusterMismatch, map[string]string{"cluster": own},
+		"this server belongs to cluster %s, but the caller expects %.80q; nothing was changed", own, expected)
 }

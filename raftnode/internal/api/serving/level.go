@@ -72,7 +72,8 @@ func levelError(c levels.Census, level uint32, feature string) error {
 			next = steps + ", then " + next
 		}
 	}
-	return apimsg.Errorf(apiv1.ReasonUnsupportedVersion, LevelData(level), "the cluster needs feature level %d for %s; nothing was changed. First %s", level, feature, next)
+	return apimsg.Errorf(apiv1.ReasonUnsupportedVersion, LevelData(level),
+		"the cluster needs feature level %d for %s; nothing was changed. First %s", level, feature, next)
 }
 
 // LevelData returns the error metadata that names a feature level.

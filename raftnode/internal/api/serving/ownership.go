@@ -39,7 +39,9 @@ func (t Leader) AwaitOwnership(ctx context.Context) error {
 	t.AwaitRegistrations(ctx, fsm.CallerLevel)
 	c := t.Census()
 	if missing := c.Unregistered(); len(missing) > 0 && !c.RulesOut(fsm.CallerLevel) {
-		return apimsg.Errorf(apiv1.ReasonNoLeader, nil, "the cluster is still forming, and cannot record an owner until all servers have registered; nothing was changed. Start or remove: %s",
+		return apimsg.Errorf(apiv1.ReasonNoLeader, nil,
+			"the cluster is still forming, and cannot record an owner until all servers have registered; "+
+				"nothing was changed. Start or remove: %s",
 			strings.Join(missing, ", "))
 	}
 	return nil
@@ -50,7 +52,8 @@ func (t Leader) AwaitOwnership(ctx context.Context) error {
 func callerName(ctx context.Context) (string, error) {
 	c := access.CallerOf(ctx)
 	if c.Unknown {
-		return "", apimsg.Errorf(apiv1.ReasonUnsupportedVersion, nil, "the server that forwarded the call is too old to name its caller; nothing was changed")
+		return "", apimsg.Errorf(apiv1.ReasonUnsupportedVersion, nil,
+			"the server that forwarded the call is too old to name its caller; nothing was changed")
 	}
 	return c.ID, nil
 }
@@ -58,7 +61,7 @@ func callerName(ctx context.Context) (string, error) {
 // mayUse reports whether the caller may act on what belongs to owner.
 func mayUse(ctx context.Context, owner string) bool {
 	caller, err := callerName(ctx)
-	return owner == "" || err == nil && placement.MayUse(caller, owner)
+	return owner == "" || (err == nil && placement.MayUse(caller, owner))
 }
 
 // CheckSession returns PERMISSION_DENIED if a session belongs to another caller.
@@ -86,7 +89,8 @@ func (t Leader) ForeignSession(ctx context.Context, id placement.SessionID) erro
 		data["owner"], owner = s.Caller, strconv.Quote(s.Caller)
 	}
 	return apimsg.Errorf(apiv1.ReasonPermissionDenied, data,
-		"session %d belongs to %s, not to %q; nothing was changed. An operator can take a lock from its holder with: berth lock break", id, owner, data["caller"])
+		"session %d belongs to %s, not to %q; nothing was changed. "+
+			"An operator can take a lock from its holder with: berth lock break", id, owner, data["caller"])
 }
 
 // CheckIncarnation returns PERMISSION_DENIED if a live incarnation belongs to another caller, or hosts
@@ -107,6 +111,7 @@ func (t Leader) CheckIncarnation(ctx context.Context, inc placement.Incarnation)
 func ForeignMember(ctx context.Context, m *placement.Member) error {
 	data := map[string]string{"member": string(m.ID), "caller": access.CallerOf(ctx).ID, "owner": m.Caller}
 	return apimsg.Errorf(apiv1.ReasonPermissionDenied, data,
-		"member %s belongs to %q, not to %q; nothing was changed. The name is free once that member has left or expired. An operator can end it with: berth member expire %s",
+		"member %s belongs to %q, not to %q; nothing was changed. "+
+			"The name is free once that member has left or expired. An operator can end it with: berth member expire %s",
 		m.ID, m.Caller, data["caller"], m.ID)
 }

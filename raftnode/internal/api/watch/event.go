@@ -13,18 +13,32 @@ import (
 
 // watchTypes maps the event types that always have the same API type.
 var watchTypes = map[events.Type]apiv1.Event_Type{
-	events.Settled: apiv1.Event_SETTLED, events.Failed: apiv1.Event_FAILED, events.Stopping: apiv1.Event_STOPPING,
-	events.MemberJoined: apiv1.Event_MEMBER_JOINED, events.SessionOpened: apiv1.Event_SESSION_OPENED, events.SessionEnded: apiv1.Event_SESSION_ENDED,
-	events.LockQueued: apiv1.Event_LOCK_QUEUED, events.LockGranted: apiv1.Event_LOCK_GRANTED, events.LockReleased: apiv1.Event_LOCK_RELEASED,
-	events.LockLost: apiv1.Event_LOCK_LOST, events.KindChanged: apiv1.Event_KIND_CHANGED, events.BlockAdded: apiv1.Event_BLOCK_ADDED,
-	events.BlockRemoved: apiv1.Event_BLOCK_REMOVED, events.RetryThrottled: apiv1.Event_RETRY_THROTTLED, events.LeaderChanged: apiv1.Event_LEADER_CHANGED,
+	events.Settled:        apiv1.Event_SETTLED,
+	events.Failed:         apiv1.Event_FAILED,
+	events.Stopping:       apiv1.Event_STOPPING,
+	events.MemberJoined:   apiv1.Event_MEMBER_JOINED,
+	events.SessionOpened:  apiv1.Event_SESSION_OPENED,
+	events.SessionEnded:   apiv1.Event_SESSION_ENDED,
+	events.LockQueued:     apiv1.Event_LOCK_QUEUED,
+	events.LockGranted:    apiv1.Event_LOCK_GRANTED,
+	events.LockReleased:   apiv1.Event_LOCK_RELEASED,
+	events.LockLost:       apiv1.Event_LOCK_LOST,
+	events.KindChanged:    apiv1.Event_KIND_CHANGED,
+	events.BlockAdded:     apiv1.Event_BLOCK_ADDED,
+	events.BlockRemoved:   apiv1.Event_BLOCK_REMOVED,
+	events.RetryThrottled: apiv1.Event_RETRY_THROTTLED,
+	events.LeaderChanged:  apiv1.Event_LEADER_CHANGED,
 }
 
 // memberTypes maps a member's new state to the API type of its event.
 var memberTypes = map[placement.MemberState]apiv1.Event_Type{
-	placement.MemberLive: apiv1.Event_MEMBER_LIVE, placement.MemberDraining: apiv1.Event_MEMBER_DRAINING, placement.MemberBlocked: apiv1.Event_MEMBER_BLOCKED,
-	placement.MemberSuperseded: apiv1.Event_MEMBER_SUPERSEDED, placement.MemberLeft: apiv1.Event_MEMBER_LEFT, placement.MemberExpired: apiv1.Event_MEMBER_EXPIRED,
-	placement.MemberBarred: apiv1.Event_MEMBER_BLOCKED,
+	placement.MemberLive:       apiv1.Event_MEMBER_LIVE,
+	placement.MemberDraining:   apiv1.Event_MEMBER_DRAINING,
+	placement.MemberBlocked:    apiv1.Event_MEMBER_BLOCKED,
+	placement.MemberSuperseded: apiv1.Event_MEMBER_SUPERSEDED,
+	placement.MemberLeft:       apiv1.Event_MEMBER_LEFT,
+	placement.MemberExpired:    apiv1.Event_MEMBER_EXPIRED,
+	placement.MemberBarred:     apiv1.Event_MEMBER_BLOCKED,
 }
 
 // watchTypesOf returns the types of the API events, at most two, that a ring event produces.
@@ -96,7 +110,8 @@ func watchMessage(e *events.Event, t apiv1.Event_Type) *apiv1.Event {
 		out.Server, out.Term = e.Detail.Server, e.Detail.Term
 	case apiv1.Event_LOCK_QUEUED, apiv1.Event_LOCK_GRANTED, apiv1.Event_LOCK_RELEASED, apiv1.Event_LOCK_LOST:
 		l := e.Detail.Lock
-		out.Session, out.Lock, out.Epoch, out.Mode = uint64(l.Claim.Session), l.Name, uint64(l.Claim.Token), apiv1.LockMode_Name(l.Claim.Mode)
+		out.Session, out.Lock = uint64(l.Claim.Session), l.Name
+		out.Epoch, out.Mode = uint64(l.Claim.Token), apiv1.LockMode_Name(l.Claim.Mode)
 		if l.Claim.Lost != placement.LockKept {
 			out.Reason = l.Claim.Lost.String()
 		}

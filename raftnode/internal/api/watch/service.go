@@ -96,7 +96,8 @@ func (s *Service) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServ
 	filter.caller = access.CallerOf(stream.Context())
 	defer s.count.Add(-1)
 	if s.count.Add(1) > watchersMax {
-		return apimsg.Errorf(apiv1.ReasonOverloaded, nil, "cannot start a watch: this server already has the maximum of %d watchers", watchersMax)
+		return apimsg.Errorf(apiv1.ReasonOverloaded, nil,
+			"cannot start a watch: this server already has the maximum of %d watchers", watchersMax)
 	}
 	source, err := s.config.Source()
 	if err != nil {
@@ -136,7 +137,9 @@ func (w *watcher) start(ctx context.Context, req *apiv1.WatchRequest) error {
 			return w.reset(ctx, apiv1.WatchReset_RESTORED)
 		}
 		data := map[string]string{"generation": fmt.Sprint(own)}
-		return apimsg.Errorf(apiv1.ReasonIndexCompacted, data, "index %d belongs to recovery generation %d, but the cluster was restored and is in generation %d", *req.Since, *req.Generation, own)
+		return apimsg.Errorf(apiv1.ReasonIndexCompacted, data,
+			"index %d belongs to recovery generation %d, but the cluster was restored and is in generation %d",
+			*req.Since, *req.Generation, own)
 	}
 	if err := w.awaitIndex(ctx, *req.Since); err != nil {
 		return err
@@ -170,7 +173,8 @@ func (w *watcher) resumeAfter(ctx context.Context, index uint64, snapshot bool) 
 	}
 	after, last := w.ring.Span()
 	data := map[string]string{"oldest": fmt.Sprint(after), "index": fmt.Sprint(last), "server": w.service.config.Name()}
-	return apimsg.Errorf(apiv1.ReasonIndexCompacted, data, "the events after index %d are no longer retained: this server has only those after index %d", index, after)
+	return apimsg.Errorf(apiv1.ReasonIndexCompacted, data,
+		"the events after index %d are no longer retained: this server has only those after index %d", index, after)
 }
 
 func (w *watcher) generation() uint32 { return uint32(w.source.View().Cluster.Generation) }
@@ -192,5 +196,11 @@ func invalid(format string, args ...any) error {
 
 // markMessage returns a mark at index from a server whose newest view is v.
 func markMessage(v *snapshot.View, index uint64, server string) *apiv1.WatchMark {
-	return &apiv1.WatchMark{Index: index, Generation: uint32(v.Cluster.Generation), Time: apimsg.Timestamp(v.Time), ServedBy: server, Newest: v.Index}
+	return &apiv1.WatchMark{
+		Index:      index,
+		Generation: uint32(v.Cluster.Generation),
+		Time:       apimsg.Timestamp(v.Time),
+		ServedBy:   server,
+		Newest:     v.Index,
+	}
 }

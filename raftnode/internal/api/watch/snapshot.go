@@ -106,8 +106,10 @@ func (s *stateScan) add(r *apiv1.WatchRecord) {
 // classes returns the scans for the record classes whose events the filter includes.
 func (f *watchFilter) classes() (list []func(*stateScan, *snapshot.View) bool) {
 	identities, anybody := f.kind != "" || f.prefix != "", f.member == ""
-	if !identities && f.wantsAny(apiv1.Event_MEMBER_JOINED, apiv1.Event_MEMBER_DRAINING, apiv1.Event_MEMBER_BLOCKED, apiv1.Event_MEMBER_SUPERSEDED,
-		apiv1.Event_MEMBER_LIVE, apiv1.Event_MEMBER_LEFT, apiv1.Event_MEMBER_EXPIRED, apiv1.Event_MEMBER_CORDONED, apiv1.Event_MEMBER_UNCORDONED) {
+	if !identities && f.wantsAny(apiv1.Event_MEMBER_JOINED, apiv1.Event_MEMBER_DRAINING,
+		apiv1.Event_MEMBER_BLOCKED, apiv1.Event_MEMBER_SUPERSEDED,
+		apiv1.Event_MEMBER_LIVE, apiv1.Event_MEMBER_LEFT, apiv1.Event_MEMBER_EXPIRED,
+		apiv1.Event_MEMBER_CORDONED, apiv1.Event_MEMBER_UNCORDONED) {
 		list = append(list, (*stateScan).members)
 	}
 	if f.prefix == "" && anybody && f.wantsAny(apiv1.Event_KIND_CHANGED) {
@@ -116,20 +118,23 @@ func (f *watchFilter) classes() (list []func(*stateScan, *snapshot.View) bool) {
 	if f.wantsAny(apiv1.Event_BLOCK_ADDED, apiv1.Event_BLOCK_REMOVED, apiv1.Event_RETRY_THROTTLED) {
 		list = append(list, (*stateScan).blocks)
 	}
-	if f.wantsAny(apiv1.Event_PLACED, apiv1.Event_SETTLED, apiv1.Event_FAILED, apiv1.Event_STOPPING, apiv1.Event_UNSETTLED, apiv1.Event_REMOVED, apiv1.Event_MOVED) {
+	if f.wantsAny(apiv1.Event_PLACED, apiv1.Event_SETTLED, apiv1.Event_FAILED, apiv1.Event_STOPPING,
+		apiv1.Event_UNSETTLED, apiv1.Event_REMOVED, apiv1.Event_MOVED) {
 		list = append(list, (*stateScan).placements)
 	}
 	if !identities && anybody && f.wantsAny(apiv1.Event_SESSION_OPENED, apiv1.Event_SESSION_ENDED) {
 		list = append(list, (*stateScan).sessions)
 	}
-	if !identities && anybody && f.wantsAny(apiv1.Event_LOCK_QUEUED, apiv1.Event_LOCK_GRANTED, apiv1.Event_LOCK_RELEASED, apiv1.Event_LOCK_LOST) {
+	if !identities && anybody &&
+		f.wantsAny(apiv1.Event_LOCK_QUEUED, apiv1.Event_LOCK_GRANTED, apiv1.Event_LOCK_RELEASED, apiv1.Event_LOCK_LOST) {
 		list = append(list, (*stateScan).locks)
 	}
 	return list
 }
 
 func (s *stateScan) placements(v *snapshot.View) (complete bool) {
-	s.cursor, complete = v.Scan(snapshot.Filter{Kind: s.filter.kind, Prefix: s.filter.prefix, Member: s.filter.member}, s.cursor, scanMax, func(p snapshot.Placement) bool {
+	filter := snapshot.Filter{Kind: s.filter.kind, Prefix: s.filter.prefix, Member: s.filter.member}
+	s.cursor, complete = v.Scan(filter, s.cursor, scanMax, func(p snapshot.Placement) bool {
 		if !s.filter.caller.MayUse(p.Identity.Kind) {
 			return true
 		}
@@ -147,7 +152,8 @@ func (s *stateScan) members(v *snapshot.View) (complete bool) {
 	n := snapshot.Cursor(0)
 	for m, load := range v.Members() {
 		n++
-		if n <= s.cursor || s.filter.member != "" && m.ID != s.filter.member {
+		otherMember := s.filter.member != "" && m.ID != s.filter.member
+		if n <= s.cursor || otherMember {
 			continue
 		}
 		if s.full() {
@@ -164,7 +170,8 @@ func (s *stateScan) kinds(v *snapshot.View) (complete bool) {
 		s.live = apimsg.LiveMembers(v)
 	}
 	for name := range v.Kinds() {
-		if name <= s.name || s.filter.kind != "" && name != s.filter.kind || !s.filter.caller.MayUse(name) {
+		otherKind := s.filter.kind != "" && name != s.filter.kind
+		if name <= s.name || otherKind || !s.filter.caller.MayUse(name) {
 			continue
 		}
 		if s.full() {
@@ -184,8 +191,9 @@ func (s *stateScan) blocks(v *snapshot.View) (complete bool) {
 			return false
 		}
 		s.name = b.Key()
-		if s.filter.wants(apiv1.Event_BLOCK_ADDED, b.Identity, b.Member) || s.filter.wants(apiv1.Event_BLOCK_REMOVED, b.Identity, b.Member) ||
-			b.By == fsm.BlockedByCrashes && b.Member == "" && s.filter.wants(apiv1.Event_RETRY_THROTTLED, b.Identity, "") {
+		if s.filter.wants(apiv1.Event_BLOCK_ADDED, b.Identity, b.Member) ||
+			s.filter.wants(apiv1.Event_BLOCK_REMOVED, b.Identity, b.Member) ||
+			(b.By == fsm.BlockedByCrashes && b.Member == "" && s.filter.wants(apiv1.Event_RETRY_THROTTLED, b.Identity, "")) {
 			s.add(&apiv1.WatchRecord{Block: apimsg.Block(&b)})
 		}
 	}
@@ -211,7 +219,13 @@ func (s *stateScan) locks(v *snapshot.View) (complete bool) {
 	for l := range v.Locks(s.name) {
 		var claims []*apiv1.LockClaim
 		flush := func() {
-			s.add(&apiv1.WatchRecord{Lock: &apiv1.Lock{Name: l.Name, Permits: l.Use.Permits, Held: uint32(l.Use.Held), Waiting: uint32(l.Use.Waiting), Claims: claims}})
+			s.add(&apiv1.WatchRecord{Lock: &apiv1.Lock{
+				Name:    l.Name,
+				Permits: l.Use.Permits,
+				Held:    uint32(l.Use.Held),
+				Waiting: uint32(l.Use.Waiting),
+				Claims:  claims,
+			}})
 			s.cursor, claims = s.cursor+snapshot.Cursor(len(claims)), nil
 		}
 		n := snapshot.Cursor(0)
@@ -225,7 +239,12 @@ func (s *stateScan) locks(v *snapshot.View) (complete bool) {
 			}
 			holder, _ := v.Session(c.Session)
 			claims = append(claims, &apiv1.LockClaim{
-				Token: uint64(c.Token), Session: uint64(c.Session), Holder: holder.Holder, Mode: apiv1.LockMode_Name(c.Mode), Held: held, Lost: apiv1.LockClaim_Loss(c.Lost),
+				Token:   uint64(c.Token),
+				Session: uint64(c.Session),
+				Holder:  holder.Holder,
+				Mode:    apiv1.LockMode_Name(c.Mode),
+				Held:    held,
+				Lost:    apiv1.LockClaim_Loss(c.Lost),
 			})
 			if len(claims) == claimsPerRecord {
 				flush()

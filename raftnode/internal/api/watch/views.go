@@ -71,7 +71,9 @@ func (w *watcher) pin(ctx context.Context, evict bool) (*watchPin, error) {
 
 // tryPin shares a view whose index is at least oldest, or pins current. If there is no room, it
 // returns when to try again.
-func (s *watchViews) tryPin(ring *events.Ring, current *snapshot.View, oldest uint64, evict bool) (_ *watchPin, changed <-chan struct{}, wait time.Duration) {
+func (s *watchViews) tryPin(
+	ring *events.Ring, current *snapshot.View, oldest uint64, evict bool,
+) (_ *watchPin, changed <-chan struct{}, wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range slices.Backward(s.list) {

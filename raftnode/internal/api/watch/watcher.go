@@ -105,7 +105,9 @@ func (w *watcher) step(ctx context.Context, buf []events.Event) (n int, err erro
 		return n, w.flush() // more events of this index follow
 	}
 	w.index = through
-	if age := time.Since(w.markedAt); w.count > 0 || w.partial() || w.index > w.marked && age >= markInterval || age >= idleMarkInterval {
+	age := time.Since(w.markedAt)
+	markDue := (w.index > w.marked && age >= markInterval) || age >= idleMarkInterval
+	if w.count > 0 || w.partial() || markDue {
 		return n, w.mark()
 	}
 	return n, nil
@@ -147,7 +149,8 @@ func (w *watcher) emit(at events.Reading, e *events.Event) error {
 // eachEnded calls f with a Removed event for each placement that a member owned when it ended. It
 // fetches them page by page, so that a slow client retains only one page.
 func (w *watcher) eachEnded(at events.Reading, end *events.Event, f func(*events.Event) error) error {
-	if end.Detail.Owned == 0 || w.filter.member != "" && end.Member != w.filter.member || !w.filter.wantsAny(apiv1.Event_UNSETTLED, apiv1.Event_REMOVED) {
+	otherMember := w.filter.member != "" && end.Member != w.filter.member
+	if end.Detail.Owned == 0 || otherMember || !w.filter.wantsAny(apiv1.Event_UNSETTLED, apiv1.Event_REMOVED) {
 		return nil
 	}
 	if t, _ := watchTypesOf(end); w.filter.endsByMember && w.filter.wants(t, end.Identity, end.Member) {
