@@ -73,7 +73,8 @@ func NewBrowserCheck(hosts []string) *BrowserCheck {
 func (b *BrowserCheck) check(r *http.Request) error {
 	var message string
 	if !b.allowsHost(r.Host) {
-		message = fmt.Sprintf("this server does not serve the host %.260q: use its IP address, or add the name to the server's --allowed-hosts", r.Host)
+		message = fmt.Sprintf("this server does not serve the host %.260q: "+
+			"use its IP address, or add the name to the server's --allowed-hosts", r.Host)
 	} else if err := b.origins.Check(r); err != nil {
 		message = fmt.Sprintf("a web page of another origin may not change anything: %v", err)
 	} else {

@@ -100,7 +100,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		skipBody(w, r)
 	}
 	if anonymous && r.URL.Path != "/livez" && r.URL.Path != "/readyz" { // probes have no certificate
-		err := apiv1.Status(apiv1.ReasonUnauthenticated, "a client certificate signed by a CA that this server trusts is required", nil, 0).Err()
+		err := apiv1.Status(apiv1.ReasonUnauthenticated,
+			"a client certificate signed by a CA that this server trusts is required", nil, 0).Err()
 		h.config.Guard.Refused(r.Context(), "HTTP", err)
 		if wantsPage(r) {
 			serveCertificatePage(w, err)
@@ -155,7 +156,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // checkURL rejects a path or query that is not valid UTF-8, which no name can match.
 func checkURL(u *url.URL) error {
 	query, err := url.QueryUnescape(u.RawQuery)
-	if !utf8.ValidString(u.Path) || err == nil && !utf8.ValidString(query) {
+	if !utf8.ValidString(u.Path) || (err == nil && !utf8.ValidString(query)) {
 		return httpError(http.StatusBadRequest, "the path or query is not valid UTF-8")
 	}
 	return nil
@@ -163,7 +164,10 @@ func checkURL(u *url.URL) error {
 
 // httpError returns an INVALID_ARGUMENT error with a specific HTTP status code.
 func httpError(code int, format string, args ...any) error {
-	return &runtime.HTTPStatusError{HTTPStatus: code, Err: apiv1.Status(apiv1.ReasonInvalidArgument, fmt.Sprintf(format, args...), nil, 0).Err()}
+	return &runtime.HTTPStatusError{
+		HTTPStatus: code,
+		Err:        apiv1.Status(apiv1.ReasonInvalidArgument, fmt.Sprintf(format, args...), nil, 0).Err(),
+	}
 }
 
 // routingError returns the error for a request that matches no route.

@@ -28,7 +28,8 @@ type loads struct {
 func serveLoads(w http.ResponseWriter, r *http.Request, v *snapshot.View) {
 	caller, only := access.CallerOf(r.Context()), r.URL.Query().Get("kind")
 	visible := slices.DeleteFunc(kindload.Totals(v), func(t kindload.Total) bool {
-		return !caller.MayUse(t.Kind) || only != "" && t.Kind != only
+		otherKind := only != "" && t.Kind != only
+		return !caller.MayUse(t.Kind) || otherKind
 	})
 	resp := loads{Members: map[placement.Incarnation][]uint32{}, Rest: map[placement.Incarnation]uint32{}}
 	resp.Kinds, _ = kindload.Split(visible, kindsMax)
