@@ -52,7 +52,9 @@ func WithMember(t *testing.T, servers int, change func(*raftnode.Config), f func
 
 // JoinFileHost joins a member m1 that hosts the kind file. If dial is nil, it uses TCP. The returned
 // function stops the member.
-func JoinFileHost(t *testing.T, dial func(context.Context, string) (net.Conn, error), now func() time.Duration, servers ...string) (*lookupclient.Client, *lookupclient.Member, func()) {
+func JoinFileHost(
+	t *testing.T, dial func(context.Context, string) (net.Conn, error), now func() time.Duration, servers ...string,
+) (*lookupclient.Client, *lookupclient.Member, func()) {
 	t.Helper()
 	c, err := lookupclient.Open(lookupclient.Config{Servers: servers, Timeout: 20 * time.Second, Dial: dial})
 	if err != nil {
@@ -61,7 +63,11 @@ func JoinFileHost(t *testing.T, dial func(context.Context, string) (net.Conn, er
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	m, err := c.Join(ctx, lookupclient.MemberConfig{
-		Name: "m1", Address: "m1.example:9000", Kinds: map[string]lookupclient.Kind{"file": {}}, Labels: map[string]string{"zone": "a"}, Now: now,
+		Name:    "m1",
+		Address: "m1.example:9000",
+		Kinds:   map[string]lookupclient.Kind{"file": {}},
+		Labels:  map[string]string{"zone": "a"},
+		Now:     now,
 	})
 	if err != nil {
 		t.Fatalf("join: %v", err)
@@ -162,17 +168,27 @@ func StartFuzzServer(f *testing.F) (*raftnodetest.Network, *grpc.ClientConn) {
 			f.Error(err)
 		}
 	})
-	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Timeout: 20 * time.Second, Dial: network.Host("m1").Dial})
+	client, err := lookupclient.Open(lookupclient.Config{
+		Servers: []string{"s1:7420"},
+		Timeout: 20 * time.Second,
+		Dial:    network.Host("m1").Dial,
+	})
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Cleanup(func() { _ = client.Close() })
-	m, err := client.Join(context.Background(), lookupclient.MemberConfig{Name: "m1", Address: "m1:1", Kinds: map[string]lookupclient.Kind{"file": {}}})
+	m, err := client.Join(context.Background(), lookupclient.MemberConfig{
+		Name:    "m1",
+		Address: "m1:1",
+		Kinds:   map[string]lookupclient.Kind{"file": {}},
+	})
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Cleanup(m.Close)
-	conn, err := grpc.NewClient("passthrough:///s1:7420", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(network.Host("client").Dial))
+	conn, err := grpc.NewClient("passthrough:///s1:7420",
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(network.Host("client").Dial))
 	if err != nil {
 		f.Fatal(err)
 	}

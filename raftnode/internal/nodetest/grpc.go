@@ -60,7 +60,8 @@ func EachMethod(f func(protoreflect.MethodDescriptor)) {
 func InvokeAny(conn *grpc.ClientConn, method protoreflect.MethodDescriptor, req proto.Message) (*dynamicpb.Message, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, fmt.Sprintf("/%s/%s", method.Parent().FullName(), method.Name()))
+	fullName := fmt.Sprintf("/%s/%s", method.Parent().FullName(), method.Name())
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, fullName)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +71,9 @@ func InvokeAny(conn *grpc.ClientConn, method protoreflect.MethodDescriptor, req 
 }
 
 // OpenWatch opens an event stream on a server.
-func OpenWatch(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, req *apiv1.WatchRequest) grpc.ServerStreamingClient[apiv1.WatchResponse] {
+func OpenWatch(
+	t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, req *apiv1.WatchRequest,
+) grpc.ServerStreamingClient[apiv1.WatchResponse] {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	t.Cleanup(cancel)

@@ -55,7 +55,8 @@ func (w *HTTPClient) Get(path string) Response { w.t.Helper(); return w.Do("GET"
 func (w *HTTPClient) WantRead(a Response, servedBy, role, level string) {
 	w.t.Helper()
 	r := Field(a.JSON(), "read")
-	if Field(r, "servedBy") != servedBy || Field(r, "role") != role || Field(r, "level") != level || !IsPositive(Field(r, "term")) || !IsPositive(Field(r, "index")) {
+	if Field(r, "servedBy") != servedBy || Field(r, "role") != role || Field(r, "level") != level ||
+		!IsPositive(Field(r, "term")) || !IsPositive(Field(r, "index")) {
 		w.t.Errorf("%s: got read info %v, want %s, %s, %s and numbers above zero as strings", a.Request, r, servedBy, role, level)
 	}
 }
@@ -69,7 +70,8 @@ func NewHTTPClient(t *testing.T, client *http.Client, base string) *HTTPClient {
 // connection.
 func HTTP(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *HTTPClient {
 	dial := func(ctx context.Context, _, a string) (net.Conn, error) { return c.Network.Host("client").Dial(ctx, a) }
-	return &HTTPClient{t, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}, "http://" + s.Host + ":7422"}
+	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true}
+	return &HTTPClient{t, &http.Client{Transport: transport}, "http://" + s.Host + ":7422"}
 }
 
 // HTTPOverTCP returns a client for the HTTP port of a server from [StartTCPServer].
@@ -135,7 +137,8 @@ func (a Response) WantError(status int, reason apiv1.Reason) (message string, me
 		}
 	}
 	if a.Status != status || found != string(reason) || a.Header.Get("Berth-Reason") != string(reason) || message == "" {
-		a.t.Errorf("%s: status %d, reason %q, header %q; want %d, %s: %s", a.Request, a.Status, found, a.Header.Get("Berth-Reason"), status, reason, a.Body)
+		a.t.Errorf("%s: status %d, reason %q, header %q; want %d, %s: %s",
+			a.Request, a.Status, found, a.Header.Get("Berth-Reason"), status, reason, a.Body)
 	}
 	return message, metadata
 }

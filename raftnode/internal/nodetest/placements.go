@@ -41,9 +41,18 @@ func PlaceAll(t *testing.T, c *lookupclient.Client, ids []placement.Identity) []
 }
 
 // JoinWithKinds joins a member to the cluster's first server. The caller must call stop.
-func JoinWithKinds(t *testing.T, c *raftnodetest.Cluster, dial func(context.Context, string) (net.Conn, error), kinds map[string]lookupclient.Kind) (client *lookupclient.Client, stop func()) {
+func JoinWithKinds(
+	t *testing.T,
+	c *raftnodetest.Cluster,
+	dial func(context.Context, string) (net.Conn, error),
+	kinds map[string]lookupclient.Kind,
+) (client *lookupclient.Client, stop func()) {
 	t.Helper()
-	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{c.Servers[0].Node.GRPCAddr()}, Timeout: 20 * time.Second, Dial: dial})
+	client, err := lookupclient.Open(lookupclient.Config{
+		Servers: []string{c.Servers[0].Node.GRPCAddr()},
+		Timeout: 20 * time.Second,
+		Dial:    dial,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

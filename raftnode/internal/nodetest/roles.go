@@ -66,19 +66,27 @@ func (r *RoleCluster) Dialer(files mtls.Files, protocols ...string) func(context
 
 // Caller returns a caller of s with a certificate.
 func (r *RoleCluster) Caller(s *raftnodetest.Server, files mtls.Files) *Caller {
-	conn, err := grpc.NewClient("passthrough:///"+s.Host+":7420", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(r.Dialer(files, "h2")))
+	conn, err := grpc.NewClient("passthrough:///"+s.Host+":7420",
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(r.Dialer(files, "h2")))
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	dial := r.Dialer(files)
-	web := &http.Client{Transport: &http.Transport{DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) }}}
+	web := &http.Client{Transport: &http.Transport{
+		DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
+	}}
 	r.cleanups = append(r.cleanups, web.CloseIdleConnections, func() { _ = conn.Close() })
 	return &Caller{conn, r.t, web, s.Host, http.Header{}}
 }
 
 // Client returns a client of the servers s1 to s3 with a new certificate.
 func (r *RoleCluster) Client(name string, p mtls.Profile) *lookupclient.Client {
-	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420", "s2:7420", "s3:7420"}, TLS: r.Issue(name, p), Dial: r.Network.Host(name).Dial})
+	client, err := lookupclient.Open(lookupclient.Config{
+		Servers: []string{"s1:7420", "s2:7420", "s3:7420"},
+		TLS:     r.Issue(name, p),
+		Dial:    r.Network.Host(name).Dial,
+	})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -88,7 +96,12 @@ func (r *RoleCluster) Client(name string, p mtls.Profile) *lookupclient.Client {
 
 // Join joins a member that hosts the given kinds until the test ends.
 func (r *RoleCluster) Join(client *lookupclient.Client, name string, kinds ...string) error {
-	config := lookupclient.MemberConfig{Name: placement.MemberID(name), Address: name + ":1", Now: MemberNow, Kinds: map[string]lookupclient.Kind{}}
+	config := lookupclient.MemberConfig{
+		Name:    placement.MemberID(name),
+		Address: name + ":1",
+		Now:     MemberNow,
+		Kinds:   map[string]lookupclient.Kind{},
+	}
 	for _, kind := range kinds {
 		config.Kinds[kind] = lookupclient.Kind{}
 	}
