@@ -41,7 +41,12 @@ type linkState struct {
 
 // NewNetwork returns an empty network. Hosts need not be declared.
 func NewNetwork() *Network {
-	return &Network{listeners: map[string]*listener{}, links: map[link]*linkState{}, conns: map[*connection]struct{}{}, killed: map[string]bool{}}
+	return &Network{
+		listeners: map[string]*listener{},
+		links:     map[link]*linkState{},
+		conns:     map[*connection]struct{}{},
+		killed:    map[string]bool{},
+	}
 }
 
 // Host is one host's view of the network. It implements [raftnode.Network].
